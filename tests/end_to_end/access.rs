@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::api::{Api, text};
+use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{execution, run, with};
+use crate::harness::definitions::{execution, manual, noop, run, with};
+use crate::harness::development::Development;
 use crate::harness::external_worker::queued;
 use crate::harness::program::{command_to, run_cli};
 use crate::harness::wait::within;
@@ -67,6 +68,7 @@ fn peak_memory(cluster: &Cluster) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_rejected_batch_uses_little_memory() {
     let cluster = Cluster::start(1);
     let [viewer, editor] =
@@ -84,4 +86,17 @@ fn a_rejected_batch_uses_little_memory() {
             assert!(text(&refused, "detail").contains(reason), "{refused}");
         }
     }
+}
+
+#[test]
+fn a_body_that_is_too_large_is_refused_unread() {
+    let development = Development::start();
+    let api = development.api();
+    let large = with(noop("large", &manual()), json!({ "description": "x".repeat(2 << 20) })).to_string();
+    let reply = api.send("POST", "/api/scheduled-tasks/", &[], Some(&large));
+    assert_eq!(reply.expect(413)["status"], 413);
+    let many: Vec<Value> = (0..10_001).map(|n| noop(&format!("m{n}"), &manual())).collect();
+    let reply = api.post("/api/scheduled-tasks/bulk", &json!(many));
+    assert!([400, 413, 422].contains(&reply.status), "{}", reply.status);
+    assert_eq!(items(&api.get("/api/scheduled-tasks/")), Vec::<Value>::new(), "nothing was written");
 }

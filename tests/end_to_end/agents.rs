@@ -199,6 +199,7 @@ fn a_node_that_starts_without_its_data_revokes_no_agent() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_flipped_bit_in_the_journal_neither_repeats_an_attempt_nor_goes_unnoticed() {
     let (cluster, api, mut agents) = fleet(1);
     let job = CountingJob::new();

@@ -31,6 +31,7 @@ macro_rules! scenarios {
 
         mod fires_when {
             $(#[test]
+            #[cfg_attr(not(feature = "slow"), ignore = "slow")]
             fn $scenario() {
                 if super::has_promtool() {
                     super::$scenario($alert, super::Recording::default());
@@ -68,6 +69,7 @@ fn every_rule_has_a_scenario() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn no_rule_fires_on_a_healthy_cluster() {
     let Some(cluster) = has_promtool().then(|| on_private_disks(3, 64 << 30)).flatten() else { return };
     let api = cluster.any();

@@ -24,6 +24,7 @@ fn raised(api: &Api, alert: &str) -> Vec<Value> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_high_failure_rate_raises_an_alert_that_runs_a_task_and_resolves_on_recovery() {
     let cluster = Cluster::start(1);
     let api = cluster.any();
@@ -54,6 +55,7 @@ fn a_high_failure_rate_raises_an_alert_that_runs_a_task_and_resolves_on_recovery
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_long_running_execution_raises_an_alert_until_it_ends() {
     let cluster = Cluster::start(1);
     let api = cluster.any();
@@ -70,6 +72,7 @@ fn a_long_running_execution_raises_an_alert_until_it_ends() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_queue_backlog_raises_an_alert() {
     let cluster = Cluster::start(1);
     let api = cluster.any();

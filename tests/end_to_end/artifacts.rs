@@ -55,8 +55,9 @@ fn run_with_build_elsewhere(cluster: &Cluster, build: &str, mut steps: Value) ->
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn steps_on_other_nodes_get_the_artifacts_of_their_ancestors() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let build = "mkdir dist; seq 200000 > dist/numbers; printf '#!/bin/sh\\ntail -n 1 $1' > dist/last; chmod +x dist/last";
     let test = "cd $ESCAPEMENT_ARTIFACTS/build/dist; echo $NAME $(./last numbers) > $OLDPWD/log";
     let mut test = keeping(&["log"], test);
@@ -149,6 +150,7 @@ fn each_attempt_keeps_its_files_and_a_browser_never_renders_them() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn archived_artifacts_are_encrypted_outlive_their_node_and_are_erased_with_their_tenant() {
     let variables = vec![("ESCAPEMENT__STORAGE__ARCHIVE", ".")];
     let mut cluster = Cluster::start_with(3, Settings { variables, ..Settings::default() });
@@ -171,6 +173,7 @@ fn archived_artifacts_are_encrypted_outlive_their_node_and_are_erased_with_their
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn artifacts_expire_unless_a_legal_hold_covers_their_task() {
     let variables = vec![("ESCAPEMENT__EXECUTION__KEEP_ARTIFACTS", "1s")];
     let cluster = Cluster::start_with(1, Settings { variables, ..Settings::default() });

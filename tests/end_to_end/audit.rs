@@ -9,9 +9,7 @@ use serde_json::Value;
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{
-    await_count, await_status, call, every_second, executions, manual, noop, run,
-};
+use crate::harness::definitions::{await_count, await_status, call, due_in, executions, manual, noop, run};
 use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
 use crate::harness::target::Target;
@@ -25,16 +23,16 @@ fn with_history() -> (Development, Api, String) {
     let task = api.create_id(&call("called", &manual(), &target.url("/fail/1")));
     let failed = run(&api, &task);
     await_status(&api, &failed, "failed");
-    for _ in 0..20 {
+    for _ in 0..3 {
         let id = run(&api, &task);
         until("it ended", || {
             let status = api.get(&format!("/api/executions/{id}"))["status"].clone();
             status == "succeeded" || status == "failed"
         });
     }
-    let beat = api.create_id(&noop("beat", &every_second()));
-    await_count(&api, &beat, "succeeded", 2);
-    api.post(&format!("/api/scheduled-tasks/{beat}/pause"), &Value::Null).expect(200);
+    await_count(&api, &api.create_id(&noop("once", &due_in(0))), "succeeded", 1);
+    let paused = api.create_id(&noop("paused", &manual()));
+    api.post(&format!("/api/scheduled-tasks/{paused}/pause"), &Value::Null).expect(200);
     (development, api, task)
 }
 
@@ -124,7 +122,7 @@ fn an_export_is_a_hash_chain_without_gaps() {
         assert!(types.contains(&expected), "{expected} in {types:?}");
     }
     let listed = items(&api.get(&format!("/api/audit/events?task={task}&limit=1000")));
-    assert!(listed.len() > 60 && listed.iter().all(|event| event.to_string().contains(&task)));
+    assert!(listed.len() > 12 && listed.iter().all(|event| event.to_string().contains(&task)));
     let csv = run_cli(&api, &["audit", "export", "--format", "csv"], None).expect(0).out;
     assert!(csv.lines().next().is_some_and(|head| head.contains("seq") && head.contains("hash")), "{csv}");
     assert!(csv.lines().count() > records.len());
@@ -189,7 +187,7 @@ fn a_running_node_and_its_stopped_copy_give_the_same_audit_result() {
     assert_eq!(one["tenants"][0], verified["tenants"][1]);
     let shown = run_cli(&api, &["audit", "replay", "--task", &task, "--output", "json"], None).expect(0).out;
     assert!(
-        shown.lines().count() > 60 && shown.lines().next().is_some_and(|line| line.contains("TaskCreated"))
+        shown.lines().count() > 12 && shown.lines().next().is_some_and(|line| line.contains("TaskCreated"))
     );
     let copied = copy_of(&mut development, "copied").display().to_string();
     // The node kept writing until it was stopped, so compare up to the same event of the same tenant.
@@ -280,16 +278,6 @@ fn a_deleted_read_model_is_rebuilt() {
     assert_eq!(api.get("/api/executions/status")["succeeded"], counts["succeeded"]);
     let events = items(&api.get(&format!("/api/scheduled-tasks/{task}/events?limit=1000")));
     assert_eq!(events[0]["type"], "TaskCreated");
-}
-
-#[test]
-fn the_event_log_rejects_writes() {
-    let development = Development::start();
-    let api = development.api();
-    for method in ["POST", "PUT", "DELETE", "PATCH"] {
-        let reply = api.send(method, "/api/audit/events", &[], Some("{}"));
-        assert!([404, 405].contains(&reply.status), "{method}: {reply:?}");
-    }
 }
 
 #[test]

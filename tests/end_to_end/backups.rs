@@ -43,6 +43,7 @@ pub(crate) fn restore(cluster: &mut Cluster, path: &str, options: &[&str]) -> Va
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_restored_cluster_resumes_from_the_backup_and_repeats_nothing() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -122,6 +123,7 @@ fn a_restore_stops_at_the_requested_event() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_last_of_three_replicas_recovers_as_a_single_node_cluster() {
     let mut cluster = Cluster::start(3);
     let api = cluster.any();
@@ -148,6 +150,7 @@ fn the_last_of_three_replicas_recovers_as_a_single_node_cluster() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn each_restore_raises_the_fencing_tokens_and_has_the_files_only_if_the_backup_does() {
     let mut cluster = Cluster::start(2);
     let api = cluster.any();

@@ -3,6 +3,7 @@
 use crate::harness::program::escapement;
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn every_call_of_the_calls_benchmark_reaches_its_target() {
     let report = escapement(&["bench", "calls", "--nodes", "3", "--tasks", "50"]).expect(0).json();
     assert_eq!([&report["tasks"], &report["lost"], &report["doubled"]], [50, 0, 0], "{report}");
@@ -10,6 +11,7 @@ fn every_call_of_the_calls_benchmark_reaches_its_target() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_agents_benchmark_reaches_every_agent_once() {
     let report = escapement(&["bench", "agents", "--clients", "80", "--seconds", "1"]).expect(0).json();
     assert_eq!([&report["clients"], &report["lost"], &report["doubled"]], [80, 0, 0], "{report}");
@@ -19,6 +21,7 @@ fn the_agents_benchmark_reaches_every_agent_once() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn every_timer_of_the_timer_calls_benchmark_reaches_its_target() {
     let report = escapement(&["bench", "timer-calls", "--timers", "50"]).expect(0).json();
     assert_eq!([&report["timers"], &report["lost"], &report["doubled"]], [50, 0, 0], "{report}");
@@ -33,6 +36,7 @@ fn the_timer_sets_benchmark_finds_every_acknowledged_timer() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_timer_scale_benchmark_finds_every_timer_after_the_restart() {
     let arguments = ["bench", "timer-scale", "--timers", "1100", "--rate", "50", "--seconds", "2"];
     let report = escapement(&arguments).expect(0).json();

@@ -53,8 +53,9 @@ fn types(api: &Api, task: &str) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_target_can_report_to_any_node() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let target = Target::start();
     let api = cluster.any();
     let task = api.create_id(&callback_task(&target, 202));
@@ -184,6 +185,7 @@ fn a_reported_failure_is_retried_with_a_new_token() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_target_that_never_reports_times_out() {
     let development = Development::start();
     let target = Target::start();
@@ -201,6 +203,7 @@ fn a_target_that_never_reports_times_out() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn missing_heartbeats_end_an_attempt_before_its_timeout() {
     let development = Development::start();
     let target = Target::start();
@@ -222,6 +225,7 @@ fn missing_heartbeats_end_an_attempt_before_its_timeout() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_attempt_whose_node_died_is_retried_elsewhere_and_its_token_is_void() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();

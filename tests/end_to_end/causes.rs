@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, text};
 use crate::harness::definitions::{
-    await_count, await_status, call, cancel, event_log, long, manual, replace, run, script, with,
+    await_count, await_status, call, cancel, event_log, long, manual, run, script, with,
 };
 use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, path, queued};
@@ -80,6 +80,7 @@ fn cause_failures(api: &Api, target: &Target) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn every_change_of_an_execution_records_its_cause() {
     let development = Development::start();
     let target = Target::start();
@@ -107,33 +108,6 @@ fn every_change_of_an_execution_records_its_cause() {
     let unknown: Vec<&Value> =
         of_executions.filter(|event| !known.contains(&event["type"].as_str().expect("a name"))).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
-}
-
-#[test]
-fn an_execution_that_waited_for_another_records_why_it_was_released() {
-    let development = Development::start();
-    let api = development.api();
-    let (_, [first, second]) = one_waits_for_another(&api, "in turn");
-    assert!(event_data(&api, "TaskReleased", &second).is_empty(), "it waits");
-    cancel(&api, &first);
-    await_status(&api, &second, "running");
-    let [released] = &event_data(&api, "TaskReleased", &second)[..] else {
-        panic!("expected exactly one release")
-    };
-    assert_eq!(
-        (&released["cause"], &released["earlier_execution_id"]),
-        (&json!("earlier_ended"), &json!(first))
-    );
-    cancel(&api, &second);
-
-    let (task, [first, second]) = one_waits_for_another(&api, "side by side");
-    replace(&api, &task, &long("side by side", json!({ "overlap": "allow" })));
-    await_count(&api, &task, "running", 2);
-    let [released] = &event_data(&api, "TaskReleased", &second)[..] else {
-        panic!("expected exactly one release")
-    };
-    assert_eq!(released["cause"], "overlap_allowed", "{released}");
-    [first, second].iter().for_each(|id| cancel(&api, id));
 }
 
 #[test]

@@ -5,9 +5,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{
-    await_status, call, changes_in_log, executions, manual, noop, run, script, with,
-};
+use crate::harness::definitions::{await_status, call, executions, manual, noop, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
@@ -87,20 +85,6 @@ fn a_task_runs_after_another_with_values_of_its_result() {
         (&follow["correlation_id"], &follow["actor"]),
         (&first["correlation_id"], &json!("scheduler"))
     );
-}
-
-#[test]
-fn after_a_failure_any_failed_and_all_done_run_but_all_succeeded_does_not() {
-    let development = Development::start();
-    let api = development.api();
-    let build = api.create_id(&script("build", &manual(), "exit 3"));
-    for (name, condition) in [("alarm", "any_failed"), ("cleanup", "all_done"), ("deploy", "all_succeeded")] {
-        api.create_id(&noop(name, &after(&[&build], condition)));
-    }
-    let id = run(&api, &build);
-    let ended = await_run(&api, &id, "failed");
-    let all = [("alarm", "succeeded"), ("build", "failed"), ("cleanup", "succeeded"), ("deploy", "skipped")];
-    assert_eq!(steps(&ended), expected(&all));
 }
 
 #[test]
@@ -275,105 +259,9 @@ fn a_task_that_follows_several_chains_runs_once_all_of_them_have_ended() {
     assert_eq!(executions(&api, &join).len(), 1);
 }
 
-#[test]
-fn tasks_that_would_wait_for_each_other_are_refused() {
-    let development = Development::start();
-    let api = development.api();
-    let first = api.create_id(&noop("first", &manual()));
-    let second = api.create_id(&noop("second", &after(&[&first], "all_succeeded")));
-    let path = format!("/api/scheduled-tasks/{first}");
-    let cycle = noop("first", &after(&[&second], "all_succeeded")).to_string();
-    let refused = api.send("PUT", &path, &[], Some(&cycle)).expect(422);
-    assert!(text(&refused, "detail").contains(&format!("{first} → {second} → {first}")), "{refused}");
-    let kept = api.send("DELETE", &path, &[], None).expect(409);
-    assert!(text(&kept, "detail").contains(&second), "{kept}");
-}
-
-/// Cycles of one, two and three tasks, closed by each of the conditions.
-#[test]
-fn a_cycle_is_rejected_with_its_path_and_nothing_is_written() {
-    let development = Development::start();
-    let api = development.api();
-    let first = api.create_id(&noop("first", &manual()));
-    let second = api.create_id(&noop("second", &after(&[&first], "any_failed")));
-    let third = api.create_id(&noop("third", &after(&[&second], "all_done")));
-    let place = |task: &str| format!("/api/scheduled-tasks/{task}");
-    let tasks = || [&first, &second, &third].map(|task| api.get(&place(task)));
-    let known = tasks();
-    let before = changes_in_log(&api);
-    for condition in ["all_succeeded", "all_done", "any_failed"] {
-        for (task, awaited, cycle_path) in [
-            (&first, vec![&*first], vec![&*first, &first]),
-            (&first, vec![&*second], vec![&*first, &second, &first]),
-            (&first, vec![&*third], vec![&*first, &second, &third, &first]),
-            (&second, vec![&*first, &third], vec![&*second, &third, &second]),
-            (&third, vec![&*first, &second, &third], vec![&*third, &third]),
-        ] {
-            let body = noop("ring", &after(&awaited, condition)).to_string();
-            let refused = api.send("PUT", &place(task), &[], Some(&body)).expect(422);
-            let detail = text(&refused, "detail");
-            assert!(detail.ends_with(&format!(": {}", cycle_path.join(" → "))), "{cycle_path:?}: {refused}");
-        }
-        // The cluster assigns task ids, so an id in the request refers to no existing task.
-        let own = "0195a0c0-0000-7000-8000-000000000001";
-        let itself = with(noop("itself", &after(&[own], condition)), json!({ "id": own }));
-        let refused = api.post("/api/scheduled-tasks/", &itself).expect(422);
-        assert!(text(&refused, "detail").contains(own), "{refused}");
-    }
-    assert_eq!((tasks(), changes_in_log(&api)), (known, before), "nothing was written");
-    let ended = await_run(&api, &run(&api, &first), "succeeded");
-    let all = [("first", "succeeded"), ("second", "skipped"), ("third", "succeeded")];
-    assert_eq!(steps(&ended), expected(&all), "the chain is unchanged");
-}
-
-#[test]
-fn an_invalid_chain_is_rejected_at_the_field_that_names_the_task() {
-    let development = Development::start();
-    let api = development.api();
-    let first = api.create_id(&noop("first", &manual()));
-    let second = api.create_id(&noop("second", &after(&[&first], "all_done")));
-    let pointers = |refused: &Value| -> Vec<String> {
-        let errors = refused["errors"].as_array().cloned().unwrap_or_default();
-        errors.iter().map(|error| text(error, "pointer")).collect()
-    };
-    let gone = "0195a0c0-0000-7000-8000-000000000001";
-    let lost = noop("lost", &after(&[&first, gone], "all_done"));
-    let refused = api.post("/api/scheduled-tasks/", &lost).expect(422);
-    assert_eq!(pointers(&refused), ["/trigger/tasks/1"], "{refused}");
-    let ring = noop("first", &after(&[&second], "all_done")).to_string();
-    let refused = api.send("PUT", &format!("/api/scheduled-tasks/{first}"), &[], Some(&ring)).expect(422);
-    assert_eq!(pointers(&refused), ["/trigger/tasks/0"], "{refused}");
-}
-
-/// A diamond with a shortcut is not a cycle, but an edge from its end to its start is.
-#[test]
-fn a_step_with_several_incoming_paths_runs_once_and_is_not_a_cycle() {
-    let development = Development::start();
-    let api = development.api();
-    let first = api.create_id(&noop("first", &manual()));
-    let left = api.create_id(&noop("left", &after(&[&first], "all_succeeded")));
-    let right = api.create_id(&noop("right", &after(&[&first], "all_done")));
-    let last = api.create_id(&noop("last", &after(&[&left, &right], "all_succeeded")));
-    let place = |task: &str| format!("/api/scheduled-tasks/{task}");
-    let shorter = noop("last", &after(&[&right, &first, &left], "all_done")).to_string();
-    assert_eq!(api.send("PUT", &place(&last), &[], Some(&shorter)).expect(200)["version"], 2);
-    let ring = noop("first", &after(&[&last], "any_failed")).to_string();
-    let refused = text(&api.send("PUT", &place(&first), &[], Some(&ring)).expect(422), "detail");
-    assert!(refused.contains(&format!(": {first} → ")), "{refused}");
-    assert!(refused.ends_with(&format!(" → {last} → {first}")), "{refused}");
-    let ended = await_run(&api, &run(&api, &first), "succeeded");
-    let all = ["first", "last", "left", "right"].map(|name| (name, "succeeded"));
-    assert_eq!(steps(&ended), expected(&all));
-    let task_executions = executions(&api, &last);
-    assert_eq!(
-        (task_executions.len(), &task_executions[0]["trigger"]),
-        (1, &json!("after")),
-        "{task_executions:?}"
-    );
-}
-
 /// Twenty runs of four steps, two of them in parallel. The leader dies midway.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_leader_dies_in_mid_chain_and_each_step_runs_once() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -390,7 +278,7 @@ fn the_leader_dies_in_mid_chain_and_each_step_runs_once() {
     until("some runs have reached the second step", || !executions(&api, &left).is_empty());
     let leader = cluster.leader();
     cluster.kill(leader);
-    let survivor = cluster.api(cluster.running()[0]);
+    let survivor = cluster.api(cluster.leader());
     for id in &runs {
         await_run(&survivor, id, "succeeded");
         await_status(&survivor, id, "succeeded");

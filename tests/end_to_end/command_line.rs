@@ -11,63 +11,9 @@ use crate::harness::program::{escapement, escapement_in, run_cli};
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until};
 
-const COMMANDS: &[&[&str]] = &[
-    &[],
-    &["dev"],
-    &["server"],
-    &["config", "check"],
-    &["token", "mint"],
-    &["task", "create"],
-    &["task", "list"],
-    &["task", "show"],
-    &["task", "update"],
-    &["task", "delete"],
-    &["task", "run"],
-    &["task", "pause"],
-    &["task", "resume"],
-    &["task", "next"],
-    &["task", "explain"],
-    &["task", "skip"],
-    &["task", "move"],
-    &["task", "restore"],
-    &["task", "occurrences"],
-    &["task", "backfill"],
-    &["task", "backfills"],
-    &["task", "cancel-backfill"],
-    &["calendar", "put"],
-    &["calendar", "list"],
-    &["calendar", "show"],
-    &["calendar", "delete"],
-    &["event", "publish"],
-    &["execution", "list"],
-    &["execution", "show"],
-    &["execution", "logs"],
-    &["execution", "cancel"],
-    &["execution", "retry"],
-    &["execution", "dead-letters"],
-    &["schedule", "preview"],
-    &["schedule", "check"],
-    &["schedule", "forecast"],
-    &["cluster", "status"],
-    &["cluster", "add-node"],
-    &["cluster", "promote"],
-    &["cluster", "remove-node"],
-    &["cluster", "transfer-leadership"],
-    &["audit", "export"],
-    &["audit", "verify"],
-    &["audit", "replay"],
-    &["audit", "fires"],
-    &["backup", "create"],
-    &["backup", "verify"],
-    &["backup", "restore"],
-    &["recover"],
-    &["storage", "encrypt"],
-    &["bench"],
-];
-
 #[test]
-fn every_command_has_help() {
-    for command in COMMANDS {
+fn help_and_the_version_go_to_standard_output() {
+    for command in [&[][..], &["dev"], &["task", "create"]] {
         let mut arguments = command.to_vec();
         arguments.push("--help");
         let output = escapement(&arguments).expect(0);

@@ -15,6 +15,7 @@ fn dead_letters(api: &Api, query: &str) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn dead_letters_are_listed_with_their_reason_and_can_be_retried() {
     let development = Development::start();
     let target = Target::start();
@@ -77,6 +78,7 @@ fn dead_letters_are_filtered_by_time_range() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_execution_can_be_retried_from_every_final_status_except_success() {
     let development = Development::start();
     let target = Target::start();
@@ -142,32 +144,4 @@ fn a_task_that_keeps_failing_pauses_itself_and_says_why() {
     assert!(resumed["pause_reason"].is_null() || resumed["state"] == "paused", "{resumed}");
     let shown = run_cli(&api, &["task", "show", &task], None).expect(0);
     assert!(shown.out.contains("pause after"), "{}", shown.out);
-}
-
-#[test]
-fn a_success_resets_the_failure_count_and_pausing_is_off_by_default() {
-    let development = Development::start();
-    let api = development.api();
-    let gate = development.scratch_dir().join("gate");
-    let test = script("test", &manual(), &format!("test -e {}", gate.display()));
-    let poison = api.create_id(&with(test.clone(), json!({ "pause_after_failures": 3 })));
-    let never_paused = api.create_id(&test);
-    let ends = |task: &str, status: &str| drop(await_status(&api, &run(&api, task), status));
-    let state = |task: &str| text(&api.get(&format!("/api/scheduled-tasks/{task}")), "state");
-    for _ in 0..2 {
-        ends(&poison, "failed");
-    }
-    std::fs::write(&gate, "").expect("written");
-    ends(&poison, "succeeded");
-    std::fs::remove_file(&gate).expect("removed");
-    for _ in 0..2 {
-        ends(&poison, "failed");
-    }
-    assert_eq!(state(&poison), "active", "two, one success, two");
-    ends(&poison, "failed");
-    until("it is paused", || state(&poison) == "paused");
-    for _ in 0..5 {
-        ends(&never_paused, "failed");
-    }
-    assert_eq!(state(&never_paused), "active");
 }

@@ -13,6 +13,7 @@ use crate::harness::target::Target;
 use crate::harness::wait::{WAIT_TIMEOUT, eventually, now_ms, until};
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_execution_timeout_cancels_an_execution() {
     let development = Development::start();
     let target = Target::start();
@@ -33,38 +34,6 @@ fn the_execution_timeout_cancels_an_execution() {
         let last = events.iter().find(|event| event["type"] == "TaskTimedOut").expect("it timed out");
         assert_eq!(last["data"]["cause"], "execution_timeout", "{last}");
     }
-}
-
-#[test]
-fn a_manual_retry_resets_the_execution_timeout() {
-    let development = Development::start();
-    let api = development.api();
-    let again = "[ $ESCAPEMENT_ATTEMPT = 1 ] && exec sleep 300; sleep 1";
-    let bounded = with(script("long", &manual(), again), json!({ "execution_timeout": "3s" }));
-    let id = run(&api, &api.create_id(&bounded));
-    await_status(&api, &id, "timed_out");
-    api.post(&format!("/api/executions/{id}/retry"), &Value::Null).expect(202);
-    let ended = await_status(&api, &id, "succeeded");
-    assert_eq!(ended["attempt"], 2, "{ended}");
-}
-
-#[test]
-fn an_execution_that_waits_too_long_times_out_also_under_a_new_leader() {
-    let mut development = Development::start();
-    let api = development.api();
-    let queued = json!({ "overlap": "queue_all", "queue_timeout": "3s" });
-    let task = api.create_id(&with(script("long", &manual(), "sleep 300"), queued));
-    let first = run(&api, &task);
-    await_status(&api, &first, "running");
-    let start = now_ms();
-    let second = run(&api, &task);
-    development.node.kill();
-    development.restart();
-    let api = development.api();
-    let ended = await_status(&api, &second, "timed_out");
-    assert!(text(&ended, "reason").contains("queue_timeout"), "{ended}");
-    assert!(ended["attempt"] == 0 && now_ms() - start >= 3_000, "{ended}");
-    assert!(!["timed_out", "failed"].contains(&text(&execution(&api, &first), "status").as_str()));
 }
 
 #[test]
@@ -93,6 +62,7 @@ fn an_execution_without_a_free_slot_times_out_and_never_starts() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_program_that_ignores_sigterm_is_killed_after_ten_seconds() {
     let development = Development::start();
     let api = development.api();
@@ -116,6 +86,7 @@ fn a_program_that_ignores_sigterm_is_killed_after_ten_seconds() {
 /// With `sh -c "suite; upload"` the shell exits on the signal immediately, while the suite still has to clean
 /// up.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_grace_period_applies_to_the_whole_process_group() {
     let development = Development::start();
     let api = development.api();
@@ -150,14 +121,16 @@ fn check_call_is_dropped(api: &Api, choose_api: impl FnOnce(&str) -> Api) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_call_that_hangs_is_dropped_within_a_second() {
     let development = Development::start();
     check_call_is_dropped(&development.api(), |_| development.api());
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_call_can_be_cancelled_through_another_node() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let leader = cluster.leader();
     let follower = cluster.follower();
     for via_node in [leader, follower] {

@@ -36,6 +36,7 @@ fn task_named(api: &Api, name: &str) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_demo_runs_its_examples_once_and_changes_no_existing_item() {
     let mut development = Development::start();
     let api = development.api();
@@ -91,6 +92,7 @@ fn the_demo_runs_its_examples_once_and_changes_no_existing_item() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_new_directory_gets_a_week_of_history() {
     let mut development = Development::start_as(|mut command| {
         command.arg("--demo");

@@ -94,6 +94,7 @@ fn a_second_process_on_the_same_data_is_refused() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_shuts_down_within_ten_seconds_and_hands_back_its_work() {
     let mut development = Development::start();
     let api = development.api();

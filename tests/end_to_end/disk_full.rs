@@ -6,21 +6,24 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use escapement_domain::record::Hash;
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Hosts, Settings};
-use crate::harness::definitions::{await_status, manual, noop, run, script, with};
+use crate::harness::definitions::{await_status, await_successes, manual, noop, run, script, with};
 use crate::harness::notice::skip;
-use crate::harness::program::{prefixed, run_cli};
+use crate::harness::program::prefixed;
 use crate::harness::runbook::follow_runbook;
 use crate::harness::wait::until;
-use crate::retention::{finished_segments, noise};
 
 const RUNBOOK: &str = "operations/disk-full.md";
 /// The reserve is a tenth of this.
-const DISK_BYTES: u64 = 48 << 20;
+const DISK_BYTES: u64 = 16 << 20;
 /// The space that is left on the full disk.
-const FREE_BYTES: u64 = 3 << 20;
+const FREE_BYTES: u64 = 1_280 << 10;
+/// Pruning this much leaves well over the 2 MiB at which the node resumes.
+const EVENT_BYTES: u64 = 2 << 20;
 
 /// A tmpfs in the mount namespace of a process of its own, so that it outlives a node's restart.
 #[derive(Debug)]
@@ -82,12 +85,20 @@ impl Hosts for SmallDisk {
     }
 }
 
+/// About 3 KB of text, different for each job.
+fn incompressible(job: usize) -> String {
+    (0..68).map(|part| BASE64_STANDARD.encode(Hash::of(format!("{job} {part}").as_bytes()).0)).collect()
+}
+
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     let Some(disk) = SmallDisk::mount().map(Arc::new) else {
         return skip("this machine does not allow mounting a tmpfs in a user namespace");
     };
-    let mut cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let variables = vec![("ESCAPEMENT__STORAGE__EVENT_FILE_BYTES", "65536")];
+    let mut cluster =
+        Cluster::start_with(1, Settings { hosts: Some(disk.clone()), variables, ..Settings::default() });
     let api = cluster.any();
     let nightly = api.create_id(&script("nightly", &manual(), "echo done"));
     await_status(&api, &run(&api, &nightly), "succeeded");
@@ -95,14 +106,13 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     let fields = json!({ "overlap": "allow", "parameters": { "text": { "type": "string" } } });
     let jobs = format!("/api/scheduled-tasks/{}/runs", api.create_id(&with(noop("job", &manual()), fields)));
     let mut started = 1;
-    // The newest event file always stays, so a second one must have begun.
-    while finished_segments(&disk.path("data")) == 0 || disk.bytes_in("events") < 11 << 20 {
-        let text = noise(started);
-        let runs: Vec<_> =
-            (0..64).map(|n| json!({ "parameters": { "text": text[n * 3_000..][..3_000] } })).collect();
+    while disk.bytes_in("events") < EVENT_BYTES {
+        let runs: Vec<_> = (started..started + 64)
+            .map(|job| json!({ "parameters": { "text": incompressible(job) } }))
+            .collect();
         api.post(&jobs, &json!({ "runs": runs })).expect(202);
         started += 64;
-        until("the jobs have ended", || api.get("/api/executions/status")["counts"]["succeeded"] == started);
+        await_successes(&api, started);
     }
     cluster.terminate(1);
     let before = ["store", "events", "output"].map(|directory| (directory, disk.bytes_in(directory)));
@@ -121,9 +131,6 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
             disk.bytes_in(directory) < bytes / 2
         });
     }
-    until("the warning is gone", || {
-        let status = run_cli(&api, &["cluster", "status"], None);
-        !(status.out + &status.err).contains("is full")
-    });
+    until("the warning is gone", || !cluster.status(1)["warnings"].to_string().contains("is full"));
     follow_runbook(RUNBOOK, "Check that work resumes", &mut cluster, &[]);
 }

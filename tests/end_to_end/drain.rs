@@ -53,13 +53,14 @@ fn steady(target: &Target) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_drained_node_finishes_its_attempts_and_accepts_none_until_it_is_undrained() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let target = Target::start();
     let node = cluster.follower();
     let api = cluster.api(cluster.leader());
     let beat = api.create_id(&steady(&target));
-    let slow = with(call("slow", &manual(), &target.url("/slow/8000")), json!({ "overlap": "allow" }));
+    let slow = with(call("slow", &manual(), &target.url("/held/0")), json!({ "overlap": "allow" }));
     let slow = api.create_id(&slow);
     until("the node has work", || starts_on(&api, &beat, node) > 0);
     let held = run_on(&api, &slow, node);
@@ -76,6 +77,7 @@ fn a_drained_node_finishes_its_attempts_and_accepts_none_until_it_is_undrained()
     // The drained state survives a leader change.
     run_cli(&api, &["cluster", "transfer-leadership", &node.to_string()], None).expect(0);
     await_count(&api, &beat, "succeeded", executions(&api, &beat).len() + 3);
+    target.release();
     let waited = run_cli(&api, &["cluster", "drain", &node.to_string(), "--wait"], None).expect(0);
     assert!(waited.err.contains("nothing runs on node"), "{waited:?}");
     let ended = await_status(&api, &held, "succeeded");
@@ -97,8 +99,9 @@ fn a_drained_node_finishes_its_attempts_and_accepts_none_until_it_is_undrained()
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_drained_node_is_drained_after_its_restart_too() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let target = Target::start();
     let node = cluster.follower();
     let api = cluster.api(cluster.leader());

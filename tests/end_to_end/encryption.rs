@@ -128,8 +128,9 @@ fn files_with_marker(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_master_key_of_a_cluster_is_changed_and_the_old_one_forgotten() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let target = Target::start();
     let tasks = plant(&cluster.any(), &target);
     let old = "o".repeat(40);
@@ -153,8 +154,9 @@ fn the_master_key_of_a_cluster_is_changed_and_the_old_one_forgotten() {
 
 /// Existing plaintext data stays readable, and new data is encrypted.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_cluster_gets_a_master_key_while_it_runs() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let target = Target::start();
     let key = fs::read_to_string(cluster.scratch_dir().join("master.key")).expect("readable");
     (1..=3).for_each(|id| cluster.kill(id));

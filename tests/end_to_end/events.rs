@@ -5,17 +5,19 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use std::thread;
 
+use escapement_domain::limits::LISTENERS_PER_COMMAND_MAX;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    all_executions, await_count, await_status, call, executions, manual, noop, run, script, with,
+    all_executions, await_count, await_status, await_successes, call, executions, manual, noop, run, script,
+    with,
 };
 use crate::harness::development::Development;
 use crate::harness::program::{command, run_cli};
 use crate::harness::target::Target;
-use crate::harness::wait::{eventually, until};
+use crate::harness::wait::eventually;
 
 fn finished(filter: Value) -> Value {
     json!({ "type": "event", "name": "build.finished", "filter": filter })
@@ -106,22 +108,6 @@ fn programs_and_external_workers_receive_event_inputs() {
     assert_eq!(lease()["payload"], payload, "a manual retry gets the same payload");
 }
 
-#[test]
-fn paused_and_finished_tasks_ignore_events() {
-    let development = Development::start();
-    let api = development.api();
-    let paused = api.create_id(&noop("paused", &finished(json!({}))));
-    let once = api.create_id(&with(noop("once", &finished(json!({}))), json!({ "max_runs": 1 })));
-    api.post(&format!("/api/scheduled-tasks/{paused}/pause"), &Value::Null).expect(200);
-    assert_eq!(publish(&api, &json!(1))["matched"], 1);
-    await_count(&api, &once, "succeeded", 1);
-    assert_eq!(api.get(&format!("/api/scheduled-tasks/{once}"))["state"], "finished");
-    assert_eq!(publish(&api, &json!(2))["matched"], 0);
-    api.post(&format!("/api/scheduled-tasks/{paused}/resume"), &Value::Null).expect(200);
-    assert_eq!(publish(&api, &json!(3))["matched"], 1);
-    await_count(&api, &paused, "succeeded", 1);
-}
-
 /// Publishes with an idempotency key, to a node that may be down.
 fn publish_keyed(api: &Api) -> std::io::Result<Reply> {
     let body = json!({ "name": "build.finished", "payload": { "n": 1 } }).to_string();
@@ -130,9 +116,10 @@ fn publish_keyed(api: &Api) -> std::io::Result<Reply> {
 
 /// There are more listeners than one command processes, and the leader dies while the event is in flight.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_event_whose_leader_dies_fires_each_task_once_when_it_is_published_again_under_its_key() {
-    const LISTENERS: usize = 1_300;
-    let mut cluster = Cluster::start(3);
+    const LISTENERS: usize = LISTENERS_PER_COMMAND_MAX + 50;
+    let mut cluster = Cluster::start_steady();
     let tasks: Vec<Value> =
         (0..LISTENERS).map(|n| noop(&format!("t{n}"), &finished(json!({ "/n": 1 })))).collect();
     cluster.any().post("/api/scheduled-tasks/bulk?atomic=true", &json!(tasks)).expect(200);
@@ -150,17 +137,17 @@ fn an_event_whose_leader_dies_fires_each_task_once_when_it_is_published_again_un
     if let Some(first) = first.ok().filter(|reply| reply.status == 202) {
         assert_eq!(first.json()["id"], again["id"], "the event is the same");
     }
-    until("every task has run", || {
-        all_executions(&api).iter().filter(|execution| execution["status"] == "succeeded").count()
-            >= LISTENERS
-    });
+    // A node that is still working through the burst may time out the linearizable requests below.
+    for id in cluster.running() {
+        await_successes(&cluster.api(id), LISTENERS);
+    }
     assert_eq!(publish_keyed(&api).expect("answered").json(), again);
     let all_started = all_executions(&api);
     let tasks: BTreeSet<String> = all_started.iter().map(|execution| text(execution, "task_id")).collect();
     assert_eq!((all_started.len(), tasks.len()), (LISTENERS, LISTENERS), "each task ran once");
     cluster.restart(leader);
     cluster.await_ready();
-    cluster.await_caught_up(leader);
+    await_successes(&cluster.api(leader), LISTENERS);
     assert_eq!(all_executions(&cluster.api(leader)).len(), LISTENERS);
 }
 

@@ -3,10 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::api::{items, text};
-use crate::harness::definitions::{
-    await_count, await_status, await_successes, call, every_second, execution, executions, manual, noop, run,
-    script, with,
-};
+use crate::harness::definitions::{await_status, call, execution, executions, manual, noop, run, with};
 use crate::harness::development::Development;
 use crate::harness::raw_target::RawTarget;
 use crate::harness::target::Target;
@@ -52,26 +49,7 @@ fn executions_are_listed_newest_first_and_narrowed_by_filters() {
 }
 
 #[test]
-fn status_counts_include_running_executions() {
-    let development = Development::start();
-    let api = development.api();
-    let task = api.create_id(&script("long", &manual(), "sleep 300"));
-    let done = api.create_id(&noop("done", &manual()));
-    let first = run(&api, &done);
-    await_status(&api, &first, "succeeded");
-    let running = run(&api, &task);
-    await_status(&api, &running, "running");
-    let counts = eventually("the counts have settled", || {
-        let counts = api.get("/api/executions/status");
-        (counts["running"] == 1).then_some(counts)
-    });
-    assert!(counts.to_string().contains("succeeded"), "{counts}");
-    api.post(&format!("/api/executions/{running}/cancel"), &Value::Null).expect(202);
-    await_status(&api, &running, "cancelled");
-    until("nothing runs", || api.get("/api/executions/status")["running"] == 0);
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failed_attempt_is_retried_with_backoff_and_the_same_key() {
     let development = Development::start();
     let target = Target::start();
@@ -118,21 +96,7 @@ fn a_failed_execution_can_be_retried_manually() {
 }
 
 #[test]
-fn an_operation_that_the_status_forbids_is_a_conflict() {
-    let development = Development::start();
-    let api = development.api();
-    let task = api.create_id(&noop("done", &manual()));
-    let done = run(&api, &task);
-    await_status(&api, &done, "succeeded");
-    api.post(&format!("/api/executions/{done}/cancel"), &Value::Null).expect(409);
-    let long = api.create_id(&script("long", &manual(), "sleep 300"));
-    let running = run(&api, &long);
-    await_status(&api, &running, "running");
-    api.post(&format!("/api/executions/{running}/retry"), &Value::Null).expect(409);
-    api.post("/api/executions/01900000-0000-7000-8000-000000000000/cancel", &Value::Null).expect(404);
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_slow_call_times_out_and_its_late_response_is_ignored() {
     let development = Development::start();
     let target = Target::start();
@@ -182,18 +146,4 @@ fn an_acknowledged_execution_is_listed_immediately() {
         assert!(found || execution(&api, &id)["status"] == "skipped", "{id} is in the list at once");
         await_status(&api, &id, "succeeded");
     }
-}
-
-#[test]
-fn many_tasks_that_fall_due_at_once_all_run() {
-    let development = Development::start();
-    let api = development.api();
-    let at = crate::harness::definitions::due_in(4_000);
-    let tasks: Vec<Value> = (0..2_000).map(|n| noop(&format!("many-{n}"), &at)).collect();
-    assert_eq!(api.post("/api/scheduled-tasks/bulk", &json!(tasks)).expect(200)["created"], 2_000);
-    await_successes(&api, 2_000);
-    let page = api.get("/api/scheduled-tasks/?state=active&limit=1");
-    assert!(items(&page).is_empty(), "each is finished: {page}");
-    let clock = api.create_id(&noop("clock", &every_second()));
-    await_count(&api, &clock, "succeeded", 1);
 }

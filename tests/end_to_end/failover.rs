@@ -33,8 +33,9 @@ fn check_calls(calls: &[Call]) -> BTreeMap<String, Vec<Call>> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_follower_serves_reads_and_forwards_writes() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let leader = cluster.leader();
     let follower = cluster.follower();
     let api = cluster.api(follower);
@@ -63,6 +64,7 @@ fn a_follower_serves_reads_and_forwards_writes() {
 /// 500 slow tasks fall due 20 ms apart. The leader is killed after a third of them, while it runs some
 /// attempts.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_leader_dies_while_500_tasks_fall_due_and_each_fires_once() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -144,11 +146,13 @@ fn check_handover(leader_dies: bool) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn attempts_of_a_dead_follower_restart_elsewhere_within_five_seconds() {
     check_handover(false);
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn attempts_of_a_dead_leader_restart_elsewhere_within_five_seconds() {
     check_handover(true);
 }
@@ -168,7 +172,7 @@ fn check_lost(end: impl FnOnce(&mut Cluster, u64), reason: &str, cause: &str) {
     until("the call has reached the target", || target.calls().len() == 1);
     let victim = worker_of(&execution(&api, &id)).expect("a node");
     end(&mut cluster, victim);
-    let api = cluster.any();
+    let api = cluster.api(cluster.leader());
     let lost = await_status(&api, &id, "lost");
     assert!(text(&lost, "reason").contains(reason), "{lost}");
     assert_eq!(target.calls().len(), 1);
@@ -178,17 +182,20 @@ fn check_lost(end: impl FnOnce(&mut Cluster, u64), reason: &str, cause: &str) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_at_most_once_attempt_is_lost_with_its_node_and_not_retried() {
     check_lost(Cluster::kill, "worker was lost", "worker_lost");
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_at_most_once_attempt_unfinished_at_shutdown_is_lost_and_not_retried() {
     let stop = |cluster: &mut Cluster, node| assert_eq!(cluster.terminate(node), Some(0));
     check_lost(stop, "stopped before finishing it", "handed_back");
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_program_whose_node_dies_ends_with_it_and_runs_elsewhere_under_a_higher_token() {
     let mut cluster = Cluster::start(3);
     let api = cluster.any();
@@ -223,8 +230,9 @@ fn a_program_whose_node_dies_ends_with_it_and_runs_elsewhere_under_a_higher_toke
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn leadership_transfer_does_not_interrupt_tasks() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let old = cluster.leader();
     let api = cluster.any();
     let task = api.create_id(&with(noop("beat", &every_second()), json!({ "overlap": "allow" })));
@@ -243,17 +251,24 @@ fn leadership_transfer_does_not_interrupt_tasks() {
 pub(crate) fn assert_fires_every_second(api: &Api, task: &str) {
     let before = executions(api, task).len();
     await_count(api, task, "succeeded", before + 2);
+    assert_fired_every_second(api, task);
+}
+
+/// The same for the executions so far.
+#[track_caller]
+pub(crate) fn assert_fired_every_second(api: &Api, task: &str) {
     let beats = executions(api, task);
     let mut instants: Vec<i64> = beats.iter().map(|beat| millis(&beat["scheduled_at"])).collect();
     instants.sort_unstable();
     assert!(instants.windows(2).all(|pair| pair[1] - pair[0] == 1_000), "{instants:?}");
-    for beat in &beats {
+    for beat in beats.iter().filter(|beat| beat["status"] != "succeeded") {
         await_status(api, &text(beat, "id"), "succeeded");
     }
 }
 
 /// A frozen leader does not know that it was replaced.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_frozen_leader_is_replaced_and_does_no_harm_when_it_wakes() {
     let cluster = Cluster::start(3);
     let target = Target::start();
@@ -280,6 +295,7 @@ fn a_frozen_leader_is_replaced_and_does_no_harm_when_it_wakes() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_without_quorum_is_unavailable_until_the_quorum_returns() {
     let mut cluster = Cluster::start(3);
     let alone = cluster.leader();
@@ -302,6 +318,7 @@ fn a_node_without_quorum_is_unavailable_until_the_quorum_returns() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_leader_transfers_leadership_before_it_shuts_down() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();

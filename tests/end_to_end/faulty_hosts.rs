@@ -29,6 +29,7 @@ pub(crate) fn await_message(receiver: &Target, event: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_copy_of_a_running_agent_is_refused_and_reported() {
     let (cluster, api, agents) = fleet(1);
     let (receiver, job, copy) = (notified(&api), CountingJob::new(), cluster.scratch_dir().join("copy"));
@@ -80,6 +81,7 @@ fn a_host_that_cannot_write_gets_no_work_until_it_can() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_dead_host_holds_up_no_other_and_its_attempt_can_be_ended() {
     let (_cluster, api, mut agents) = fleet(2);
     let job = CountingJob::new();
@@ -105,6 +107,7 @@ fn a_dead_host_holds_up_no_other_and_its_attempt_can_be_ended() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_dead_host_holds_up_a_workflow_in_batches_only_for_lost_after() {
     let (_cluster, api, mut agents) = fleet(2);
     let job = CountingJob::new();

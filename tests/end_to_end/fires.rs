@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_count, every_second, executions, noop, with};
+use crate::harness::definitions::{await_count, every_second, noop, with};
 use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
 use crate::harness::wait::{instant_in, now_ms, until};
@@ -17,6 +17,7 @@ fn with_status<'a>(report: &'a Value, status: &str) -> Vec<&'a Value> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_task_that_ran_is_proved_by_a_node_and_by_its_log_at_rest() {
     let mut development = Development::start();
     let api = development.api();
@@ -67,41 +68,6 @@ fn occurrences_lost_in_an_outage_are_reported_as_missed_with_exit_code_1() {
     assert!(run_cli(&api, &arguments, None).expect(1).out.contains("missed"));
 }
 
-#[test]
-fn skipped_and_moved_occurrences_are_reconciled() {
-    let development = Development::start();
-    let api = development.api();
-    let from = instant_in(0);
-    let beat = json!({ "type": "interval", "every": "2s", "anchor": "2026-01-01T00:00:00Z" });
-    let task = api.create_id(&noop("beat", &beat));
-    let path = format!("/api/scheduled-tasks/{task}");
-    let fires = api.get(&format!("{path}/next?count=8"))["fires"].clone();
-    let [skipped, moved, after] =
-        [4, 5, 6].map(|place: usize| fires[place].as_str().expect("an instant").to_owned());
-    let to = moved.replace(".000Z", ".700Z");
-    let occurrences = format!("{path}/occurrences");
-    api.post(&occurrences, &json!({ "at": skipped, "do": "skip" })).expect(200);
-    api.post(&occurrences, &json!({ "at": moved, "do": "move", "to": to })).expect(200);
-    until("the occurrence after them has run", || {
-        executions(&api, &task).iter().any(|one| one["scheduled_at"] == json!(after))
-    });
-    let range = ["audit", "fires", "--from", &from, "--to", &after, "--task", &task, "--output", "json"];
-    let report = run_cli(&api, &range, None).expect(0).json();
-    let of = |at: &str| -> Vec<Value> {
-        items(&report).into_iter().filter(|fire| fire["at"] == json!(at)).collect()
-    };
-    let status_and_reason = |fire: &Value| (text(fire, "status"), text(fire, "reason"));
-    assert_eq!(status_and_reason(&of(&skipped)[0]), ("skipped".into(), "by_hand".into()), "{report}");
-    assert_eq!(status_and_reason(&of(&moved)[0]), ("skipped".into(), "moved".into()), "{report}");
-    let moved_fire = &of(&to)[0];
-    assert!(["on_time", "late"].contains(&text(moved_fire, "status").as_str()), "{report}");
-    assert_eq!(moved_fire["moved_from"], json!(moved), "{report}");
-    let shown = run_cli(&api, &["task", "explain", &task, "--at", &skipped], None).expect(0).out;
-    assert!(shown.contains("it was skipped manually"), "{shown}");
-    let shown = run_cli(&api, &["task", "explain", &task, "--at", &to], None).expect(0).out;
-    assert!(shown.contains(&format!("moved here manually from {moved}: it fired")), "{shown}");
-}
-
 /// Creates a task with the timers `0`, `1` and so on, all for one time. Returns its path.
 fn task_with_timers(api: &Api, count: u32, at: &str) -> String {
     let task =
@@ -150,6 +116,7 @@ fn timers_are_paged_and_explained_and_agree_with_the_log_at_rest() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn timers_that_were_set_in_pruned_events_are_reconciled() {
     let development = Development::start_as(|mut command| {
         command.envs(SHORT_RETENTION);

@@ -27,6 +27,7 @@ fn fails_fast(api: &Api, line: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn without_quorum_commands_name_the_missing_nodes() {
     let mut cluster = Cluster::start(3);
     cluster.make_leader(3);
@@ -52,6 +53,7 @@ fn a_command_outlasts_an_election() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_that_removed_itself_reports_it_to_every_command() {
     let cluster = Cluster::start(3);
     let api = cluster.api(1);
@@ -66,6 +68,7 @@ fn a_node_that_removed_itself_reports_it_to_every_command() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_removed_node_reports_its_removal_under_a_new_leader_and_after_a_restart() {
     let mut cluster = Cluster::start(3);
     cluster.make_leader(2);

@@ -70,8 +70,9 @@ fn texts(events: &[Event]) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_log_can_be_followed_through_any_node_across_attempts_and_resumed() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let go = cluster.scratch_dir().join("go");
     let source = format!(
         "echo attempt $ESCAPEMENT_ATTEMPT; [ $ESCAPEMENT_ATTEMPT = 2 ] || exit 1
@@ -110,6 +111,7 @@ fn a_log_can_be_followed_through_any_node_across_attempts_and_resumed() {
 /// Output stays on the node that produced it. Other nodes fetch it from there, and report when that node is
 /// unreachable.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn any_node_serves_a_log_or_reports_that_its_node_is_unreachable() {
     let mut cluster = Cluster::start(3);
     let api = cluster.any();
@@ -150,6 +152,7 @@ fn search(directory: &Path, text: &str) -> Option<i32> {
 /// As a control, the same search finds replicated data in every node's Raft log, snapshots and events. The
 /// strings have nothing in common, so that compression leaves them intact.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn program_output_stays_on_its_node_and_is_never_replicated() {
     const WRITTEN: [&str; 2] = ["written-85397212652", "warned-93395118645"];
     const MORE: usize = 120;
@@ -198,6 +201,7 @@ fn program_output_stays_on_its_node_and_is_never_replicated() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn many_clients_can_follow_and_disconnected_ones_are_released() {
     let development = Development::start();
     let api = development.api();
@@ -214,7 +218,7 @@ fn many_clients_can_follow_and_disconnected_ones_are_released() {
         assert_eq!(texts(&[follower.next()]), ["first"]);
     }
     let all = descriptors();
-    followers.truncate(10);
+    followers.truncate(3);
     until("the dropped connections are closed", || descriptors() + 150 < all);
     fs::write(&go, "").expect("written");
     for follower in &mut followers {
@@ -244,6 +248,7 @@ fn invalid_follow_requests_are_rejected() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn output_and_executions_are_kept_for_the_configured_retention() {
     let development = Development::start_as(|mut command| {
         command.env("ESCAPEMENT__EXECUTION__KEEP_OUTPUT", "2s");

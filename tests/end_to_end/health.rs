@@ -29,6 +29,7 @@ fn assert_no_leader_is_reported(cluster: &Cluster, id: u64) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_leader_is_not_reported_while_it_has_no_quorum() {
     let mut cluster = Cluster::start(5);
     let leader = cluster.leader();
@@ -45,6 +46,7 @@ fn a_leader_is_not_reported_while_it_has_no_quorum() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_last_follower_does_not_report_a_dead_leader() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();

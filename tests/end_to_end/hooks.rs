@@ -29,8 +29,9 @@ fn from_github(api: &Api, path: &str, event: &str, id: &str, body: &str) -> Repl
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_delivery_is_published_once_across_nodes_restarts_and_key_rotation() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let api = cluster.api(1);
     let task = api.create_id(&noop(
         "release",

@@ -178,6 +178,7 @@ fn programs_of_another_user_die_with_their_node() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_process_limit_is_enforced() {
     let Some(development) = with_user("61237:61237") else { return };
     let api = development.api();
@@ -254,6 +255,7 @@ fn path_exists(path: &Path) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_working_directory_is_removed_however_the_attempt_ends() {
     let mut development = Development::start();
     unprivileged(&mut development);
@@ -349,6 +351,7 @@ fn a_program_inherits_no_variables_or_descriptors_from_the_node() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn memory_cpu_time_and_open_file_limits_are_enforced() {
     let development = Development::start();
     let api = development.api();

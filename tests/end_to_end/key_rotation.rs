@@ -59,8 +59,9 @@ fn warnings(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn secrets_and_channels_of_all_tenants_survive_the_removal_of_the_old_key() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let target = Target::start();
     let api = cluster.api(1);
     let globex = api.with_token(&cluster.mint("gil", "globex", &["admin"]));
@@ -121,6 +122,7 @@ fn secrets_and_channels_of_all_tenants_survive_the_removal_of_the_old_key() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_channel_whose_key_is_missing_is_reported_and_loses_no_message() {
     let mut cluster = Cluster::start(1);
     let target = Target::start();

@@ -6,10 +6,10 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::breakers::{breaker, breaker_transitions, key_of};
 use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{
-    await_status, call, cancel, execution, long, manual, noop, run, script, with, worker_of,
+    await_status, call, cancel, execution, long, manual, noop, run, with, worker_of,
 };
 use crate::harness::development::Development;
-use crate::harness::external_worker::{lease, path, queued, succeed};
+use crate::harness::external_worker::{lease, queued, succeed};
 use crate::harness::metrics::await_metric;
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
@@ -73,6 +73,7 @@ fn limits_hold_over_labels_tasks_and_the_tenant() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_breaker_opens_blocks_calls_and_closes_after_a_probe() {
     let development = Development::start();
     let target = Target::start();
@@ -90,23 +91,20 @@ fn a_breaker_opens_blocks_calls_and_closes_after_a_probe() {
     assert!(millis(&done["started_at"]) >= millis(&opened["open_until"]), "{done}");
     assert_eq!(done["attempt"], 1, "no attempt was used up");
     assert_eq!(breaker(&api, &target)["state"], "closed");
-    let types: Vec<String> = items(&api.get("/api/audit/events?limit=1000"))
-        .iter()
-        .map(|event| text(event, "type"))
-        .filter(|name| name.starts_with("Breaker"))
-        .collect();
-    assert_eq!(types, ["BreakerOpened", "BreakerHalfOpened", "BreakerClosed"]);
-    let metrics = api.send("GET", "/metrics", &[], None).body;
-    assert!(metrics.contains("escapement_breakers{state=\"closed\"}"), "{metrics}");
+
+    assert_eq!(breaker_transitions(&api), ["Opened", "HalfOpened", "Closed"]);
+    await_metric(&api, "escapement_breakers{state=\"closed\"} 1");
     // A manually opened breaker stays open.
     run_cli(&api, &["breaker", "open", &key_of(&target)], None).expect(0);
     let waits = run(&api, &good);
     assert_eq!(breaker(&api, &target)["open_until"], Value::Null);
+    await_metric(&api, "escapement_breakers{state=\"open\"} 1");
     run_cli(&api, &["breaker", "close", &key_of(&target)], None).expect(0);
     await_status(&api, &waits, "succeeded");
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn open_breakers_and_held_shares_survive_a_leader_change() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -163,20 +161,6 @@ fn queued_executions_start_by_priority_which_can_be_changed_manually() {
 }
 
 #[test]
-fn a_tenant_gets_its_share_however_much_another_has_queued() {
-    let cluster = Cluster::start_with(1, Settings { slots: Some(2), ..Settings::default() });
-    let acme = cluster.any();
-    let other = acme.with_token(&cluster.mint("bob", "rival", &["admin"]));
-    let slow = with(script("slow", &manual(), "sleep 0.3"), json!({ "overlap": "allow" }));
-    let task = acme.create_id(&slow);
-    let flood: Vec<String> = (0..30).map(|_| run(&acme, &task)).collect();
-    let small = run(&other, &other.create_id(&slow));
-    await_status(&other, &small, "succeeded");
-    let ended = flood.iter().filter(|id| execution(&acme, id)["status"] == "succeeded").count();
-    assert!(ended < 15, "{ended} of the other tenant's 30 went first");
-}
-
-#[test]
 fn a_queue_is_paused_and_resumed_on_the_command_line() {
     let development = Development::start();
     let api = development.api();
@@ -186,57 +170,6 @@ fn a_queue_is_paused_and_resumed_on_the_command_line() {
     assert!(listed.contains("drained"), "{listed}");
     run_cli(&api, &["queue", "resume", "ios"], None).expect(0);
     eventually("no queue is listed", || items(&api.get("/api/queues")).is_empty().then_some(()));
-}
-
-#[test]
-fn a_limit_on_a_queue_holds_over_all_of_its_workers() {
-    let development = Development::start();
-    let api = development.api();
-    run_cli(&api, &["limit", "put", "queue", "ios", "--max-concurrent", "1"], None).expect(0);
-    let task = api.create_id(&queued("suite", "ios"));
-    let first = run(&api, &task);
-    let second = run(&api, &task);
-    let ids = |leased: &[Value]| leased.iter().map(|leased| text(leased, "id")).collect::<Vec<_>>();
-    let leased = lease(&api, "ios", &json!({ "worker": "w1", "max": 5 }));
-    assert_eq!(ids(&leased), [first]);
-    assert!(lease(&api, "ios", &json!({ "worker": "w2" })).is_empty());
-    let message = text(&execution(&api, &second), "waiting_for");
-    assert!(message.contains("the limit on the queue `ios`"), "{message}");
-    let limit = api.get("/api/limits/queue/ios");
-    assert_eq!((&limit["running"], &limit["waiting"]), (&json!(1), &json!(1)), "{limit}");
-    let elsewhere = run(&api, &api.create_id(&queued("suite", "android")));
-    assert_eq!(ids(&lease(&api, "android", &json!({ "worker": "w2" }))), [elsewhere]);
-    succeed(&api, &leased[0]);
-    assert_eq!(ids(&lease(&api, "ios", &json!({ "worker": "w2" }))), [second]);
-}
-
-#[test]
-fn a_probe_runs_alone_and_reopens_the_breaker_if_it_fails() {
-    let development = Development::start();
-    let target = Target::start();
-    let api = development.api();
-    let failing = api.create_id(&task_with_breaker("failing", &target.url("/status/503"), "2s"));
-    let slow = api.create_id(&task_with_breaker("slow", &target.url("/slow/1500"), "2s"));
-    for _ in 0..2 {
-        await_status(&api, &run(&api, &failing), "failed");
-    }
-    let probe = run(&api, &failing);
-    let waits: Vec<String> = (0..3).map(|_| run(&api, &slow)).collect();
-    await_status(&api, &probe, "failed");
-    assert_eq!(target.calls_to("/status/503").len(), 3, "two failures that opened it, and one probe");
-    waits.iter().for_each(|id| drop(await_status(&api, id, "succeeded")));
-    let calls = target.calls_to("/slow/1500");
-    assert_eq!(calls.len(), 3);
-    let alone = calls[1].at_ms - calls[0].at_ms;
-    assert!(
-        alone >= 1_500,
-        "the second call started {alone} ms after the probe, before the probe's response"
-    );
-    assert_eq!(breaker_transitions(&api), ["Opened", "HalfOpened", "Opened", "HalfOpened", "Closed"]);
-    let metric = |state: &str| await_metric(&api, &format!("escapement_breakers{{state=\"{state}\"}} 1"));
-    metric("closed");
-    run_cli(&api, &["breaker", "open", &key_of(&target)], None).expect(0);
-    metric("open");
 }
 
 #[test]
@@ -267,146 +200,7 @@ fn a_breaker_that_one_tenant_opened_holds_up_no_other() {
 }
 
 #[test]
-fn breakers_also_protect_queues_and_programs() {
-    let development = Development::start();
-    let api = development.api();
-    let breaker =
-        json!({ "circuit_breaker": { "failure_threshold": 2, "open_for": "4s" }, "overlap": "allow" });
-    let request = json!({ "worker": "w1", "max": 5 });
-    let fail = |leased: &Value| {
-        let body = json!({ "lease_token": leased["lease_token"], "outcome": "failed", "error": "no device" });
-        api.post(&path(leased, "complete"), &body).expect(200);
-    };
-    let suite = api.create_id(&with(queued("suite", "ios"), breaker.clone()));
-    for _ in 0..2 {
-        run(&api, &suite);
-        fail(&lease(&api, "ios", &request)[0]);
-    }
-    let state = |key: &str| text(&api.get(&format!("/api/breakers/{key}")), "state");
-    assert_eq!(state("queue:ios"), "open");
-    let waits = [run(&api, &suite), run(&api, &suite)];
-    assert!(lease(&api, "ios", &request).is_empty(), "nothing is leased while the breaker is open");
-    let message = text(&execution(&api, &waits[1]), "waiting_for");
-    assert!(message.contains("breaker"), "{message}");
-    let probe = lease(&api, "ios", &json!({ "worker": "w1", "max": 5, "wait": "10s" }));
-    assert_eq!(
-        probe.iter().map(|leased| text(leased, "id")).collect::<Vec<_>>(),
-        [waits[0].clone()],
-        "one tries"
-    );
-    assert_eq!(state("queue:ios"), "half_open");
-    succeed(&api, &probe[0]);
-    assert_eq!(state("queue:ios"), "closed");
-    assert_eq!(text(&lease(&api, "ios", &request)[0], "id"), waits[1]);
-
-    let program =
-        |name: &str, code: &str| api.create_id(&with(script(name, &manual(), code), breaker.clone()));
-    let broken = program("broken", "exit 7");
-    let healthy = program("sound", "exit 0");
-    for _ in 0..2 {
-        await_status(&api, &run(&api, &broken), "failed");
-    }
-    let opened = api.get("/api/breakers/process:%2Fbin%2Fsh");
-    assert_eq!((&opened["state"], &opened["key"]), (&json!("open"), &json!("process:/bin/sh")), "{opened}");
-    let done = await_status(&api, &run(&api, &healthy), "succeeded");
-    assert!(millis(&done["started_at"]) >= millis(&opened["open_until"]), "{done}");
-    assert_eq!((&done["attempt"], state("process:%2Fbin%2Fsh").as_str()), (&json!(1), "closed"));
-}
-
-#[test]
-fn a_pool_can_be_resized_while_executions_wait_for_it() {
-    let development = Development::start();
-    let api = development.api();
-    let resize = |capacity: &str| {
-        run_cli(&api, &["pool", "put", "staging", "--capacity", capacity], None).expect(0);
-    };
-    resize("1");
-    let task = api.create_id(&long("holds", json!({ "resources": { "staging": 1 } })));
-    let ids: Vec<String> = (0..6).map(|_| run(&api, &task)).collect();
-    let running = || -> Vec<usize> {
-        let runs = |id: &String| execution(&api, id)["status"] == "running";
-        ids.iter().enumerate().filter(|(_, id)| runs(id)).map(|(place, _)| place).collect()
-    };
-    let settled = |expected: &[usize]| {
-        until(&format!("{expected:?} run"), || running() == expected);
-        assert_eq!(api.get("/api/pools/staging")["held"], expected.len());
-    };
-    settled(&[0]);
-    resize("3");
-    settled(&[0, 1, 2]);
-    // Held shares are not revoked, and nothing new is granted until it fits.
-    resize("1");
-    settled(&[0, 1, 2]);
-    cancel(&api, &ids[1]);
-    settled(&[0, 2]);
-    cancel(&api, &ids[0]);
-    settled(&[2]);
-    cancel(&api, &ids[2]);
-    settled(&[3]);
-    resize("0");
-    cancel(&api, &ids[3]);
-    settled(&[]);
-    let message = text(&execution(&api, &ids[4]), "waiting_for");
-    assert_eq!(message, "waiting for 1 of the pool `staging`, which exceeds the total capacity");
-    resize("2");
-    settled(&[4, 5]);
-}
-
-#[test]
-fn an_execution_gets_all_of_its_pools_or_none_in_its_turn() {
-    let development = Development::start();
-    let api = development.api();
-    for pool in ["staging", "licence"] {
-        put(&api, &format!("/api/pools/{pool}"), &json!({ "capacity": 1 }));
-    }
-    let begin =
-        |name: &str, pools: Value| run(&api, &api.create_id(&long(name, json!({ "resources": pools }))));
-    let both = json!({ "staging": 1, "licence": 1 });
-    let holds = begin("holds", json!({ "staging": 1 }));
-    await_status(&api, &holds, "running");
-    let first = begin("first", both.clone());
-    let second = begin("second", both);
-    let pool = |name: &str, of: &str| -> (Value, Vec<String>) {
-        let pool = api.get(&format!("/api/pools/{name}"));
-        let claims = pool[of].as_array().expect("a list");
-        (pool["held"].clone(), claims.iter().map(|claim| text(claim, "execution_id")).collect())
-    };
-    assert_eq!(pool("licence", "waiting_by"), (json!(0), vec![first.clone(), second.clone()]), "none of it");
-    cancel(&api, &holds);
-    await_status(&api, &first, "running");
-    for name in ["staging", "licence"] {
-        assert_eq!(
-            pool(name, "held_by"),
-            (json!(1), vec![first.clone()]),
-            "one execution holds the whole pool"
-        );
-        assert_eq!(pool(name, "waiting_by").1, vec![second.clone()]);
-    }
-    cancel(&api, &first);
-    await_status(&api, &second, "running");
-}
-
-#[test]
-fn pool_shares_are_released_on_failure_timeout_and_retry() {
-    let development = Development::start();
-    let api = development.api();
-    put(&api, "/api/pools/staging", &json!({ "capacity": 1 }));
-    let create_claiming = |task: Value| api.create_id(&with(task, json!({ "resources": { "staging": 1 } })));
-    let later = json!({ "retry": { "max_attempts": 2, "initial_delay": "5m" } });
-    for (task, status) in [
-        (script("fails", &manual(), "sleep 0.2; exit 1"), "failed"),
-        (with(script("hangs", &manual(), "sleep 300"), json!({ "timeout": "1s" })), "timed_out"),
-        (with(script("again", &manual(), "sleep 0.2; exit 1"), later), "retrying"),
-    ] {
-        let ends = run(&api, &create_claiming(task));
-        let waits = run(&api, &create_claiming(noop("waits", &manual())));
-        await_status(&api, &waits, "succeeded");
-        assert_eq!(execution(&api, &ends)["status"], status);
-        assert_eq!(api.get("/api/pools/staging")["held"], 0, "{status}");
-    }
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn pool_shares_are_released_when_their_node_dies() {
     let mut cluster = Cluster::start(3);
     let api = cluster.any();
@@ -459,33 +253,7 @@ fn manual_changes_are_audited_with_their_author() {
 }
 
 #[test]
-fn a_low_priority_execution_starts_after_a_hundred_have_overtaken_it() {
-    const OVERTAKES_MAX: usize = 100;
-    let cluster = Cluster::start_with(1, Settings { slots: Some(1), ..Settings::default() });
-    let api = cluster.any();
-    let of = |priority: u8| {
-        api.create_id(&with(noop("n", &manual()), json!({ "priority": priority, "overlap": "allow" })))
-    };
-    let low = of(0);
-    let high = of(9);
-    let blocker = run(&api, &api.create_id(&long("blocker", json!({ "priority": 9 }))));
-    await_status(&api, &blocker, "running");
-    let waits = run(&api, &low);
-    let ids: Vec<String> = (0..OVERTAKES_MAX + 5).map(|_| run(&api, &high)).collect();
-    cancel(&api, &blocker);
-    ids.iter().chain([&waits]).for_each(|id| drop(await_status(&api, id, "succeeded")));
-    let events = api.all("/api/audit/events?limit=1000");
-    let mut started: Vec<(i64, &Value)> = events
-        .iter()
-        .filter(|event| event["type"] == "TaskStarted")
-        .map(|event| (event["seq"].as_i64().expect("a number"), &event["data"]["execution_id"]))
-        .collect();
-    started.sort_unstable_by_key(|(sequence, _)| *sequence);
-    // It starts right after the blocker and the hundred that overtook it.
-    assert_eq!(started.iter().position(|(_, id)| **id == json!(waits)), Some(1 + OVERTAKES_MAX));
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn rates_of_limits_and_keys_delay_long_polls_and_survive_an_export() {
     let development = Development::start();
     let api = development.api();

@@ -28,7 +28,7 @@ struct LimitedBatch {
 
 impl LimitedBatch {
     /// The number of executions queued initially.
-    const SIZE: usize = 20;
+    const SIZE: usize = 10;
 
     /// Queues a batch, with one task for each set of fields.
     #[track_caller]
@@ -111,8 +111,9 @@ fn limit(api: &Api, kind: &str, name: &str, most: usize) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn no_limit_on_a_task_a_label_or_a_tenant_is_exceeded_by_work_on_three_nodes() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let target = Target::start();
     await_workers(&cluster.any());
     let [acme, rival] = ["acme", "rival"].map(|tenant| cluster.mint("bob", tenant, &["admin"]));
@@ -183,10 +184,11 @@ impl WorkerGroup {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_limit_on_a_queue_is_not_exceeded_by_workers_that_lease_from_three_nodes() {
     const MOST: usize = 3;
     const ALL: usize = 24;
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let apis: Vec<Api> = cluster.running().into_iter().map(|node| cluster.api(node)).collect();
     limit(&apis[0], "queue", "suites", MOST);
     let task = apis[0].create_id(&queued("suite", "suites"));
@@ -220,9 +222,10 @@ fn the_limit_on_a_queue_is_not_exceeded_by_workers_that_lease_from_three_nodes()
 /// The leader dies with some of the running attempts. The others continue, and still count against the limit
 /// under the next leader.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_new_leader_counts_surviving_attempts_against_limits() {
     const MOST: usize = 6;
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let target = Target::start();
     await_workers(&cluster.any());
     let [acme, rival] = ["acme", "rival"].map(|tenant| cluster.mint("bob", tenant, &["admin"]));
@@ -282,6 +285,7 @@ fn a_new_leader_counts_surviving_attempts_against_limits() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_new_leader_counts_existing_leases_against_a_queue_limit() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();

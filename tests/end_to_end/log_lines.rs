@@ -17,8 +17,9 @@ fn lines_with(cluster: &Cluster, text: &str) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failed_execution_is_logged_once_and_without_its_output() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_steady();
     let api = cluster.any();
     api.send("PUT", "/api/secrets/db", &[], Some(r#"{"value": "hunter2-secret"}"#));
     let mut task = script("nightly \"backup\"", &manual(), "echo private $DB >&2; exit 3");
@@ -43,6 +44,7 @@ fn a_failed_execution_is_logged_once_and_without_its_output() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn failures_beyond_the_rate_limit_are_counted() {
     let mut cluster = Cluster::start(1);
     let api = cluster.any();
@@ -58,6 +60,7 @@ fn failures_beyond_the_rate_limit_are_counted() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failover_and_a_lost_quorum_are_logged() {
     let mut cluster = Cluster::start(3);
     let await_line = |cluster: &Cluster, node: u64, text: &str| {

@@ -70,6 +70,7 @@ fn base64_of_a_secret_is_masked_at_every_alignment_and_wrapping() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_secret_is_masked_as_real_programs_escape_it() {
     let development = Development::start();
     let api = development.api();
@@ -148,8 +149,9 @@ fn a_secret_is_masked_where_a_response_is_truncated() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_progress_message_is_masked_whichever_node_receives_it() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     let target = Target::start();
     let api = cluster.any();
     put(&api, "pw", PASSWORD);
@@ -182,6 +184,7 @@ fn decoded_by_python(expression: &str, body: &str) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_receiver_decodes_the_exact_value_from_a_body() {
     if !is_installed("python3") {
         return;

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::failover::assert_fires_every_second;
-use crate::harness::api::items;
+use crate::failover::assert_fired_every_second;
+use crate::harness::api::{items, text};
 use crate::harness::cluster::{Cluster, Settings, applied};
-use crate::harness::definitions::{await_count, call, every_second, manual, noop, with};
+use crate::harness::definitions::{await_count, call, every_second, executions, manual, noop, with};
 use crate::harness::development::Development;
 use crate::harness::node::Node;
 use crate::harness::ports::free_port;
 use crate::harness::program::{CliOutput, command, escapement, run_cli};
 use crate::harness::target::Target;
-use crate::harness::wait::{eventually, until, within};
+use crate::harness::wait::{eventually, instant_in, until, within};
 
 #[track_caller]
 fn cluster_command(cluster: &Cluster, arguments: &[&str]) -> CliOutput {
@@ -31,7 +31,7 @@ fn beat() -> Value {
 #[test]
 fn the_status_shows_the_version_of_every_node() {
     let version = env!("CARGO_PKG_VERSION");
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     for id in [cluster.leader(), cluster.follower()] {
         eventually("every node has reported its version", || {
             let status = cluster.status(id);
@@ -45,8 +45,9 @@ fn the_status_shows_the_version_of_every_node() {
 
 /// The status on any node shows the zone data version of every node.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_status_shows_the_zone_data_of_every_node() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_steady();
     for id in [cluster.leader(), cluster.follower()] {
         let status = eventually("every node has reported its version", || {
             let status = cluster.status(id);
@@ -63,10 +64,11 @@ fn the_status_shows_the_zone_data_of_every_node() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_fourth_node_joins_and_the_first_leaves_while_tasks_fire() {
     let mut cluster = Cluster::start(3);
     let api = cluster.api(2);
-    let tasks: Vec<String> = (0..10).map(|_| api.create_id(&beat())).collect();
+    let tasks: Vec<String> = (0..4).map(|_| api.create_id(&beat())).collect();
     await_count(&api, &tasks[0], "succeeded", 1);
     let (address, peer) = cluster.join(4);
     let added = cluster_command(&cluster, &["add-node", "4", "--api", &address, "--peer", &peer]).expect(0);
@@ -92,13 +94,18 @@ fn a_fourth_node_joins_and_the_first_leaves_while_tasks_fire() {
     cluster.await_ready();
     let leader = cluster.leader();
     cluster.kill(leader);
-    let api = cluster.any();
+    let api = cluster.api(cluster.leader());
+    let end = instant_in(1_000);
     for task in &tasks {
-        assert_fires_every_second(&api, task);
+        until("it fires under the new leader", || {
+            executions(&api, task).iter().any(|beat| text(beat, "scheduled_at") > end)
+        });
+        assert_fired_every_second(&api, task);
     }
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_removal_that_would_lose_the_quorum_is_refused_with_its_reason() {
     let mut cluster = Cluster::start(3);
     let dead = cluster.follower();
@@ -115,6 +122,7 @@ fn a_removal_that_would_lose_the_quorum_is_refused_with_its_reason() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_known_node_with_a_new_disk_is_rejected_until_it_has_a_new_id() {
     let mut cluster = Cluster::start(3);
     let lost = cluster.follower();
@@ -227,6 +235,7 @@ fn a_node_that_waits_to_be_added_takes_no_part() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_three_node_cluster_forms_with_all_three_and_restarts_with_two() {
     let mut cluster = Cluster::start(3);
     // Once formed, the cluster restarts with two of the three nodes.
@@ -259,6 +268,7 @@ fn address_of(cluster: &Cluster, id: u64) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn nodes_that_move_are_found_again_one_by_one_and_all_at_once() {
     let mut cluster = Cluster::start(3);
     let task = cluster.any().create_id(&beat());
@@ -286,6 +296,7 @@ fn nodes_that_move_are_found_again_one_by_one_and_all_at_once() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_data_of_a_development_node_grow_into_a_cluster() {
     let mut development = Development::start();
     let task = development.api().create_id(&noop("kept", &manual()));

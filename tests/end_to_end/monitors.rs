@@ -67,6 +67,7 @@ fn timeout_cause(api: &Api) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn simultaneous_pings_are_all_accepted_and_hide_no_outage() {
     let development = Development::start();
     let api = development.api();
@@ -94,6 +95,7 @@ fn simultaneous_pings_are_all_accepted_and_hide_no_outage() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_period_counts_from_the_last_ping_and_a_schedule_from_its_times() {
     let development = Development::start();
     let api = development.api();
@@ -274,6 +276,7 @@ fn the_wrapper_reports_a_job_and_passes_its_output_status_and_signals_through() 
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_wrapper_runs_the_job_when_the_server_hangs_or_is_down() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("an address").to_string();

@@ -178,6 +178,8 @@ fn catch_up_after_an_outage_is_rate_limited() {
         let fired: Vec<i64> = instants(&cluster).iter().map(|(_, fired)| fired.0 - begin.0).collect();
         let within = |millis: i64| fired.iter().filter(|after| **after <= millis).count();
         assert!(within(500) <= 600, "{} in the first half second", within(500));
+        let peak = (0..1_500).step_by(50).map(|from| within(from + 999) - within(from - 1)).max();
+        assert!(peak <= Some(1_300), "{peak:?} in one second");
         assert!(within(2_500) == 2_000, "{} in two and a half", within(2_500));
     });
 }

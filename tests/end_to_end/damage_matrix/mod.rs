@@ -138,6 +138,7 @@ fn warnings(fixture: &Fixture) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_single_node_recovers_or_names_the_remedy() {
     run_matrix(Shape::OneNode);
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fmt, fs};
 
 use escapement_domain::timestamp::Timestamp;
-use escapement_security::{Keys, Role};
+use escapement_security::{CustomRoles, Keys, Role};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -17,7 +17,7 @@ use super::api::Api;
 use super::disk::Disk;
 use super::node::Node;
 use super::ports::free_port;
-use super::program::{command, escapement, run_cli};
+use super::program::{command, run_cli};
 use super::wait::{eventually, now_ms, until};
 
 /// The JWT key and master key of every test cluster.
@@ -38,6 +38,13 @@ pub(crate) struct Settings {
     pub(crate) variables: Vec<(&'static str, &'static str)>,
     /// Where the nodes run, if not directly on this host.
     pub(crate) hosts: Option<Arc<dyn Hosts>>,
+}
+
+impl Settings {
+    /// For tests that are not about elections: a busy machine causes none, and heartbeats cost little.
+    pub(crate) fn slow_elections() -> Self {
+        Self { raft: "heartbeat = \"250ms\"\nelection = [\"1s\", \"2s\"]\n".into(), ..Self::default() }
+    }
 }
 
 /// Where nodes run, and how they are started there.
@@ -77,6 +84,13 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn start(size: u64) -> Self {
         Self::start_with(size, Settings::default())
+    }
+
+    /// Starts three nodes with a long election timeout and lease, for tests that do not time a failover. A busy
+    /// machine rarely deposes their leader, and their few heartbeats take little CPU time.
+    #[track_caller]
+    pub(crate) fn start_steady() -> Self {
+        Self::start_with(3, Settings::slow_elections())
     }
 
     /// Starts nodes with settings.
@@ -296,24 +310,13 @@ impl Cluster {
         self.nodes.get_mut(&id).unwrap_or_else(|| panic!("node {id}"))
     }
 
-    /// Mints a token with the CLI.
+    /// Mints a token with built-in roles.
     #[track_caller]
     pub(crate) fn mint(&self, subject: &str, tenant: &str, roles: &[&str]) -> String {
-        let key = self.directory.path().join("jwt.key").display().to_string();
-        let mut arguments = vec![
-            "token",
-            "mint",
-            "--key-file",
-            &key,
-            "--subject",
-            subject,
-            "--tenant",
-            tenant,
-            "--ttl",
-            "12h",
-        ];
-        roles.iter().for_each(|role| arguments.extend(["--role", role]));
-        escapement(&arguments).expect(0).out.trim().to_owned()
+        let keys = Keys::load(&self.directory.path().join("jwt.key")).expect("a key");
+        let roles: Vec<Role> =
+            roles.iter().map(|name| CustomRoles::default().named(name).expect("a role")).collect();
+        keys.mint(subject, tenant, &roles, Duration::from_hours(12), Timestamp(now_ms())).expect("minted")
     }
 
     /// Mints a token that expired an hour ago.

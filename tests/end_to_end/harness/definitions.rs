@@ -103,12 +103,13 @@ pub(crate) fn all_executions(api: &Api) -> Vec<Value> {
     api.all("/api/executions/?limit=1000")
 }
 
-/// Waits until the tenant has `count` successful executions. During a burst, a busy node may respond with 503.
+/// Waits until the tenant has `count` successful executions.
+///
+/// The reads are local, because a linearizable one waits for the node's whole backlog, and only for five seconds.
 #[track_caller]
 pub(crate) fn await_successes(api: &Api, count: usize) {
     within(3 * WAIT_TIMEOUT, "all have succeeded", || {
-        let reply = api.send("GET", "/api/executions/status", &[], None);
-        (reply.status != 503 && reply.expect(200)["counts"]["succeeded"] == count).then_some(())
+        (api.get("/api/executions/status?consistency=local")["counts"]["succeeded"] == count).then_some(())
     });
 }
 

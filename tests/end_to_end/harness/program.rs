@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
@@ -20,6 +20,17 @@ pub(crate) static PROGRAM: LazyLock<String> = LazyLock::new(|| {
     let path = test.ancestors().nth(2).expect("the build directory").join("escapement");
     assert!(path.exists(), "{} is missing: run `cargo test --workspace`", path.display());
     path.display().to_string()
+});
+
+/// One certificate in place of the system's hundreds, which every node would parse when it starts.
+static CA_FILE: LazyLock<PathBuf> = LazyLock::new(|| {
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("authority.pem");
+    let certified = rcgen::generate_simple_self_signed(["unused.invalid".to_owned()]).expect("a certificate");
+
+    // Nodes of another test process may be reading the file.
+    let draft = path.with_extension(std::process::id().to_string());
+    fs::write(&draft, certified.cert.pem()).and_then(|()| fs::rename(&draft, &path)).expect("written");
+    path
 });
 
 /// The root of the repository, for the tests of any package.
@@ -55,6 +66,7 @@ impl CliOutput {
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(&*PROGRAM);
     command.args(arguments).env_remove("ESCAPEMENT_TOKEN").env_remove("ESCAPEMENT_ADDRESS");
+    command.env("SSL_CERT_FILE", &*CA_FILE).env_remove("SSL_CERT_DIR");
     command
 }
 

@@ -4,8 +4,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The default timeout, long enough for a machine that is busy with other tests.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
-/// How often a condition is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The pause between polls is a tenth of the time waited so far, within these bounds. Each poll costs a node
+/// as much CPU time as any other request.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(25);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// Polls until `found` returns a value, and returns it.
 #[track_caller]
@@ -22,7 +24,7 @@ pub(crate) fn within<T>(timeout: Duration, what: &str, mut found: impl FnMut() -
             return value;
         }
         assert!(start.elapsed() < timeout, "condition not met within {timeout:?}: {what}");
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep((start.elapsed() / 10).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
 }
 

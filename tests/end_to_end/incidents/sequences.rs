@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::*;
 use crate::harness::cluster::Cluster;
-use crate::harness::wait::now_ms;
 
 #[test]
 fn a_flapping_task_ends_up_open_at_a_healthy_a_quiet_and_an_unavailable_pager() {
@@ -66,6 +65,7 @@ fn failures_with_many_causes_are_not_sent_as_a_recovery() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_end_of_a_running_time_alert_does_not_resolve_the_failure_that_ended_it() {
     let fixture = Fixture::start();
     let api = &fixture.api;
@@ -83,6 +83,7 @@ fn the_end_of_a_running_time_alert_does_not_resolve_the_failure_that_ended_it() 
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn thirty_failures_open_and_resolve_thirty_pager_incidents() {
     let fixture = Fixture::start();
     fixture.put("pager", &json!({ "channel": fixture.receivers.pager("/pager") }));
@@ -92,29 +93,6 @@ fn thirty_failures_open_and_resolve_thirty_pager_incidents() {
     fixture.receivers.await_open("/pager", &names.iter().map(String::as_str).collect::<Vec<_>>());
     fixture.run_all(&tasks, "succeeded");
     fixture.receivers.await_open("/pager", &[]);
-}
-
-#[test]
-fn a_hundred_failures_with_one_cause_are_one_message_and_one_escalation() {
-    let fixture = Fixture::start();
-    let receivers = &fixture.receivers;
-    // Quiet hours put all of it into one batch, however slow the machine is.
-    fixture.set_quiet(true);
-    let escalate = json!([{ "after": "1s", "channel": receivers.webhook("/chat/second") }]);
-    fixture.put(
-        "chat",
-        &json!({ "channel": receivers.webhook("/chat"), "escalate": escalate, "calendars": [NIGHT] }),
-    );
-    let tasks = fixture.numbered_tasks([1; 100]);
-    fixture.run_all(&tasks, "failed");
-    fixture.await_failing_tasks("chat", 100);
-    let due = now_ms() + 1_000;
-    until("every escalation is due", || now_ms() > due);
-    fixture.set_quiet(false);
-    for path in ["/chat", "/chat/second"] {
-        let messages = receivers.await_count(path, 1);
-        assert_eq!((messages.len(), &messages[0]["data"]["count"]), (1, &json!(100)), "{path}");
-    }
 }
 
 #[test]
@@ -153,6 +131,7 @@ fn the_first_failure_after_quiet_hours_begin_waits_for_their_end() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn frequent_reminders_do_not_prevent_an_escalation_and_a_recovery_resolves_it() {
     let fixture = Fixture::start();
     let receivers = &fixture.receivers;

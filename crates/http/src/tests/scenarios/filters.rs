@@ -2,12 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-
-use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{all_executions, event_log, noop};
-use crate::harness::development::Development;
-use crate::harness::rejection::assert_rejected;
+use super::*;
 
 /// The payload as raw text, because the tests' JSON library would round its numbers.
 const PAYLOAD: &str = r#"{
@@ -108,7 +103,7 @@ const NOT_MATCHING: &[&str] = &[
 
 /// Creates one task per filter that is triggered by `built`, and returns their ids.
 #[track_caller]
-fn listen(api: &Api, filters: &[&str]) -> Vec<String> {
+fn listen(api: &Client, filters: &[&str]) -> Vec<String> {
     let task = |filter: &&str| {
         let trigger = format!(r#"{{"type": "event", "name": "built", "filter": {filter}}}"#);
         let action = r#"{"type": "builtin", "operation": "noop"}"#;
@@ -116,28 +111,27 @@ fn listen(api: &Api, filters: &[&str]) -> Vec<String> {
     };
     let tasks: Vec<String> = filters.iter().map(task).collect();
     let body = format!("[{}]", tasks.join(","));
-    let created = api.send("POST", "/api/scheduled-tasks/bulk?atomic=true", &[], Some(&body)).expect(200);
+    let created = api.send("POST", "/api/scheduled-tasks/bulk?atomic=true", Some(&body)).expect(200);
     items(&created).iter().map(|created| text(created, "id")).collect()
 }
 
 /// Publishes `built` with additional body fields, and returns the response.
 #[track_caller]
-fn publish(api: &Api, fields: &str) -> Value {
+fn publish(api: &Client, fields: &str) -> Value {
     let body = format!(r#"{{"name": "built"{fields}}}"#);
-    let published = api.send("POST", "/api/events/", &[], Some(&body)).expect(202);
+    let published = api.send("POST", "/api/events/", Some(&body)).expect(202);
     assert_eq!(published["complete"], true, "{published}");
     published
 }
 
 /// The tasks that have run, or are about to.
-fn triggered(api: &Api) -> BTreeSet<String> {
+fn triggered(api: &Client) -> BTreeSet<String> {
     all_executions(api).iter().map(|execution| text(execution, "task_id")).collect()
 }
 
 #[test]
 fn an_event_matches_a_filter_if_its_payload_is_equal_at_every_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let whole = format!(r#"{{"": {PAYLOAD}}}"#);
     let filters: Vec<&str> = MATCHING.iter().chain(NOT_MATCHING).copied().chain([whole.as_str()]).collect();
     let tasks = listen(&api, &filters);
@@ -155,8 +149,7 @@ fn an_event_matches_a_filter_if_its_payload_is_equal_at_every_pointer() {
 /// A payload need not be an object, and may be absent.
 #[test]
 fn a_root_filter_is_compared_with_a_payload_of_any_type() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let filters = [r#"{"": null}"#, r#"{"": "main"}"#, r#"{"": [1, {}]}"#, r#"{"/1": {}}"#, r#"{"": -2.50}"#];
     let tasks = listen(&api, &filters);
     let mut expected = BTreeSet::new();
@@ -178,14 +171,12 @@ fn a_root_filter_is_compared_with_a_payload_of_any_type() {
 
 #[test]
 fn a_filter_with_an_invalid_pointer_is_rejected_and_nothing_is_written() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let listens = |filter: Value| {
         let trigger = json!({ "type": "event", "name": "built", "filter": filter });
         noop("listens", &trigger).to_string()
     };
-    let created =
-        api.send("POST", "/api/scheduled-tasks/", &[], Some(&listens(json!({ "/a": 1 })))).expect(201);
+    let created = api.send("POST", "/api/scheduled-tasks/", Some(&listens(json!({ "/a": 1 })))).expect(201);
     let task = format!("/api/scheduled-tasks/{}", text(&created, "id"));
     let known = api.get(&task);
     let before = event_log(&api);
@@ -220,4 +211,26 @@ fn a_filter_with_an_invalid_pointer_is_rejected_and_nothing_is_written() {
     assert_rejected(&api, "POST", "/api/scheduled-tasks/", &large, Some("/trigger/filter/~1a"));
     assert_eq!((api.get(&task), event_log(&api)), (known, before), "nothing was written");
     listen(&api, &[&format!(r#"{{"/{}": "{}"}}"#, "x".repeat(1_023), "x".repeat(1_022))]);
+}
+
+/// All executions.
+#[track_caller]
+fn all_executions(api: &Client) -> Vec<Value> {
+    api.list("/api/executions/?limit=1000")
+}
+
+#[test]
+fn paused_and_finished_tasks_ignore_events() {
+    let api = Client::start();
+    let trigger = json!({ "type": "event", "name": "built" });
+    let paused = api.create_id(&noop("paused", &trigger));
+    let once = api.create_id(&with(noop("once", &trigger), json!({ "max_runs": 1 })));
+    api.post(&format!("/api/scheduled-tasks/{paused}/pause"), &Value::Null).expect(200);
+    assert_eq!(publish(&api, "")["matched"], 1);
+    api.succeed_running();
+    assert_eq!(api.get(&format!("/api/scheduled-tasks/{once}"))["state"], "finished");
+    assert_eq!(publish(&api, "")["matched"], 0);
+    api.post(&format!("/api/scheduled-tasks/{paused}/resume"), &Value::Null).expect(200);
+    assert_eq!(publish(&api, "")["matched"], 1);
+    assert_eq!(executions(&api, &paused).len(), 1);
 }

@@ -1,15 +1,10 @@
 //! Invalid task definitions are rejected with the JSON pointer of each error, and nothing is written.
 
-use serde_json::{Value, json};
-
-use crate::harness::api::{Api, items};
-use crate::harness::definitions::{changes_in_log, event_log, every_second, manual, noop, script, with};
-use crate::harness::development::Development;
-use crate::harness::rejection::assert_rejected;
+use super::*;
 
 /// Sends a task that must be rejected with a 4xx, with an error at `pointer` if given.
 #[track_caller]
-fn check(api: &Api, body: &str, pointer: Option<&str>) {
+fn check(api: &Client, body: &str, pointer: Option<&str>) {
     assert_rejected(api, "POST", "/api/scheduled-tasks/", body, pointer);
 }
 
@@ -19,8 +14,7 @@ fn cron(expression: &str, timezone: &str) -> Value {
 
 #[test]
 fn invalid_definitions_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let good = noop("good", &every_second());
     let bad = |fields: Value| with(good.clone(), fields);
     let cases: &[(Value, &str)] = &[
@@ -81,8 +75,7 @@ fn invalid_definitions_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_actions_and_triggers_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let bad = |fields: Value| with(noop("bad", &manual()), fields);
     let url = |url: &str| bad(json!({ "action": { "type": "http", "url": url } }));
     let http = |fields: Value| with(json!({ "type": "http", "url": "http://127.0.0.1/" }), fields);
@@ -130,8 +123,7 @@ fn invalid_actions_and_triggers_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_retry_breaker_and_limit_settings_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let bad = |fields: Value| with(noop("bad", &manual()), fields);
     let retry_on = |fields: Value| bad(json!({ "retry": { "retry_on": fields } }));
     let breaker = |fields: Value| bad(json!({ "circuit_breaker": fields }));
@@ -164,9 +156,8 @@ fn invalid_retry_breaker_and_limit_settings_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_pool_shares_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
-    api.send("PUT", "/api/pools/staging", &[], Some(r#"{"capacity": 2}"#)).expect(201);
+    let api = Client::start();
+    api.send("PUT", "/api/pools/staging", Some(r#"{"capacity": 2}"#)).expect(201);
     let with_resources = |resources: Value| with(noop("asks", &manual()), json!({ "resources": resources }));
     let task = format!("/api/scheduled-tasks/{}", api.create_id(&with_resources(json!({ "staging": 2 }))));
     let known = api.get(&task);
@@ -208,8 +199,7 @@ fn invalid_pool_shares_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_process_limits_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let limited = |limits: Value| {
         let mut task = script("limited", &manual(), "true");
         task["action"]["limits"] = limits;
@@ -254,15 +244,14 @@ fn invalid_process_limits_are_rejected_with_a_pointer() {
         ("processes", json!(1), json!(1_048_576)),
         ("output", json!(1_024), json!("16MiB")),
     ] {
-        api.create(&limited(json!({ limit: least })));
-        api.create(&limited(json!({ limit: most })));
+        api.create_id(&limited(json!({ limit: least })));
+        api.create_id(&limited(json!({ limit: most })));
     }
 }
 
 #[test]
 fn a_malformed_body_is_rejected() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let good = noop("good", &every_second()).to_string();
     let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     let deep_body = with(
@@ -294,26 +283,12 @@ fn a_malformed_body_is_rejected() {
     let half = "{\"name\":\"\\ud800\",\"trigger\":{\"type\":\"manual\"},\"action\":{\"type\":\"builtin\",\"operation\":\"noop\"}}";
     check(&api, half, None);
     assert_eq!(items(&api.get("/api/scheduled-tasks/")), Vec::<Value>::new(), "nothing was written");
-    api.create(&noop("good", &every_second()));
-}
-
-#[test]
-fn a_body_that_is_too_large_is_refused_unread() {
-    let development = Development::start();
-    let api = development.api();
-    let large = with(noop("large", &manual()), json!({ "description": "x".repeat(2 << 20) })).to_string();
-    let reply = api.send("POST", "/api/scheduled-tasks/", &[], Some(&large));
-    assert_eq!(reply.expect(413)["status"], 413);
-    let many: Vec<Value> = (0..10_001).map(|n| noop(&format!("m{n}"), &manual())).collect();
-    let reply = api.post("/api/scheduled-tasks/bulk", &json!(many));
-    assert!([400, 413, 422].contains(&reply.status), "{}", reply.status);
-    assert_eq!(items(&api.get("/api/scheduled-tasks/")), Vec::<Value>::new(), "nothing was written");
+    api.create_id(&noop("good", &every_second()));
 }
 
 #[test]
 fn an_error_shows_no_internals_and_carries_the_request_s_id() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     for (method, path) in [
         ("GET", "/api/scheduled-tasks/%00"),
         ("GET", "/api/scheduled-tasks/../../etc/passwd"),
@@ -321,12 +296,12 @@ fn an_error_shows_no_internals_and_carries_the_request_s_id() {
         ("PATCH", "/api/scheduled-tasks/"),
         ("DELETE", "/api/executions/"),
     ] {
-        let reply = api.send(method, path, &[], None);
-        assert!((400..500).contains(&reply.status), "{method} {path}: {reply:?}");
-        let problem = reply.json();
+        let reply = api.send(method, path, None);
+        assert!((400..500).contains(&reply.status), "{method} {path}: {}", reply.text);
+        let problem = reply.expect(reply.status);
         assert!(problem["correlation_id"].is_string(), "{method} {path}: {problem}");
         for word in ["panicked", "src/", ".rs", "Err(", "sled", "openraft"] {
-            assert!(!reply.body.contains(word), "{word} in {}", reply.body);
+            assert!(!reply.text.contains(word), "{word} in {}", reply.text);
         }
     }
 }

@@ -1,17 +1,10 @@
-//! Invalid requests from workers, operators and administrators to endpoints that write no task. Each is
-//! rejected with the JSON pointer of the error, and nothing is written.
+//! Invalid requests that write no task are rejected with the JSON pointer of the error, and nothing is written.
 
-use serde_json::{Value, json};
-
-use crate::harness::api::{Api, items};
-use crate::harness::definitions::{event_log, execution, run, with};
-use crate::harness::development::Development;
-use crate::harness::external_worker::{lease, path, queued};
-use crate::harness::rejection::assert_rejected;
+use super::*;
 
 /// Posts each body to `path` and asserts that it is rejected with the given JSON pointer.
 #[track_caller]
-fn assert_all_rejected(api: &Api, path: &str, cases: &[(Value, &str)]) {
+fn assert_all_rejected(api: &Client, path: &str, cases: &[(Value, &str)]) {
     for (body, pointer) in cases {
         assert_rejected(api, "POST", path, &body.to_string(), Some(pointer));
     }
@@ -19,8 +12,7 @@ fn assert_all_rejected(api: &Api, path: &str, cases: &[(Value, &str)]) {
 
 #[test]
 fn invalid_lease_requests_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let id = run(&api, &api.create_id(&queued("waits", "suites")));
     let before = event_log(&api);
     let lease_request = |fields: Value| with(json!({ "worker": "w" }), fields);
@@ -59,15 +51,14 @@ fn invalid_lease_requests_are_rejected_with_a_pointer() {
 
 /// Starts an execution and returns its id and a worker's lease on it.
 #[track_caller]
-fn leased(api: &Api) -> (String, Value) {
+fn leased(api: &Client) -> (String, Value) {
     let id = run(api, &api.create_id(&queued("suite", "suites")));
     (id, lease(api, "suites", &json!({ "worker": "w", "lease": "5m" })).remove(0))
 }
 
 #[test]
 fn invalid_heartbeats_and_progress_reports_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let (id, mine) = leased(&api);
     let known = execution(&api, &id);
     let before = event_log(&api);
@@ -104,8 +95,7 @@ fn invalid_heartbeats_and_progress_reports_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_completions_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let (id, mine) = leased(&api);
     let known = execution(&api, &id);
     let before = event_log(&api);
@@ -155,8 +145,7 @@ fn invalid_completions_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_pools_limits_and_breakers_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let before = event_log(&api);
     let pool = "/api/pools/staging";
     let limit = "/api/limits/queue/ios";
@@ -207,8 +196,7 @@ fn invalid_pools_limits_and_breakers_are_rejected_with_a_pointer() {
 
 #[test]
 fn invalid_operator_requests_are_rejected_with_a_pointer() {
-    let development = Development::start();
-    let api = development.api();
+    let api = Client::start();
     let task = api.create_id(&queued("waits", "ios"));
     let id = run(&api, &task);
     let known = execution(&api, &id);
@@ -250,4 +238,13 @@ fn invalid_operator_requests_are_rejected_with_a_pointer() {
     }
     assert_eq!((execution(&api, &id), event_log(&api)), (known, before), "nothing was written");
     assert_eq!(api.get(queue)["paused"], false);
+}
+
+#[test]
+fn the_event_log_rejects_writes() {
+    let api = Client::start();
+    for method in ["POST", "PUT", "DELETE", "PATCH"] {
+        let reply = api.send(method, "/api/audit/events", Some("{}"));
+        assert!([404, 405].contains(&reply.status), "{method}: {}", reply.text);
+    }
 }
