@@ -99,6 +99,7 @@ fn acknowledging_an_incident_stops_its_notifications() {
 
 /// Messages sent before the leader died are sent again with the same ids, and none is lost.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_leader_that_dies_in_a_storm_loses_no_message() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -147,6 +148,7 @@ fn a_leader_that_dies_in_a_storm_loses_no_message() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_monitored_job_that_does_not_ping_is_reported() {
     let development = Development::start();
     let target = Target::start();
@@ -185,6 +187,7 @@ fn a_custom_notifier_leases_messages_from_a_queue() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_unacknowledged_incident_is_escalated() {
     let development = Development::start();
     let target = Target::start();

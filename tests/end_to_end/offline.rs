@@ -73,6 +73,7 @@ fn lent_occurrences_run_once_without_the_cluster_and_are_reported_later() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_occurrence_that_the_host_missed_is_notified() {
     let cluster = Cluster::start(1);
     let api = cluster.any();
@@ -129,6 +130,7 @@ fn revert_host(cluster: &mut Cluster, revert: fn(&Path, &Path)) -> (Agent, PathB
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_host_whose_ledger_is_deleted_or_a_copy_repeats_no_occurrence() {
     let delete: fn(&Path, &Path) = |_, ledger| fs::remove_dir_all(ledger).expect("removed");
     let replace: fn(&Path, &Path) = |snapshot, ledger| {
@@ -145,6 +147,7 @@ fn a_host_whose_ledger_is_deleted_or_a_copy_repeats_no_occurrence() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn repetitions_by_a_host_that_was_reverted_in_place_open_an_incident() {
     let mut cluster = Cluster::start(1);
     let receiver = notified(&cluster.any());

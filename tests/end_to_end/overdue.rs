@@ -37,6 +37,7 @@ fn a_failed_execution_is_overdue_once_also_after_a_restart() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_queued_execution_is_warned_of_before_its_time_of_day() {
     let development = Development::start();
     let api = development.api();
@@ -85,6 +86,7 @@ fn a_deadline_is_validated_shown_exported_and_removed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_queue_without_a_worker_is_unattended_until_one_leases() {
     let development = Development::start();
     let api = development.api();

@@ -244,23 +244,3 @@ fn no_token_is_issued_for_a_disabled_owner_while_an_older_format_is_pinned() {
     assert_fails(&admin, &run(&admin, &task), "disabled or revoked");
     assert!(target.calls().is_empty());
 }
-
-#[test]
-fn an_edit_cannot_borrow_the_owners_identity_or_exceed_its_key() {
-    let development = Development::start();
-    let admin = development.api();
-    let limited = key(&admin, "qa", "admin", qa());
-    let refused = |api: &Api, id: &str, task: &Value| {
-        let reply = api.send("PUT", &format!("/api/scheduled-tasks/{id}"), &[], Some(&task.to_string()));
-        text(&reply.expect(422)["errors"][0], "pointer")
-    };
-    let mut signed = with(call("signed", &manual(), "https://billing.example/"), qa());
-    let of_admin = admin.create_id(&signed);
-    signed["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:https://billing.example}}" });
-    assert_eq!(refused(&limited, &of_admin, &signed), "/action/headers/Authorization");
-    limited.create(&signed);
-
-    let of_key = limited.create_id(&with(builtin("report", "report", json!({})), qa()));
-    let compliance = with(builtin("report", "report", json!({ "compliance": true })), qa());
-    assert_eq!(refused(&admin, &of_key, &compliance), "/action/parameters/compliance");
-}

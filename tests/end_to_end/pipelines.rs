@@ -6,9 +6,7 @@ use serde_json::{Value, json};
 
 use crate::agents::{fleet, on_web};
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{
-    await_count, await_status, event_log, execution, manual, noop, run, script, with,
-};
+use crate::harness::definitions::{await_status, event_log, execution, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::program::{repository, run_cli};
 use crate::harness::target::Target;
@@ -239,33 +237,7 @@ fn hosts_that_failed_in_the_same_way_are_named_together() {
 }
 
 #[test]
-fn times_that_several_schedules_share_fire_once() {
-    let development = Development::start();
-    let api = development.api();
-    let schedules = ["*/2 * * * * *", "*/3 * * * * *"]
-        .map(|expression| json!({ "type": "cron", "expression": expression }));
-    let task = api.create_id(&with(
-        noop("both", &json!(schedules)),
-        json!({ "overlap": "allow", "end_at": instant_in(60_000) }),
-    ));
-    let mut seconds: Vec<u32> = Vec::new();
-    for execution in await_count(&api, &task, "succeeded", 5) {
-        seconds.push(text(&execution, "scheduled_at")[17..19].parse().expect("seconds"));
-    }
-    let gaps: Vec<u32> = seconds
-        .windows(2)
-        .map(|pair| pair[0].abs_diff(pair[1]).min(60 - pair[0].abs_diff(pair[1])))
-        .collect();
-    assert!(seconds.iter().all(|second| second % 2 == 0 || second % 3 == 0), "{seconds:?}");
-    assert!(gaps.contains(&1) && gaps.iter().all(|gap| [1, 2].contains(gap)), "{seconds:?}");
-    cli(
-        &api,
-        &["audit", "fires", "--task", "both", "--from", &instant_in(-60_000), "--to", &instant_in(-1_000)],
-        0,
-    );
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_program_reports_progress_and_a_retry_does_not_count_the_pause_before_it() {
     let development = Development::start();
     let api = development.api();

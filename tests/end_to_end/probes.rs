@@ -66,16 +66,19 @@ fn check_probe_is_retried(leads: bool) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_probe_whose_node_dies_is_retried_on_another_node() {
     check_probe_is_retried(false);
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_probe_on_a_leader_that_dies_is_retried_on_another_node() {
     check_probe_is_retried(true);
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_next_execution_probes_when_a_probe_is_lost() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -89,6 +92,7 @@ fn the_next_execution_probes_when_a_probe_is_lost() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_new_leader_keeps_the_probe_and_starts_no_other() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();

@@ -106,6 +106,7 @@ fn check_used(attempt: &Value) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn resource_usage_is_stored_per_attempt_for_every_outcome() {
     let development = Development::start();
     let api = development.api();
@@ -136,6 +137,7 @@ fn resource_usage_is_stored_per_attempt_for_every_outcome() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_cancel_stops_a_program_with_its_children_soon() {
     let development = Development::start();
     let api = development.api();
@@ -153,6 +155,7 @@ fn a_cancel_stops_a_program_with_its_children_soon() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_cancel_through_another_node_stops_a_program_within_a_second() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader();
@@ -179,6 +182,7 @@ fn a_cancel_through_another_node_stops_a_program_within_a_second() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_timeout_kills_the_whole_process_group() {
     let development = Development::start();
     let api = development.api();
@@ -207,6 +211,7 @@ fn children(parent: Pid) -> Vec<(u32, char)> {
 
 /// Half of the programs exit by themselves and the others are cancelled. Each has its own child.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_hundred_programs_at_once_leave_nothing_behind_and_no_zombie() {
     const PROGRAMS: usize = 100;
     let development = Development::start();

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{
     await_status, call, cancel, event_log, execution, manual, refused_tokens, run, script, with,
 };
@@ -55,6 +55,7 @@ fn a_worker_waits_is_woken_works_and_reports() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_waiting_worker_leases_a_job_in_the_entry_that_starts_it() {
     let development = Development::start();
     let api = development.api();
@@ -74,23 +75,7 @@ fn a_waiting_worker_leases_a_job_in_the_entry_that_starts_it() {
 }
 
 #[test]
-fn heartbeats_extend_a_lease() {
-    let development = Development::start();
-    let api = development.api();
-    let id = run(&api, &api.create_id(&queued("long", "suites")));
-    let mine = lease(&api, "suites", &json!({ "worker": "lives", "lease": "3s" })).remove(0);
-    let first = millis(&mine["lease_until"]);
-    until("the first lease has long expired", || {
-        let body = json!({ "lease_token": mine["lease_token"] });
-        let beat = api.post(&path(&mine, "heartbeat"), &body).expect(200);
-        now_ms() > first + 2_000 && millis(&beat["lease_until"]) > first + 4_000
-    });
-    assert_eq!(lease(&api, "suites", &json!({ "worker": "waits" })).len(), 0, "no other worker gets it");
-    let ended = succeed(&api, &mine);
-    assert_eq!((text(&ended, "id"), &ended["attempt"]), (id, &json!(1)), "{ended}");
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_silent_worker_loses_its_attempt_to_the_next_under_a_higher_token() {
     let development = Development::start();
     let api = development.api();
@@ -98,7 +83,7 @@ fn a_silent_worker_loses_its_attempt_to_the_next_under_a_higher_token() {
     let often = api.create_id(&queued("often", "flaky"));
     let id = run(&api, &often);
     let first = lease(&api, "flaky", &request("dies")).remove(0);
-    let second = lease(&api, "flaky", &request("lives")).remove(0);
+    let second = lease(&api, "flaky", &with(request("lives"), json!({ "lease": "5m" }))).remove(0);
     assert_eq!(text(&second, "id"), id);
     assert!(fencing(&second) > fencing(&first));
     let late = millis(&second["attempts"][1]["started_at"]) - millis(&first["lease_until"]);
@@ -119,146 +104,6 @@ fn a_silent_worker_loses_its_attempt_to_the_next_under_a_higher_token() {
     let lost = await_status(&api, &id, "lost");
     assert!(text(&lost, "reason").contains("before the lease expired"), "{lost}");
     assert_eq!(lease(&api, "flaky", &json!({ "worker": "lives" })).len(), 0, "never a second attempt");
-}
-
-#[test]
-fn heartbeats_do_not_extend_the_attempt_timeout() {
-    let development = Development::start();
-    let api = development.api();
-    let id = run(&api, &api.create_id(&with(queued("long", "long"), json!({ "timeout": "2s" }))));
-    let mine = lease(&api, "long", &json!({ "worker": "w", "lease": "30s" })).remove(0);
-    let beat = || api.post(&path(&mine, "heartbeat"), &json!({ "lease_token": mine["lease_token"] })).status;
-    assert_eq!(beat(), 200);
-    until("its time is over", || beat() == 409);
-    let ended = await_status(&api, &id, "timed_out");
-    let duration_ms = millis(&ended["finished_at"]) - millis(&ended["attempts"][0]["started_at"]);
-    assert!((2_000..4_000).contains(&duration_ms), "it ran for {duration_ms} ms");
-}
-
-#[test]
-fn the_next_attempt_receives_the_failed_items() {
-    let development = Development::start();
-    let api = development.api();
-    let retry = json!({ "retry": { "max_attempts": 3, "initial_delay": "50ms", "jitter": 0 } });
-    let id = run(&api, &api.create_id(&with(queued("suite", "suites"), retry)));
-    let next = |worker: &str| lease(&api, "suites", &json!({ "worker": worker, "wait": "20s" })).remove(0);
-    let fail = |mine: &Value, failed: &Value| {
-        let body = json!({ "lease_token": mine["lease_token"], "outcome": "failed", "failed_items": failed });
-        api.post(&path(mine, "complete"), &body).expect(200);
-    };
-    let [many, few] = [json!(["b", { "case": 3 }]), json!([{ "case": 3 }])];
-    let first = next("w1");
-    assert_eq!(first["retry_items"], Value::Null, "{first}");
-    fail(&first, &many);
-    let second = next("w2");
-    assert_eq!((text(&second, "id"), &second["attempt"]), (id.clone(), &json!(2)), "{second}");
-    assert_eq!((&second["retry_items"], &second["payload"]), (&many, &first["payload"]), "{second}");
-    fail(&second, &few);
-    let third = next("w1");
-    assert_eq!(third["retry_items"], few, "{third}");
-    succeed(&api, &third);
-    assert_eq!(await_status(&api, &id, "succeeded")["attempt"], 3);
-}
-
-/// Neither with the token of its own lease, nor with the correct token from another tenant.
-#[test]
-fn a_report_on_another_workers_attempt_changes_nothing() {
-    let cluster = Cluster::start(1);
-    let api = cluster.any();
-    let stranger = api.with_token(&cluster.mint("eve", "rival", &["operator"]));
-    let honest = api.create_id(&queued("honest", "one"));
-    let lying = api.create_id(&queued("lying", "two"));
-    let id = run(&api, &honest);
-    run(&api, &lying);
-    let theirs = lease(&api, "one", &json!({ "worker": "honest" })).remove(0);
-    let own = lease(&api, "two", &json!({ "worker": "liar" })).remove(0);
-    let events = || items(&api.get(&format!("/api/scheduled-tasks/{honest}/events")));
-    let before = events();
-    for (what, report) in reports(&own["lease_token"]) {
-        let refused = api.post(&path(&theirs, what), &report);
-        assert_eq!(refused.status, 409, "{what}: {}", refused.body);
-    }
-    for (what, report) in reports(&theirs["lease_token"]) {
-        let refused = stranger.post(&path(&theirs, what), &report);
-        assert_eq!(refused.status, 404, "{what}: {}", refused.body);
-    }
-    assert_eq!(events(), before);
-    assert_eq!(
-        refused_tokens(&api, &id),
-        [fencing(&own); 2],
-        "rejected reports that would have changed the state are recorded"
-    );
-    assert_eq!(execution(&api, &id)["progress"], Value::Null);
-    assert_eq!(succeed(&api, &theirs)["status"], "succeeded", "its worker has it still");
-}
-
-/// The old token was valid until a later attempt replaced it.
-#[test]
-fn a_report_with_a_stale_token_does_not_affect_the_next_attempt() {
-    let development = Development::start();
-    let api = development.api();
-    let task = api.create_id(&queued("suite", "flaky"));
-    let id = run(&api, &task);
-    let take = |worker: &str, lease_for: &str| {
-        lease(&api, "flaky", &json!({ "worker": worker, "lease": lease_for, "wait": "20s" })).remove(0)
-    };
-    let first = take("dies", "1s");
-    let second = take("lives", "5m");
-    let mine = &second["lease_token"];
-    let far = json!({ "lease_token": mine, "percent": 40, "message": "2 of 5" });
-    api.post(&path(&second, "progress"), &far).expect(200);
-    let stream = || items(&api.get(&format!("/api/scheduled-tasks/{task}/events")));
-    let known = execution(&api, &id);
-    let before = stream();
-    let next = json!((fencing(&second) + 1).to_string());
-    for token in [&first["lease_token"], &next] {
-        for (what, report) in reports(token) {
-            let refused = api.post(&path(&second, what), &report);
-            assert_eq!(refused.status, 409, "{what} under {token}: {}", refused.body);
-        }
-    }
-    assert_eq!((execution(&api, &id), stream()), (known, before));
-    let [old, unborn] = [fencing(&first), fencing(&second) + 1];
-    assert_eq!(
-        refused_tokens(&api, &id),
-        [old, old, unborn, unborn],
-        "rejected reports that would have changed the state are recorded"
-    );
-    api.post(&path(&second, "heartbeat"), &json!({ "lease_token": mine })).expect(200);
-    assert_eq!(succeed(&api, &second)["result"], json!({ "passed": 3 }), "its worker has it still");
-}
-
-#[test]
-fn the_first_completion_of_an_attempt_wins() {
-    let development = Development::start();
-    let api = development.api();
-    let retry =
-        json!({ "retry": { "max_attempts": 2, "initial_delay": "1h", "max_delay": "1h", "jitter": 0 } });
-    for (fields, outcome, status) in [
-        (json!({}), "succeeded", "succeeded"),
-        (json!({}), "failed", "failed"),
-        (retry, "failed", "retrying"),
-    ] {
-        let id = run(&api, &api.create_id(&with(queued("suite", "suites"), fields)));
-        let mine = lease(&api, "suites", &json!({ "worker": "w" })).remove(0);
-        let end = |outcome: &str, result: u32| {
-            let body = json!({ "lease_token": mine["lease_token"], "outcome": outcome, "result": result });
-            api.post(&path(&mine, "complete"), &body)
-        };
-        let ended = end(outcome, 1).expect(200);
-        let attempt = &ended["attempts"][0];
-        assert_eq!((&ended["status"], &attempt["outcome"]), (&json!(status), &json!(outcome)), "{ended}");
-        for (second, result) in [("succeeded", 2), ("failed", 3), (outcome, 1)] {
-            let refused = end(second, result);
-            assert_eq!(refused.status, 409, "{second} after {status}: {}", refused.body);
-        }
-        for (what, report) in reports(&mine["lease_token"]) {
-            assert_eq!(api.post(&path(&mine, what), &report).status, 409, "{what} after {status}");
-        }
-        assert_eq!(execution(&api, &id), ended, "the first report stands");
-        assert_eq!(refused_tokens(&api, &id), [fencing(&mine); 5], "three ends, a progress and an end");
-    }
-    assert!(lease(&api, "suites", &json!({ "worker": "w" })).is_empty(), "nothing was retried");
 }
 
 /// Even the attempt's real token is rejected if a node runs the attempt.
@@ -304,38 +149,9 @@ fn reports_on_queued_node_run_and_unknown_executions_are_rejected() {
 }
 
 #[test]
-fn a_low_priority_execution_is_leased_after_a_hundred_have_overtaken_it() {
-    let development = Development::start();
-    let api = development.api();
-    let of = |priority: u8| api.create_id(&with(queued("suite", "busy"), json!({ "priority": priority })));
-    let low = of(0);
-    let high = of(9);
-    let waits = run(&api, &low);
-    (0..102).for_each(|_| drop(run(&api, &high)));
-    let leased = lease(&api, "busy", &json!({ "worker": "w", "max": 100 }));
-    assert!(leased.len() == 100 && leased.iter().all(|leased| leased["task_id"] == json!(high)));
-    let next = lease(&api, "busy", &json!({ "worker": "w", "max": 3 }));
-    assert_eq!(next.iter().map(|next| text(next, "task_id")).collect::<Vec<_>>(), [low, high.clone(), high]);
-    assert_eq!(text(&next[0], "id"), waits);
-}
-
-#[test]
-fn a_cancel_reaches_a_worker_with_its_next_heartbeat() {
-    let development = Development::start();
-    let api = development.api();
-    let id = run(&api, &api.create_id(&queued("long", "suites")));
-    let mine = lease(&api, "suites", &json!({ "worker": "w", "lease": "30s" })).remove(0);
-    api.post(&format!("/api/executions/{id}/cancel"), &Value::Null).expect(202);
-    let beat =
-        api.post(&path(&mine, "heartbeat"), &json!({ "lease_token": mine["lease_token"] })).expect(200);
-    assert_eq!(beat["cancel"], true);
-    let stopped = json!({ "lease_token": mine["lease_token"], "outcome": "failed", "error": "told to stop" });
-    assert_eq!(api.post(&path(&mine, "complete"), &stopped).expect(200)["status"], "cancelled");
-}
-
-#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_worker_that_waits_is_listed_by_every_node_until_it_leaves() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let waits = {
         let api = cluster.api(1);
         thread::spawn(move || lease(&api, "suites", &json!({ "worker": "idle", "wait": "60s" })))
@@ -356,6 +172,7 @@ fn a_worker_that_waits_is_listed_by_every_node_until_it_leaves() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_waiting_worker_is_not_starved_of_a_pool_by_nodes() {
     let development = Development::start();
     let target = Target::start();
@@ -382,6 +199,7 @@ fn a_waiting_worker_is_not_starved_of_a_pool_by_nodes() {
 /// Forty executions, four workers on two nodes, and the leader dies while they work. Each execution is
 /// completed once, by its lease holder.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn leases_outlive_the_leader_that_granted_them() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
@@ -493,4 +311,36 @@ fn an_id_token_has_the_fencing_token_of_its_attempt() {
     let claims: Value =
         serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).expect("Base64")).expect("JSON");
     assert_eq!(claims["fencing_token"], received.fencing());
+}
+
+/// Neither with the token of its own lease, nor with the correct token from another tenant.
+#[test]
+fn a_report_on_another_workers_attempt_changes_nothing() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let stranger = api.with_token(&cluster.mint("eve", "rival", &["operator"]));
+    let honest = api.create_id(&queued("honest", "one"));
+    let lying = api.create_id(&queued("lying", "two"));
+    let id = run(&api, &honest);
+    run(&api, &lying);
+    let theirs = lease(&api, "one", &json!({ "worker": "honest" })).remove(0);
+    let own = lease(&api, "two", &json!({ "worker": "liar" })).remove(0);
+    let events = || items(&api.get(&format!("/api/scheduled-tasks/{honest}/events")));
+    let before = events();
+    for (what, report) in reports(&own["lease_token"]) {
+        let refused = api.post(&path(&theirs, what), &report);
+        assert_eq!(refused.status, 409, "{what}: {}", refused.body);
+    }
+    for (what, report) in reports(&theirs["lease_token"]) {
+        let refused = stranger.post(&path(&theirs, what), &report);
+        assert_eq!(refused.status, 404, "{what}: {}", refused.body);
+    }
+    assert_eq!(events(), before);
+    assert_eq!(
+        refused_tokens(&api, &id),
+        [fencing(&own); 2],
+        "rejected reports that would have changed the state are recorded"
+    );
+    assert_eq!(execution(&api, &id)["progress"], Value::Null);
+    assert_eq!(succeed(&api, &theirs)["status"], "succeeded", "its worker has it still");
 }

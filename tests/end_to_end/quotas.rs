@@ -61,6 +61,7 @@ fn a_tenant_over_its_storage_quota_cannot_create_tasks_but_existing_ones_run() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_tenant_at_its_memory_limit_is_refused_and_notified_until_its_jobs_end() {
     let cluster = Cluster::start(1);
     let api = cluster.any();

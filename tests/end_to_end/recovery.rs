@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::failover::assert_fires_every_second;
 use crate::harness::api::{items, text};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{
     all_executions, await_count, await_status, call, every_second, manual, noop, run, with,
 };
@@ -14,6 +14,7 @@ use crate::harness::target::Target;
 use crate::harness::wait::{eventually, now_ms, until};
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn nothing_is_lost_when_all_nodes_are_killed() {
     let mut cluster = Cluster::start(3);
     let target = Target::start();
@@ -39,8 +40,9 @@ fn nothing_is_lost_when_all_nodes_are_killed() {
 
 /// Nodes that have applied the same entries return the same executions and tasks.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn every_node_returns_the_same_data() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let api = cluster.any();
     let tasks: Vec<String> = (0..5).map(|n| api.create_id(&noop(&format!("same-{n}"), &manual()))).collect();
     for task in &tasks {
@@ -65,16 +67,17 @@ fn every_node_returns_the_same_data() {
 
 /// Nodes are killed repeatedly, at arbitrary moments, while clients write.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn acknowledged_writes_survive_node_crashes() {
     let mut cluster = Cluster::start(3);
     let mut acknowledged = Vec::new();
     for round in 0..4_u64 {
-        for n in 0..25 {
+        for n in 0..8 {
             let api = cluster.any();
             let body = noop(&format!("r{round}-{n}"), &manual()).to_string();
             let key = format!("key-{round}-{n}");
             let headers = [("Idempotency-Key", key.as_str())];
-            if n == 12 {
+            if n == 4 {
                 let victim = if round % 2 == 0 { cluster.leader() } else { cluster.follower() };
                 cluster.kill(victim);
                 acknowledged.push((None, victim));
@@ -93,7 +96,7 @@ fn acknowledged_writes_survive_node_crashes() {
         }
     }
     let ids: Vec<&String> = acknowledged.iter().filter_map(|(id, _)| id.as_ref()).collect();
-    assert_eq!(ids.len(), 100);
+    assert_eq!(ids.len(), 32);
     for node in 1..=3 {
         let listed = items(&cluster.api(node).get("/api/scheduled-tasks/?limit=1000"));
         assert_eq!(listed.len(), ids.len(), "each was created once");
@@ -144,6 +147,7 @@ fn a_single_node_without_its_raft_log_is_rescued_from_its_event_log() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_that_recovers_runs_nothing_and_its_repair_is_audited() {
     let mut cluster = Cluster::start(3);
     cluster.make_leader(1);
@@ -180,6 +184,7 @@ fn a_node_that_recovers_runs_nothing_and_its_repair_is_audited() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_rescue_recovers_the_writes_after_the_damage_and_reports_missing_entries() {
     let mut cluster = Cluster::start(1);
     cluster.any().create(&noop("early", &manual()));

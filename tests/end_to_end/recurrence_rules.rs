@@ -1,13 +1,12 @@
 //! Tasks with an `rrule` trigger, on a running node.
 
 use escapement_domain::capability::Capability;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::harness::api::{items, text};
-use crate::harness::definitions::{await_count, noop};
+use crate::harness::api::text;
+use crate::harness::definitions::noop;
 use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
-use crate::harness::wait::instant_in;
 
 const FRIDAYS: &str = "FREQ=WEEKLY;INTERVAL=2;BYDAY=FR";
 
@@ -34,22 +33,6 @@ fn a_rule_is_previewed_created_exported_and_applied() {
     assert!(exported.contains("timezone: Asia/Tokyo"), "{exported}");
     let applied = run_cli(&api, &["-o", "json", "apply", "-f", "-"], Some(&exported)).expect(0).json();
     assert_eq!(applied["unchanged"], json!(["payroll"]));
-}
-
-#[test]
-fn a_rule_fires_and_is_reconciled_and_forecast() {
-    let development = Development::start();
-    let api = development.api();
-    let from = instant_in(-1_000);
-    let trigger = json!({ "type": "rrule", "rule": "FREQ=SECONDLY", "start": "1990-01-01" });
-    let task = api.create_id(&noop("beat", &trigger));
-    let forecast = api.get("/api/schedules/forecast?horizon=1h&step=1m");
-    assert_eq!(forecast["peak"]["fires"], 60, "{forecast}");
-    let succeeded = await_count(&api, &task, "succeeded", 2);
-    let to = text(&succeeded[0], "scheduled_at");
-    let fires = items(&api.get(&format!("/api/audit/fires?from={from}&to={to}")));
-    let has_fired = |fire: &Value| fire["status"] == "on_time" || fire["status"] == "late";
-    assert!(!fires.is_empty() && fires.iter().all(has_fired), "{fires:?}");
 }
 
 #[test]

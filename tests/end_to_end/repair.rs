@@ -13,7 +13,7 @@ use crate::harness::metrics::await_metric;
 use crate::harness::program::{escapement, run_cli};
 use crate::harness::runbook::follow_runbook;
 use crate::harness::wait::{eventually, until};
-use crate::retention::{LargeTask, SHORT_RETENTION, finished_segments};
+use crate::retention::{LargeTask, SHORT_RETENTION, SMALL_EVENT_FILES};
 use crate::secrets::files_with;
 
 const RUNBOOK: &str = "operations/damaged-data.md";
@@ -24,15 +24,21 @@ const EAGER_SCRUB: [(&str, &str); 2] = [
 /// A snapshot is taken soon, and the entries before it are not applied again.
 const EARLY_SNAPSHOT: &str = "snapshot_entries = 100\n";
 
+/// Enough log entries for that snapshot.
+const PAST_SNAPSHOT: usize = 110;
+/// The fewest entries whose task descriptions fill a block.
+const FEW_ENTRIES: usize = 23;
+
 fn settings(raft: &str, variables: &[(&'static str, &'static str)]) -> Settings {
-    Settings { raft: raft.into(), variables: variables.to_vec(), ..Settings::default() }
+    let raft = Settings::slow_elections().raft + raft;
+    Settings { raft, variables: variables.to_vec(), ..Settings::default() }
 }
 
-/// Creates enough tasks for acme to have a segment and a tail, and waits until every node has written them.
-fn fill(cluster: &Cluster, round: &str) {
-    for number in 0..110 {
-        let description = json!({ "description": format!("walrus {}", "x".repeat(1_000)) });
-        cluster.any().create(&with(noop(&format!("{round}-{number}"), &manual()), description));
+/// Gives acme a segment and a tail in this many log entries, and waits until every node has written them.
+fn fill(cluster: &Cluster, entries: usize) {
+    for number in 0..entries {
+        let description = json!({ "description": format!("walrus {}", "x".repeat(90_000 / entries)) });
+        cluster.any().create(&with(noop(&format!("task-{number}"), &manual()), description));
     }
     for id in cluster.running() {
         cluster.api(id).get("/api/audit/chains");
@@ -59,10 +65,6 @@ fn names(directory: &Path) -> Vec<String> {
 #[track_caller]
 fn event_file(cluster: &Cluster, id: u64, suffix: &str) -> PathBuf {
     file(&cluster.data(id).join("events"), "0-1-", suffix)
-}
-
-fn has_open_file(data: &Path) -> bool {
-    names(&data.join("events")).iter().any(|name| name.starts_with("0-1-") && name.ends_with(".open"))
 }
 
 fn name_of(path: &Path) -> String {
@@ -98,8 +100,8 @@ impl Harm {
 }
 
 fn repairs(api: &Api) -> Vec<Value> {
-    let exported = run_cli(api, &["audit", "export", "--tenant", "$cluster", "--format", "jsonl"], None);
-    let events = exported.out.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let reply = api.try_send("GET", "/api/audit/events?tenant=%24cluster&limit=1000", &[], None);
+    let events = reply.into_iter().filter(|reply| reply.status == 200).flat_map(|reply| items(&reply.json()));
     events.filter(|event| event["type"] == "DataRepaired").map(|event| event["data"].clone()).collect()
 }
 
@@ -129,10 +131,11 @@ fn await_warning(api: &Api, words: &[&str]) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn damage_found_at_the_start_is_repaired_from_peers() {
     let mut cluster = Cluster::start_with(3, settings(EARLY_SNAPSHOT, &[]));
     cluster.make_leader(1);
-    fill(&cluster, "first");
+    fill(&cluster, PAST_SNAPSHOT);
     let cases = [
         (".tail", Harm::FlipLastByte),
         (".tail", Harm::Delete),
@@ -156,9 +159,10 @@ fn damage_found_at_the_start_is_repaired_from_peers() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_scrub_finds_damage_and_the_node_repairs_it_without_a_restart() {
     let cluster = Cluster::start_with(3, Settings { no_master_key: true, ..settings("", &EAGER_SCRUB) });
-    fill(&cluster, "first");
+    fill(&cluster, FEW_ENTRIES);
     let cases = [(".open", Harm::FlipHeader), (".open", Harm::Delete), (".tail", Harm::Truncate)];
     for (count, (suffix, harm)) in (1..).zip(cases) {
         let damaged = harm.apply(&event_file(&cluster, 2, suffix));
@@ -186,15 +190,9 @@ fn the_scrub_finds_damage_and_the_node_repairs_it_without_a_restart() {
 #[test]
 #[ignore = "long"]
 fn a_node_names_the_peer_that_it_needs_and_recovers_when_that_returns() {
-    let mut cluster = Cluster::start_with(3, settings("", &[]));
+    let mut cluster = Cluster::start_with(3, settings("", &[SMALL_EVENT_FILES]));
     cluster.make_leader(1);
-    let large = LargeTask::create(&cluster.api(1));
-    // Without a later file, the deletion below would only shorten the hash chain, which the Raft log
-    // restores.
-    until("a file is finished and the next one is begun", || {
-        large.change(&cluster.api(1));
-        (1..=3).map(|id| cluster.data(id)).all(|data| finished_segments(&data) > 0 && has_open_file(&data))
-    });
+    LargeTask::create_on(&[1, 2, 3].map(|id| cluster.api(id)));
     assert_eq!(cluster.terminate(3), Some(0));
     assert_eq!(cluster.terminate(2), Some(0));
     // The two nodes that will run lose the same events, in different ways.
@@ -230,12 +228,12 @@ fn a_node_names_the_peer_that_it_needs_and_recovers_when_that_returns() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_damaged_or_deleted_compaction_snapshot_is_fetched_again() {
     let mut cluster = Cluster::start_with(3, settings("", &SHORT_RETENTION));
     cluster.make_leader(1);
-    let large = LargeTask::create(&cluster.api(1));
+    LargeTask::create_on(&[1, 2, 3].map(|id| cluster.api(id)));
     until("every node has pruned events", || {
-        large.change(&cluster.api(1));
         (1..=3).all(|id| names(&cluster.data(id).join("events")).iter().any(|name| name.ends_with(".base")))
     });
     for harm in [Harm::FlipLastByte, Harm::Delete] {
@@ -254,7 +252,7 @@ fn a_damaged_or_deleted_compaction_snapshot_is_fetched_again() {
 #[test]
 fn a_single_node_restores_events_from_its_raft_log_and_keys_from_their_copy() {
     let mut cluster = Cluster::start(1);
-    fill(&cluster, "first");
+    fill(&cluster, FEW_ENTRIES);
     for (count, suffix) in (1..).zip([".open", ".tail"]) {
         assert_eq!(cluster.terminate(1), Some(0));
         let damaged = Harm::FlipHeader.apply(&event_file(&cluster, 1, suffix));
@@ -289,10 +287,11 @@ fn check_refused(cluster: &mut Cluster, name: &str) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_single_node_refuses_what_it_cannot_rebuild_and_starts_when_the_file_is_put_back() {
-    let mut cluster = Cluster::start_with(1, settings(EARLY_SNAPSHOT, &[]));
+    let mut cluster = Cluster::start_with(1, settings(EARLY_SNAPSHOT, &[SMALL_EVENT_FILES]));
     LargeTask::create(&cluster.any());
-    fill(&cluster, "first");
+    fill(&cluster, PAST_SNAPSHOT);
     for (suffix, harm) in
         [(".open", Harm::FlipHeader), (".events", Harm::FlipLastByte), (".events", Harm::Delete)]
     {
@@ -319,6 +318,7 @@ fn a_single_node_refuses_what_it_cannot_rebuild_and_starts_when_the_file_is_put_
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn damaged_output_is_reported_as_lost_and_the_rest_is_kept() {
     let mut cluster = Cluster::start_with(1, settings("", &EAGER_SCRUB));
     let api = cluster.any();
@@ -351,6 +351,7 @@ fn damaged_output_is_reported_as_lost_and_the_rest_is_kept() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_repair_stays_pending_until_the_format_allows_its_event() {
     let mut cluster = Cluster::start_with(1, settings("", &[]));
     cluster.kill(1);
@@ -360,7 +361,7 @@ fn a_repair_stays_pending_until_the_format_allows_its_event() {
         .expect("written");
     cluster.restart(1);
     cluster.await_ready();
-    fill(&cluster, "first");
+    fill(&cluster, FEW_ENTRIES);
     assert_eq!(cluster.terminate(1), Some(0));
     Harm::Delete.apply(&event_file(&cluster, 1, ".tail"));
     cluster.restart(1);

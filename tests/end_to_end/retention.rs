@@ -16,22 +16,33 @@ use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
 use crate::harness::wait::{eventually, until};
 
+/// Event files of 512 KiB, which a [`LargeTask`] fills.
+pub(crate) const SMALL_EVENT_FILES: (&str, &str) = ("ESCAPEMENT__STORAGE__EVENT_FILE_BYTES", "524288");
 /// Settings that expire executions and events after one second.
-pub(crate) const SHORT_RETENTION: [(&str, &str); 2] =
-    [("ESCAPEMENT__EXECUTION__KEEP_EXECUTIONS", "1s"), ("ESCAPEMENT__STORAGE__KEEP_EVENTS", "1s")];
-/// The size of a definition's nearly incompressible payload.
-const PAYLOAD_BYTES: usize = 200_000;
-/// Enough definition changes to fill more than one event segment.
-const REPLACEMENTS: u32 = 50;
+pub(crate) const SHORT_RETENTION: [(&str, &str); 3] = [
+    ("ESCAPEMENT__EXECUTION__KEEP_EXECUTIONS", "1s"),
+    ("ESCAPEMENT__STORAGE__KEEP_EVENTS", "1s"),
+    SMALL_EVENT_FILES,
+];
+/// The size of a large task's nearly incompressible payload.
+const PAYLOAD_BYTES: usize = 25_000;
+/// Enough changes of a large task to fill a small event file.
+const CHANGES_PER_FILE: u32 = 26;
+/// Enough of them to fill a block, with which the next file begins.
+const CHANGES_PER_BLOCK: u32 = 4;
 
-/// Pseudo-random printable characters, different for each seed.
+/// Nearly 200 kB of pseudo-random printable characters, different for each seed.
 pub(crate) fn noise(seed: u32) -> String {
+    noise_up_to(200_000, seed)
+}
+
+fn noise_up_to(bytes: usize, seed: u32) -> String {
     let mut state = u64::from(seed) + 1;
     let mut next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         char::from(b'!' + u8::try_from((state >> 33) % 90).expect("a small number"))
     };
-    (0..PAYLOAD_BYTES).map(|_| next()).filter(|char| !matches!(char, '"' | '\\')).collect()
+    (0..bytes).map(|_| next()).filter(|char| !matches!(char, '"' | '\\')).collect()
 }
 
 /// A task whose events fill segments.
@@ -42,29 +53,39 @@ pub(crate) struct LargeTask {
 
 impl LargeTask {
     pub(crate) fn create(api: &Api) -> Self {
-        let large = Self { id: api.create_id(&definition(0)), changes: Cell::new(0) };
-        (0..REPLACEMENTS).for_each(|_| large.change(api));
+        Self::create_on(std::slice::from_ref(api))
+    }
+
+    /// Finishes one small event file on each of these nodes, and begins the next: the newest one is never pruned.
+    pub(crate) fn create_on(nodes: &[Api]) -> Self {
+        let large = Self { id: nodes[0].create_id(&definition("")), changes: Cell::new(0) };
+        for changes in [CHANGES_PER_FILE, CHANGES_PER_BLOCK] {
+            (0..changes).for_each(|_| large.change(&nodes[0]));
+            // A file ends only between two writes, and this request waits for one.
+            for node in nodes {
+                node.get("/api/audit/chains");
+            }
+        }
         large
     }
 
     pub(crate) fn change(&self, api: &Api) {
         self.changes.set(self.changes.get() + 1);
-        replace(api, &self.id, &definition(self.changes.get()));
+        replace(api, &self.id, &definition(&noise_up_to(PAYLOAD_BYTES, self.changes.get())));
     }
 }
 
 /// Writes events of the tenant `acme` until its first ones are pruned.
 pub(crate) fn prune_events(api: &Api) {
-    let large = LargeTask::create(api);
+    LargeTask::create(api);
     until("events are pruned", || {
-        large.change(api);
         let chains = items(&api.get("/api/audit/chains"));
         chains.iter().any(|chain| chain["tenant"] == "acme" && chain["let_go_seq"].as_u64() > Some(0))
     });
 }
 
-fn definition(seed: u32) -> Value {
-    let action = json!({ "type": "queue", "queue": "q", "payload": { "noise": noise(seed) } });
+fn definition(noise: &str) -> Value {
+    let action = json!({ "type": "queue", "queue": "q", "payload": { "noise": noise } });
     with(noop("large", &manual()), json!({ "action": action, "description": PLANTED }))
 }
 
@@ -85,13 +106,9 @@ fn archived_events_are_read_like_the_rest() {
         command
     });
     let api = development.api();
-    let large = LargeTask::create(&api);
+    LargeTask::create(&api);
     let archive = archive.join("node-1");
-    until("old events are archived", || {
-        // The newest segment is never archived, so keep writing until another one starts.
-        large.change(&api);
-        finished_segments(&archive) > 0
-    });
+    until("old events are archived", || finished_segments(&archive) > 0);
     assert_eq!(event_log(&api)[0]["seq"], 1);
     run_cli(&api, &["audit", "verify"], None).expect(0);
     run_cli(&api, &["audit", "replay"], None).expect(0);
@@ -104,22 +121,20 @@ fn archived_events_are_read_like_the_rest() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_cluster_with_pruned_events_still_serves_and_adds_nodes() {
-    let settings = Settings { variables: SHORT_RETENTION.to_vec(), ..Settings::default() };
+    let settings = Settings { variables: SHORT_RETENTION.to_vec(), ..Settings::slow_elections() };
     let mut cluster = Cluster::start_with(3, settings);
     let api = cluster.any();
     let beat = api.create_id(&noop("beat", &every_second()));
     await_count(&api, &beat, "succeeded", 1);
-    let large = LargeTask::create(&api);
+    let large = LargeTask::create_on(&[1, 2, 3].map(|id| cluster.api(id)));
     let pruned_through = |api: &Api| -> Value {
         let chains = items(&api.get("/api/audit/chains"));
         chains.into_iter().find(|chain| chain["tenant"] == "acme").expect("there")["let_go_seq"].clone()
     };
     for id in 1..=3 {
-        until(&format!("node {id} lets go"), || {
-            large.change(&api);
-            pruned_through(&cluster.api(id)).as_u64() > Some(20)
-        });
+        until(&format!("node {id} lets go"), || pruned_through(&cluster.api(id)).as_u64() > Some(20));
     }
     let first = event_log(&api)[0]["seq"].as_u64();
     assert!(first > Some(20), "{first:?}");
@@ -179,16 +194,16 @@ fn a_legal_hold_prevents_pruning() {
     run_cli(&api, &["legal-hold", "place", "case-17", "--task", "held", "--reason", "case 17"], None)
         .expect(0);
     assert!(run_cli(&api, &["legal-hold", "list"], None).expect(0).out.contains("task held"));
-    for task in [&held, &other] {
-        await_status(&api, &run(&api, task), "succeeded");
-    }
+    await_status(&api, &run(&api, &held), "succeeded");
+    // This execution may be pruned before a poll sees its end.
+    run(&api, &other);
     until("the history of the other task is pruned", || executions(&api, &other).is_empty());
     assert_eq!(executions(&api, &held).len(), 1);
     run_cli(&api, &["legal-hold", "release", "case-17"], None).expect(0);
     until("released events are pruned too", || executions(&api, &held).is_empty());
 }
 
-/// Exceeds the smallest size limit under a legal hold, and then releases the hold.
+/// Exceeds the smallest size limit under a legal hold, with event files of the default size, and then releases the hold.
 fn exceed_the_size_limit(archive: Option<&Path>) -> Development {
     let development = Development::start_as(|mut command| {
         command.env("ESCAPEMENT__EXECUTION__KEEP_HISTORY_BYTES", (16 << 20).to_string());
@@ -199,8 +214,8 @@ fn exceed_the_size_limit(archive: Option<&Path>) -> Development {
     run_cli(&api, &["legal-hold", "place", "case-17", "--reason", "case 17"], None).expect(0);
     let task = api.create_id(&with(noop("job", &manual()), json!({ "keep_executions": "1h" })));
     await_status(&api, &run(&api, &task), "succeeded");
-    let large = LargeTask::create(&api);
-    (0..REPLACEMENTS).for_each(|_| large.change(&api));
+    let large = api.create_id(&definition(""));
+    (0..100).for_each(|seed| replace(&api, &large, &definition(&noise(seed))));
     let newest = run(&api, &task);
     await_status(&api, &newest, "succeeded");
     until("the hold is reported", || development.node.printed().contains("under a legal hold"));
@@ -214,6 +229,7 @@ fn exceed_the_size_limit(archive: Option<&Path>) -> Development {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_size_limit_prunes_the_oldest_history_that_is_not_held() {
     let development = exceed_the_size_limit(None);
     assert!(development.api().get("/api/audit/events?limit=1")["items"][0]["seq"].as_u64() > Some(1));

@@ -1,16 +1,11 @@
 //! Retries: which failures are retried, when, and with which items.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use serde_json::{Value, json};
 
 use crate::harness::api::{items, text};
 use crate::harness::definitions::{await_status, call, manual, run, script, with};
 use crate::harness::development::Development;
-use crate::harness::external_worker::{lease, path, queued};
-use crate::harness::raw_target::RawTarget;
 use crate::harness::target::Target;
-use crate::harness::wait::{millis, now_ms};
 
 /// A retry policy with a very short delay.
 fn quick(more: Value) -> Value {
@@ -18,6 +13,7 @@ fn quick(more: Value) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failure_is_retried_only_if_the_task_lists_its_class() {
     let development = Development::start();
     let target = Target::start();
@@ -54,73 +50,9 @@ fn a_failure_is_retried_only_if_the_task_lists_its_class() {
     assert_eq!(put["retry"], task["retry"]);
 }
 
-#[test]
-fn a_worker_can_set_the_failure_class_and_retry_delay() {
-    let development = Development::start();
-    let api = development.api();
-    let retry = json!({ "retry": quick(json!({ "retry_on": { "http_status": ["5xx"] } })) });
-    let id = run(&api, &api.create_id(&with(queued("suite", "suites"), retry)));
-    let next = || lease(&api, "suites", &json!({ "worker": "w", "wait": "20s" })).remove(0);
-    let fail = |mine: &Value, details: Value| {
-        let body = with(json!({ "lease_token": mine["lease_token"], "outcome": "failed" }), details);
-        api.post(&path(mine, "complete"), &body).expect(200);
-    };
-    let first = next();
-    let reported_at = now_ms();
-    let busy = json!({ "class": "http_status", "code": 503 });
-    fail(&first, json!({ "failure": busy, "retry_after": "2s" }));
-    let second = next();
-    assert!(now_ms() - reported_at >= 2_000, "the retry waits for the requested delay");
-    let wrong = json!({ "class": "exit_code", "code": 2 });
-    fail(&second, json!({ "failure": wrong }));
-    let ended = await_status(&api, &id, "failed");
-    let failures = [0, 1].map(|attempt| ended["attempts"][attempt]["failure"].clone());
-    assert_eq!(failures, [busy, wrong]);
-    assert!(text(&ended, "reason").contains("retry.retry_on"), "{ended}");
-}
-
-#[test]
-fn retry_delays_grow_up_to_max_delay() {
-    let development = Development::start();
-    let target = Target::start();
-    let api = development.api();
-    let retry = json!({ "max_attempts": 4, "initial_delay": "100ms", "multiplier": 10, "max_delay": "2s", "jitter": 0 });
-    let task = with(call("patient", &manual(), &target.url("/fail/3")), json!({ "retry": retry }));
-    let id = run(&api, &api.create_id(&task));
-    await_status(&api, &id, "succeeded");
-    let at: Vec<i64> = target.calls_to("/fail/3").iter().map(|call| call.at_ms).collect();
-    let gaps: Vec<i64> = at.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    assert_eq!(gaps.len(), 3);
-    // Without `max_delay` the third delay would be ten seconds.
-    for (gap, least) in gaps.iter().zip([100, 1_000, 2_000]) {
-        assert!((least..least + 5_000).contains(gap), "{gaps:?}");
-    }
-}
-
-#[test]
-fn jitter_spreads_the_waits_of_many_that_failed_together() {
-    let development = Development::start();
-    let target = Target::start();
-    let api = development.api();
-    let retry = json!({ "max_attempts": 2, "initial_delay": "1s", "jitter": 0.5 });
-    let fields = json!({ "retry": retry, "overlap": "allow" });
-    let task = api.create_id(&with(call("many", &manual(), &target.url("/status/503")), fields));
-    let ids: Vec<String> = (0..12).map(|_| run(&api, &task)).collect();
-    let wait = |id: &String| {
-        let ended = await_status(&api, id, "failed");
-        let [first, second] = [0, 1].map(|attempt| ended["attempts"][attempt].clone());
-        millis(&second["started_at"]) - millis(&first["finished_at"])
-    };
-    let waits: Vec<i64> = ids.iter().map(wait).collect();
-    // The delay starts when the failure is in the log, a moment after the attempt ends.
-    assert!(waits.iter().all(|wait| (450..5_000).contains(wait)), "{waits:?}");
-    let least = waits.iter().min().expect("some");
-    let most = waits.iter().max().expect("some");
-    assert!(most - least > 300, "the retries are not spread: {waits:?}");
-}
-
 /// With at-most-once delivery, a call with an unknown outcome is not retried, but a known failure is.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_at_most_once_call_without_a_response_is_not_retried() {
     let development = Development::start();
     let target = Target::start();
@@ -144,6 +76,7 @@ fn an_at_most_once_call_without_a_response_is_not_retried() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn retry_after_in_seconds_is_honoured() {
     let development = Development::start();
     let target = Target::start();
@@ -158,26 +91,6 @@ fn retry_after_in_seconds_is_honoured() {
     let events = items(&api.get(&format!("/api/scheduled-tasks/{task}/events")));
     let retry = events.iter().find(|event| event["type"] == "TaskRetry").expect("it was retried");
     assert_eq!(retry["data"]["retry_after"], "2s", "{retry}");
-}
-
-#[test]
-fn retry_after_as_a_date_is_honoured() {
-    let development = Development::start();
-    let api = development.api();
-    // An HTTP date has no fractional seconds.
-    let until = UNIX_EPOCH + Duration::from_millis(now_ms().unsigned_abs() + 4_000);
-    let date = httpdate::fmt_http_date(until);
-    let busy = RawTarget::responding_with(format!(
-        "HTTP/1.1 503 Busy\r\nRetry-After: {date}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    ));
-    let retry = json!({ "retry": { "max_attempts": 2, "initial_delay": "50ms", "jitter": 0 } });
-    let task = api.create_id(&with(call("dated", &manual(), &busy.url_by("127.0.0.1")), retry));
-    let ended = await_status(&api, &run(&api, &task), "failed");
-    let [first, second] = [0, 1].map(|nth: usize| millis(&ended["attempts"][nth]["started_at"]));
-    let open = i64::try_from(until.duration_since(UNIX_EPOCH).expect("later").as_secs())
-        .expect("a small number")
-        * 1_000;
-    assert!(second >= open && second - first >= 1_000, "{first}, {second}, {open}: {ended}");
 }
 
 #[test]

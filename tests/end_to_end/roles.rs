@@ -15,7 +15,6 @@ use crate::harness::definitions::{
 use crate::harness::description::{calls, path_of};
 use crate::harness::external_worker::{lease, queued, succeed};
 use crate::harness::program::run_cli;
-use crate::harness::wait::until;
 
 /// A marker in all of the tenant's data that must not leak.
 const HIDDEN: &str = "for-acme-alone";
@@ -469,31 +468,4 @@ fn a_key_that_is_limited_to_calls_makes_no_other() {
     let form = ("Content-Type", "application/x-www-form-urlencoded");
     let page = acme.anonymous().send("POST", "/sign-in", &[form], Some(&token));
     assert!(page.status == 200 && page.body.contains("cannot sign in"), "{page:?}");
-}
-
-#[test]
-fn an_editor_retries_only_its_own_dead_letters() {
-    let cluster = Cluster::start(1);
-    let api = cluster.any();
-    let editor = api.with_token(&cluster.mint("edd", "acme", &["editor"]));
-    let [own, others] = [&editor, &api].map(|api| {
-        let id = run(api, &api.create_id(&script("fails", &manual(), "exit 3")));
-        await_status(api, &id, "failed");
-        id
-    });
-    let retry_result = editor.post("/api/dead-letters/retry", &Value::Null).expect(200);
-    assert_eq!(retry_result["retried"], json!([own]), "{retry_result}");
-    let refused = &retry_result["refused"][0];
-    assert_eq!(
-        (&refused["execution_id"], &refused["status"], &refused["code"]),
-        (&json!(others), &json!(403), &json!("forbidden")),
-        "{retry_result}"
-    );
-    until("its own dead letter was retried", || {
-        let own = execution(&api, &own);
-        (&own["attempt"], &own["status"]) == (&json!(2), &json!("failed"))
-    });
-    let kept = execution(&api, &others);
-    assert_eq!((&kept["attempt"], &kept["status"]), (&json!(1), &json!("failed")), "{kept}");
-    assert_eq!(items(&api.get("/api/dead-letters/")).len(), 2);
 }

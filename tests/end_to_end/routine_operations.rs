@@ -37,6 +37,7 @@ fn wait_for(file: &Path) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_removed_node_gets_no_work_stops_its_own_and_refuses_writes() {
     let cluster = Cluster::start(3);
     let removed = cluster.follower();
@@ -73,6 +74,7 @@ fn a_removed_node_gets_no_work_stops_its_own_and_refuses_writes() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_that_removes_itself_is_in_the_audit_log_and_a_refused_removal_drains_nothing() {
     let mut cluster = Cluster::start(3);
     cluster.make_leader(1);
@@ -90,6 +92,7 @@ fn a_node_that_removes_itself_is_in_the_audit_log_and_a_refused_removal_drains_n
 
 /// An election takes more than 3.4 s with these timeouts.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_job_outlasts_a_slow_election() {
     let raft = "heartbeat = \"100ms\"\nelection = [\"1400ms\", \"2s\"]\n".into();
     let mut cluster = Cluster::start_with(3, Settings { raft, ..Settings::default() });
@@ -126,6 +129,7 @@ impl Hosts for Managed {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_stopping_node_waits_for_its_job_and_asks_the_service_manager_for_the_time() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("notify");

@@ -21,6 +21,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_that_is_down_is_started_or_replaced() {
     let mut cluster = cluster();
     cluster.kill(2);
@@ -31,6 +32,7 @@ fn a_node_that_is_down_is_started_or_replaced() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_lost_quorum_is_restored() {
     let mut cluster = cluster();
     [1, 2].into_iter().for_each(|id| cluster.kill(id));
@@ -41,6 +43,7 @@ fn a_lost_quorum_is_restored() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn leadership_is_transferred_and_nodes_are_reconfigured_moved_and_upgraded() {
     let mut cluster = cluster();
     follow_runbook("operations/slow-disk.md", "A disk is slow", &mut cluster, &[]);
@@ -54,6 +57,7 @@ fn leadership_is_transferred_and_nodes_are_reconfigured_moved_and_upgraded() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_backup_is_restored() {
     let mut cluster = cluster();
     cluster.any().create(&noop("nightly", &manual()));
@@ -100,7 +104,7 @@ fn a_failing_destination_is_found_and_corrected() {
 
 #[test]
 fn a_certificate_is_renewed() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = Cluster::start_with(2, Settings::slow_elections());
     let file = cluster.configuration().display().to_string();
     run_cli(&cluster.any(), &["cluster", "certificates", "--config", &file], None).expect(0);
     let certificate = cluster.scratch_dir().join("tls/node-2.pem");

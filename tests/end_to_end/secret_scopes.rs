@@ -68,28 +68,6 @@ fn a_scope_is_checked_when_a_task_is_saved_and_when_an_attempt_starts() {
 }
 
 #[test]
-fn a_label_key_gets_no_secret_through_the_task_of_another_owner_or_an_escaped_name() {
-    let development = Development::start();
-    let target = Target::start();
-    let admin = development.api();
-    let team = key(&admin, "qa", "admin", qa());
-    put(&admin, &json!({ "value": "some-value", "allow": { "owners": ["admin"] } }), 201);
-    let of_admin = format!("/api/scheduled-tasks/{}", admin.create_id(&sending(&target)));
-    let mut redirected = sending(&target);
-    redirected["action"]["url"] = json!(target.url("/ok?stolen"));
-    assert_not_saved(&team, "PUT", &of_admin, &redirected);
-
-    // Applying inputs serializes the body again, without the escapes.
-    put(&admin, &json!({ "allow": {} }), 200);
-    let mut task = with(call("escaped", &json!({ "type": "event", "name": "go" }), &target.url("/ok")), qa());
-    task["inputs"] = json!({ "/n": "/event/payload" });
-    task["action"]["body"] = json!({ "token": "OPENsecrets.token}}" });
-    let escaped = task.to_string().replace("OPEN", r"\u007b\u007b");
-    let refused = team.send("POST", "/api/scheduled-tasks", &[], Some(&escaped)).expect(422);
-    assert!(refused.to_string().contains(OUT_OF_SCOPE), "{refused}");
-}
-
-#[test]
 fn a_stored_task_of_a_label_key_keeps_its_secret_until_that_gets_a_scope() {
     let mut development = on_format_14();
     let target = Target::start();
@@ -114,23 +92,6 @@ fn a_stored_task_of_a_label_key_keeps_its_secret_until_that_gets_a_scope() {
 }
 
 #[test]
-fn an_invalid_scope_is_refused_by_its_field() {
-    let development = Development::start();
-    let admin = development.api();
-    put(&admin, &json!({ "allow": qa() }), 404);
-    for (allow, pointer) in [
-        (json!({ "owners": [] }), "/allow"),
-        (json!({ "owner": ["ada"] }), "/allow/owner"),
-        (json!({ "owners": [""] }), "/allow/owners/0"),
-        (json!({ "labels": ["team=qa"] }), "/allow/labels"),
-    ] {
-        let refused = put(&admin, &json!({ "value": "some-value", "allow": allow }), 422);
-        assert_eq!(refused["errors"][0]["pointer"], pointer, "{refused}");
-    }
-    assert!(items(&admin.get("/api/secrets")).is_empty());
-}
-
-#[test]
 fn the_scope_of_a_revoked_editor_no_longer_opens_a_secret() {
     let development = Development::start();
     let target = Target::start();
@@ -141,20 +102,4 @@ fn the_scope_of_a_revoked_editor_no_longer_opens_a_secret() {
     await_status(&admin, &run(&admin, &task), "succeeded");
     admin.send("DELETE", "/api/api-keys/qa", &[], None).expect(204);
     assert_fails(&admin, &run(&admin, &task), "`key:qa`, who last saved the task, is disabled or revoked");
-}
-
-#[test]
-fn a_notification_cannot_name_a_secret_beyond_the_callers_scope() {
-    let development = Development::start();
-    let admin = development.api();
-    let limited = key(&admin, "notifier", "admin", json!({ "calls": ["put_notification"] }));
-    let channel = json!({ "type": "webhook", "url": "https://hooks.example/{{secrets.token}}" });
-    let body = json!({ "events": ["AlertRaised"], "channel": channel }).to_string();
-    let save =
-        |status| limited.send("PUT", "/api/notifications/n", &[], Some(&body)).expect(status).to_string();
-    assert!(save(422).contains("there is no secret `token`"));
-    put(&admin, &json!({ "value": "some-value", "allow": qa() }), 201);
-    assert!(save(422).contains(OUT_OF_SCOPE));
-    put(&admin, &json!({ "allow": { "owners": ["key:notifier"] } }), 200);
-    save(201);
 }

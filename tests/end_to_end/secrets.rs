@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{await_status, call, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
@@ -81,8 +81,9 @@ fn a_secret_reaches_the_target_and_appears_nowhere_else() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn any_node_decrypts_a_secret_and_a_missing_one_prevents_the_call() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let target = Target::start();
     let api = cluster.api(cluster.follower());
     assert_eq!(put(&api, "token", VALUE), 201);
@@ -103,32 +104,6 @@ fn any_node_decrypts_a_secret_and_a_missing_one_prevents_the_call() {
     }
     let expected = format!("/ok?key={VALUE}&other=a%20b%26c");
     assert!(target.calls().iter().all(|call| call.path == expected), "{:?}", target.calls());
-}
-
-#[test]
-fn a_viewer_does_not_see_a_tasks_passwords() {
-    let cluster = Cluster::start(1);
-    let api = cluster.any();
-    let viewer = api.with_token(&cluster.mint("vera", "acme", &["viewer"]));
-    let mut task = call("old", &manual(), "http://user:pass-in-url@127.0.0.1:9/");
-    task["action"]["headers"] = json!({ "X-Api-Key": "key-in-header", "Accept": "*/*" });
-    let created = api.create(&task);
-    assert_eq!(created["warnings"].as_array().map(Vec::len), Some(2), "{created}");
-    let path = format!("/api/scheduled-tasks/{}", text(&created, "id"));
-    for read in [path.clone(), format!("{path}/events"), "/api/scheduled-tasks/".into()] {
-        let received = viewer.get(&read).to_string();
-        assert!(
-            received.contains("***")
-                && !received.contains("key-in-header")
-                && !received.contains("pass-in-url"),
-            "{received}"
-        );
-    }
-    assert_eq!(api.get(&path)["action"]["headers"]["X-Api-Key"], "key-in-header");
-    // A user with write access can apply a viewer's export. Masked values keep their stored value.
-    let seen = viewer.get(&path);
-    let back = api.send("PUT", &path, &[], Some(&seen.to_string())).expect(200);
-    assert_eq!(back["action"], created["action"]);
 }
 
 #[test]

@@ -36,11 +36,6 @@ fn listed(api: &Api, tenant: &str) -> Value {
     found.pop().unwrap_or_default()
 }
 
-/// Settings under which a busy machine causes no election, which could repeat an attempt.
-fn slow_elections() -> Settings {
-    Settings { raft: "heartbeat = \"250ms\"\nelection = [\"1s\", \"2s\"]\n".into(), ..Settings::default() }
-}
-
 /// Counts the calls of tasks that each fire every second. No two have the same scheduled time.
 struct Witness {
     target: Target,
@@ -115,7 +110,7 @@ impl Program {
 fn a_tenant_that_fires_200_times_a_second_moves_there_and_back_with_none_lost_or_doubled() {
     // A busy node that lost its lease would repeat its attempts, with or without a move.
     let variables = vec![("ESCAPEMENT__EXECUTION__LEASE", "30s")];
-    let shards = Shards::start_with(1, Settings { variables, ..slow_elections() }, "");
+    let shards = Shards::start_with(1, Settings { variables, ..Settings::slow_elections() }, "");
     let api = shards.east.any();
     let witness = Witness::start(&api, 200);
     let mut calls = witness.await_all();
@@ -132,6 +127,7 @@ fn a_tenant_that_fires_200_times_a_second_moves_there_and_back_with_none_lost_or
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn programs_on_the_source_finish_or_are_cancelled_through_a_target_that_crashes() {
     let mut shards = Shards::start(1);
     let [east, west] = [shards.east.any(), shards.west.any()];
@@ -211,7 +207,7 @@ fn secrets_timers_and_an_open_workflow_arrive_and_both_audit_logs_verify() {
 #[test]
 #[ignore = "long"]
 fn a_move_and_the_command_that_follows_it_survive_the_loss_of_the_leader() {
-    let mut shards = Shards::start_with(3, slow_elections(), "");
+    let mut shards = Shards::start_with(3, Settings::slow_elections(), "");
     let leader = shards.east.leader();
     let api = shards.east.api(leader);
     let witness = Witness::start(&api, 5);
@@ -237,6 +233,7 @@ fn a_move_and_the_command_that_follows_it_survive_the_loss_of_the_leader() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_aborted_move_leaves_the_tenant_working_and_a_lost_source_can_be_abandoned() {
     let mut shards = Shards::start(1);
     let [east, west] = [shards.east.any(), shards.west.any()];
@@ -263,6 +260,7 @@ fn an_aborted_move_leaves_the_tenant_working_and_a_lost_source_can_be_abandoned(
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_target_refuses_a_tenant_whose_handover_waits_for_an_attempt_on_a_node_host() {
     let shards = Shards::start(1);
     let [east, west] = [shards.east.any(), shards.west.any()];
@@ -281,6 +279,7 @@ fn the_target_refuses_a_tenant_whose_handover_waits_for_an_attempt_on_a_node_hos
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_deletion_respects_legal_holds_and_reaches_the_copies_on_other_shards() {
     let mut shards = Shards::start(1);
     let [east, west] = [shards.east.any(), shards.west.any()];
@@ -321,6 +320,7 @@ fn a_cluster_without_shards_lists_its_tenants_and_moves_none() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_open_or_held_execution_whose_events_were_pruned_survives_a_crash_and_prevents_a_move() {
     let mut shards =
         Shards::start_with(1, Settings { variables: SHORT_RETENTION.to_vec(), ..Settings::default() }, "");
@@ -328,8 +328,6 @@ fn an_open_or_held_execution_whose_events_were_pruned_survives_a_crash_and_preve
     let old = run(&east, &east.create_id(&queued("old", "suites")));
     prune_events(&east);
     shards.east.kill(1);
-    // A move that starts while events are being pruned is called off.
-    shards.east.set_variables(&[]);
     shards.launch();
     assert_eq!(execution(&east, &old)["status"], "queued");
     cli(&east, "tenant move acme --to west", 1, &format!("execution {old} is open"));

@@ -52,6 +52,7 @@ fn stored_attempts(data: &Path) -> usize {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_move_waits_for_the_node_with_the_files_and_every_target_node_serves_them() {
     let mut shards = Shards::start(3);
     let (execution, content) = run_large_job(&tenant_api(&shards.east));
@@ -74,6 +75,7 @@ fn a_move_waits_for_the_node_with_the_files_and_every_target_node_serves_them() 
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn files_that_move_back_are_not_doubled_and_outlive_the_old_copy() {
     let shards = Shards::start(1);
     let (admin, api) = (shards.east.any(), tenant_api(&shards.east));
@@ -98,6 +100,7 @@ fn files_that_move_back_are_not_doubled_and_outlive_the_old_copy() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_step_that_runs_during_the_handover_is_followed_and_passes_its_artifacts_on() {
     let mut shards = Shards::start(1);
     let (admin, api) = (shards.east.any(), tenant_api(&shards.east));
@@ -139,6 +142,7 @@ fn a_step_that_runs_during_the_handover_is_followed_and_passes_its_artifacts_on(
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn uploads_that_span_two_moves_end_complete() {
     let shards = Shards::start(1);
     let (admin, api) = (shards.east.any(), tenant_api(&shards.east));

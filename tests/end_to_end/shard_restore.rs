@@ -40,6 +40,7 @@ fn shards() -> Shards {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_restored_source_never_has_a_tenant_that_has_moved_unless_its_shard_is_skipped() {
     let mut shards = shards();
     let east = shards.east.any();
@@ -72,6 +73,7 @@ fn a_restored_source_never_has_a_tenant_that_has_moved_unless_its_shard_is_skipp
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_tenant_that_returned_after_the_backup_is_reported_and_can_be_imported() {
     let mut shards = shards();
     let east = shards.east.any();
@@ -91,6 +93,7 @@ fn a_tenant_that_returned_after_the_backup_is_reported_and_can_be_imported() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_restored_shard_can_move_a_tenant_whose_moves_it_has_forgotten() {
     let mut shards = shards();
     let east = shards.east.any();

@@ -93,6 +93,7 @@ fn every_kind_of_credential_reaches_its_tenant_through_the_other_shard() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn only_the_directory_assigns_tenants_and_known_ones_outlive_it() {
     let mut shards = Shards::start(1);
     let west = shards.west.any();
@@ -127,6 +128,7 @@ fn await_refusal(shards: &Shards, reason: &str) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn clusters_are_linked_only_once_their_directories_keys_and_names_fit() {
     let mut shards = Shards::prepare(1, Settings::default());
     shards.launch();
@@ -158,6 +160,7 @@ fn clusters_are_linked_only_once_their_directories_keys_and_names_fit() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn attempts_of_workers_agents_and_targets_span_a_move() {
     let shards = Shards::start(1);
     let (api, west) = (shards.east.any(), shards.west.any());
@@ -202,6 +205,7 @@ fn attempts_of_workers_agents_and_targets_span_a_move() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn requests_that_race_moves_succeed_exactly_once() {
     let mut shards = Shards::start_with(
         3,
@@ -238,6 +242,7 @@ fn requests_that_race_moves_succeed_exactly_once() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_source_that_returns_with_data_from_before_the_move_stops_its_copy_and_forwards() {
     let mut shards = Shards::start(1);
     let names = |cluster: &Cluster| cluster.any().send("GET", TASKS, &[], None).json().to_string();

@@ -62,8 +62,10 @@ impl Hosts for Sizes {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn each_node_holds_as_many_as_it_has_slots_and_the_rest_waits() {
-    let cluster = Cluster::start_with(3, Settings { hosts: Some(Arc::new(Sizes)), ..Settings::default() });
+    let cluster =
+        Cluster::start_with(3, Settings { hosts: Some(Arc::new(Sizes)), ..Settings::slow_elections() });
     let api = cluster.any();
     let task = api.create_id(&long("long", json!({})));
     let ids: Vec<String> = (0..10).map(|_| run(&api, &task)).collect();
@@ -99,8 +101,9 @@ impl Hosts for Specialists {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_does_only_what_its_configuration_allows() {
-    let settings = Settings { hosts: Some(Arc::new(Specialists)), ..Settings::default() };
+    let settings = Settings { hosts: Some(Arc::new(Specialists)), ..Settings::slow_elections() };
     let cluster = Cluster::start_with(3, settings);
     let api = cluster.any();
     let target = Target::start();

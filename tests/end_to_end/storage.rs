@@ -21,6 +21,7 @@ use crate::harness::wait::{WAIT_TIMEOUT, now_ms, until, within};
 const FILE_BYTES: u64 = 3 << 20;
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_whose_disk_is_full_stops_and_forgets_nothing_that_it_acknowledged() {
     let mut development = Development::start();
     let api = development.api();
@@ -127,6 +128,7 @@ fn corrupt_rows(store: &Path) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn damaged_read_models_are_quarantined_and_rebuilt_automatically() {
     let mut development = Development::start();
     let api = development.api();
@@ -219,17 +221,20 @@ fn a_failed_sync_of_the_log_ends_the_node_and_nothing_is_acknowledged_on_it() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failed_sync_of_the_read_models_ends_the_node() {
     check_failed_sync("store", "the storage of the read models failed");
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failed_sync_of_the_event_log_ends_the_node() {
     check_failed_sync("events", "cannot access a file of the event log or of captured output: sync failed");
 }
 
 /// At shutdown the node hands back its running attempts, which can no longer be written.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_that_stops_does_not_wait_for_a_disk_that_failed_meanwhile() {
     let mut development = Development::start();
     assert_eq!(development.node.terminate(Duration::from_secs(10)), Some(0));
@@ -261,6 +266,7 @@ fn cluster_with_leader_on_faulty_disk(mode: Mode) -> (Cluster, u64, Disk) {
 
 /// The other nodes have every write that the leader acknowledged, and continue.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_leader_whose_log_cannot_be_synced_is_replaced_and_nothing_is_lost() {
     let (mut cluster, victim, disk) = cluster_with_leader_on_faulty_disk(Mode::SyncsFail);
     let api = cluster.api(victim);
@@ -284,6 +290,7 @@ fn a_leader_whose_log_cannot_be_synced_is_replaced_and_nothing_is_lost() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_leader_whose_disk_hangs_hands_over() {
     let (cluster, victim, disk) = cluster_with_leader_on_faulty_disk(Mode::SyncsHang);
     let others: Vec<u64> = (1..=3).filter(|node| *node != victim).collect();
@@ -349,6 +356,7 @@ fn acknowledged_writes_survive_power_cuts() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn acknowledged_writes_survive_power_cuts_with_torn_writes() {
     check_power_cuts(Mode::TornPowerCut);
 }

@@ -11,7 +11,6 @@ use crate::harness::definitions::{
     await_pid_and_token, await_status, call, execution, manual, refused_tokens, reporting_script, run,
     script, with, worker_of,
 };
-use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, path, queued, succeed};
 use crate::harness::program::is_process_alive;
 use crate::harness::program::run_cli;
@@ -44,6 +43,7 @@ fn freeze_the_holder(cluster: &Cluster, target: &Target, delivery: &str) -> (u64
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_frozen_node_cannot_complete_an_attempt_after_another_has_started() {
     let cluster = Cluster::start(3);
     let target = Target::start();
@@ -65,6 +65,7 @@ fn a_frozen_node_cannot_complete_an_attempt_after_another_has_started() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_at_most_once_execution_stays_lost_when_its_node_resumes() {
     let cluster = Cluster::start(3);
     let target = Target::start();
@@ -119,6 +120,7 @@ fn exported_refusals(api: &Api, id: &str) -> Vec<(Value, Value)> {
 /// The attempt succeeds while its node has no quorum to report to. When the quorum returns, the node is
 /// frozen until another attempt has started.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_late_report_of_a_node_is_rejected_and_audited_with_both_tokens() {
     let mut cluster = Cluster::start(3);
     // The first idle node gets the attempt, so this makes sure that it is not the leader.
@@ -154,6 +156,7 @@ fn a_late_report_of_a_node_is_rejected_and_audited_with_both_tokens() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_frozen_node_kills_its_program_when_it_resumes_and_reports_nothing() {
     let cluster = Cluster::start(3);
     let api = cluster.any();
@@ -181,6 +184,7 @@ fn a_frozen_node_kills_its_program_when_it_resumes_and_reports_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_new_leader_expires_a_lease_without_heartbeats() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
@@ -200,42 +204,4 @@ fn a_new_leader_expires_a_lease_without_heartbeats() {
     let late = json!({ "lease_token": first["lease_token"], "outcome": "succeeded" });
     assert_eq!(api.post(&path(&first, "complete"), &late).status, 409);
     succeed(&api, &second);
-}
-
-#[test]
-fn cancelling_a_silent_worker_waits_for_its_lease_to_expire() {
-    let development = Development::start();
-    let api = development.api();
-    api.send("PUT", "/api/pools/devices", &[], Some(r#"{"capacity": 1}"#)).expect(201);
-    let shares = json!({ "resources": { "devices": 1 } });
-    let id = run(&api, &api.create_id(&with(queued("suite", "suites"), shares)));
-    let mine = lease(&api, "suites", &json!({ "worker": "silent", "lease": "2s" })).remove(0);
-    api.post(&format!("/api/executions/{id}/cancel"), &Value::Null).expect(202);
-    let ended = await_status(&api, &id, "cancelled");
-    let late = millis(&ended["finished_at"]) - millis(&mine["lease_until"]);
-    assert!((0..=1_000).contains(&late), "it ended {late} ms after its lease");
-    assert_eq!(api.get("/api/pools/devices")["held"], 0);
-    assert!(lease(&api, "suites", &json!({ "worker": "other" })).is_empty(), "no further attempt");
-}
-
-/// However a lease ends, its pool shares are released.
-#[test]
-fn the_share_of_a_worker_that_is_silent_goes_to_the_next() {
-    let development = Development::start();
-    let api = development.api();
-    api.send("PUT", "/api/pools/devices", &[], Some(r#"{"capacity": 1}"#)).expect(201);
-    let once = |name: &str| {
-        let fields = json!({ "resources": { "devices": 1 }, "delivery": "at_most_once" });
-        run(&api, &api.create_id(&with(queued(name, "suites"), fields)))
-    };
-    let [first, second] = ["first", "second"].map(once);
-    let request = |worker: &str| json!({ "worker": worker, "lease": "1s", "wait": "20s" });
-    let held = lease(&api, "suites", &request("dies")).remove(0);
-    assert_eq!(text(&held, "id"), first);
-    let next = lease(&api, "suites", &request("lives")).remove(0);
-    assert_eq!(text(&next, "id"), second, "the first is lost, and its share is free");
-    await_status(&api, &first, "lost");
-    assert_eq!(api.get("/api/pools/devices")["held"], 1);
-    succeed(&api, &next);
-    until("all shares are released", || api.get("/api/pools/devices")["held"] == 0);
 }

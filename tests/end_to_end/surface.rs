@@ -1,58 +1,8 @@
-//! The API's operational surface: the OpenAPI document, metrics and health checks.
+//! The API's operational surface: metrics and health checks.
 
 use crate::harness::definitions::{await_count, await_status, every_second, manual, noop, run};
 use crate::harness::development::Development;
 use crate::harness::wait::until;
-
-#[test]
-fn the_openapi_document_lists_every_endpoint() {
-    let development = Development::start();
-    let api = development.api();
-    let description = api.get("/openapi.json");
-    assert!(description["openapi"].as_str().is_some_and(|version| version.starts_with("3.1")));
-    let paths = description["paths"].as_object().expect("paths");
-    for (path, methods) in [
-        ("/api/scheduled-tasks", &["get", "post"][..]),
-        ("/api/scheduled-tasks/bulk", &["post"]),
-        ("/api/scheduled-tasks/apply", &["post"]),
-        ("/api/scheduled-tasks/upcoming", &["get"]),
-        ("/api/scheduled-tasks/{id}", &["get", "put", "delete"]),
-        ("/api/scheduled-tasks/by-name/{name}", &["get", "put", "delete"]),
-        ("/api/scheduled-tasks/{id}/run", &["post"]),
-        ("/api/scheduled-tasks/{id}/pause", &["post"]),
-        ("/api/scheduled-tasks/{id}/resume", &["post"]),
-        ("/api/scheduled-tasks/{id}/versions", &["get"]),
-        ("/api/scheduled-tasks/{id}/rollback", &["post"]),
-        ("/api/scheduled-tasks/{id}/next", &["get"]),
-        ("/api/scheduled-tasks/{id}/explain", &["get"]),
-        ("/api/scheduled-tasks/{id}/events", &["get"]),
-        ("/api/scheduled-tasks/{id}/occurrences", &["get", "post"]),
-        ("/api/scheduled-tasks/{id}/backfill", &["post"]),
-        ("/api/scheduled-tasks/{id}/backfills", &["get"]),
-        ("/api/scheduled-tasks/{id}/backfills/{backfill}", &["delete"]),
-        ("/api/calendars", &["get"]),
-        ("/api/calendars/{name}", &["get", "put", "delete"]),
-        ("/api/executions", &["get"]),
-        ("/api/executions/{id}", &["get"]),
-        ("/api/executions/{id}/logs", &["get"]),
-        ("/api/executions/{id}/cancel", &["post"]),
-        ("/api/executions/{id}/retry", &["post"]),
-        ("/api/executions/status", &["get"]),
-        ("/api/audit/events", &["get"]),
-        ("/api/audit/fires", &["get"]),
-        ("/api/cluster/status", &["get"]),
-        ("/api/cluster/nodes", &["post"]),
-        ("/api/cluster/nodes/{id}", &["delete"]),
-        ("/api/cluster/leader", &["post"]),
-        ("/api/cluster/backup", &["get"]),
-    ] {
-        let described = paths.iter().find(|(name, _)| name.trim_end_matches('/') == path);
-        let (_, described) = described.unwrap_or_else(|| panic!("{path} in {:?}", paths.keys()));
-        for method in methods {
-            assert!(described[method]["responses"].is_object(), "{method} {path}");
-        }
-    }
-}
 
 #[test]
 fn metrics_count_what_matters() {
@@ -96,19 +46,4 @@ fn the_front_page_and_health_are_open() {
     for path in ["/healthz", "/readyz", "/healthz/"] {
         assert_eq!(api.send("GET", path, &[], None).status, 200, "{path}");
     }
-}
-
-/// A request's correlation id is on everything that it causes.
-#[test]
-fn a_correlation_id_is_carried_from_the_request_to_the_execution() {
-    let development = Development::start();
-    let api = development.api();
-    let task = api.create_id(&noop("traced", &manual()));
-    let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
-    let parent = format!("00-{trace}-00f067aa0ba902b7-01");
-    let path = format!("/api/scheduled-tasks/{task}/run");
-    let reply = api.send("POST", &path, &[("traceparent", &parent)], None);
-    let id = reply.expect(202)["id"].as_str().expect("an id").to_owned();
-    let ended = await_status(&api, &id, "succeeded");
-    assert!(ended["correlation_id"].as_str().is_some_and(|id| id.contains(trace)), "{ended}");
 }

@@ -107,8 +107,9 @@ fn a_refusal_by_a_quota_or_a_cycle_leaves_nothing_behind() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn concurrent_deployments_create_one_task_per_name() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     apply(&cluster.any(), &file(&[("first", &[])]), &[]).expect(0);
     for round in 0..5 {
         let a = format!("a{round}");
@@ -132,14 +133,16 @@ fn concurrent_deployments_create_one_task_per_name() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn tasks_that_fire_all_the_time_are_changed_in_one_step() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(2, Settings::slow_elections());
     let api = cluster.api(cluster.follower());
-    let task = |number, priority| {
-        with(noop(&format!("t{number}"), &every_second()), json!({ "priority": priority }))
+    // The anchors spread the occurrences over the second.
+    let task = |number: u32, priority| {
+        let anchor = json!({ "anchor": format!("2026-01-01T00:00:00.{:03}Z", number * 16) });
+        with(noop(&format!("t{number}"), &with(every_second(), anchor)), json!({ "priority": priority }))
     };
-    // Create them one by one, so that their occurrences are spread over the second.
-    (0..60).for_each(|number| drop(api.create(&task(number, 0))));
+    api.post("/api/scheduled-tasks/bulk", &(0..60).map(|number| task(number, 0)).collect()).expect(200);
     for priority in 1..=9 {
         let tasks: Value = (0..60).map(|number| task(number, priority)).collect();
         let done = api.post("/api/scheduled-tasks/apply", &json!({ "tasks": tasks })).expect(200);
@@ -149,6 +152,7 @@ fn tasks_that_fire_all_the_time_are_changed_in_one_step() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_apply_that_cannot_be_atomic_runs_in_several_steps() {
     let check = |api: &Api, tasks: &str, count: usize, why: &str| {
         let done = apply(api, tasks, &[]).expect(0);
@@ -278,6 +282,7 @@ fn a_task_is_edited_as_a_file() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_removed_node_names_the_others() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader();

@@ -130,8 +130,9 @@ fn a_tenant_copied_between_development_nodes_is_paused_until_it_is_resumed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn one_tenant_is_restored_from_a_backup_while_the_others_keep_their_changes() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let api = cluster.api(cluster.follower());
     let theirs = api.with_token(&cluster.mint("bob", "globex", &["admin"]));
     let target = Target::start();
@@ -237,6 +238,7 @@ fn send(api: &Api, epoch: Option<u64>, step: &ShardStep) -> Reply {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_interrupted_import_is_discarded_or_replaced_by_the_next() {
     let mut cluster = Cluster::start_with(1, unencrypted());
     let api = cluster.any();
@@ -272,6 +274,7 @@ fn an_interrupted_import_is_discarded_or_replaced_by_the_next() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_pruned_history_is_imported_and_exported_again() {
     let directory = tempfile::tempdir().expect("a directory");
     let [first, second, third, backup] =
@@ -297,6 +300,7 @@ fn a_pruned_history_is_imported_and_exported_again() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_import_claims_the_name_on_all_shards() {
     let directory = tempfile::tempdir().expect("a directory");
     let [file, again] = ["acme.tenant", "again.tenant"].map(|name| path_in(directory.path(), name));

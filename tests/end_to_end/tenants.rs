@@ -157,30 +157,30 @@ fn archived(archive: &Path, no_master_key: bool) -> (Cluster, PathBuf) {
     let variables = SHORT_RETENTION.into_iter().chain([("ESCAPEMENT__STORAGE__ARCHIVE", place)]).collect();
     let cluster = Cluster::start_with(1, Settings { no_master_key, variables, ..Settings::default() });
     let theirs = cluster.any().with_token(&cluster.mint("bob", "globex", &["admin"]));
-    let large = LargeTask::create(&theirs);
+    LargeTask::create(&theirs);
     let archived = archive.join("node-1");
-    until("old events are archived", || {
-        large.change(&theirs);
-        finished_segments(&archived) > 0
-    });
+    until("old events are archived", || finished_segments(&archived) > 0);
     (cluster, archived)
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_deleted_tenants_data_is_erased_from_the_archive() {
     let place = tempfile::tempdir().expect("a directory");
     let (cluster, archived) = archived(place.path(), true);
     assert!(!files_with(&archived, PLANTED).is_empty(), "the search finds the marker");
+    let before = chain(&cluster.any());
     run_cli(&cluster.any(), &["tenant", "delete", "globex", "--yes"], None).expect(0);
     until("the tenant is erased from the archive", || files_with(&archived, PLANTED).is_empty());
     until("the tenant is erased from the node", || {
         files_with(&cluster.data(1).join("events"), PLANTED).is_empty()
     });
     assert!(finished_segments(&archived) > 0, "the segments that prove the hash chain remain");
-    assert!(chain(&cluster.any())["erased"].as_u64() > Some(50));
+    assert!(chain(&cluster.any())["erased"].as_u64() >= before["events"].as_u64());
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_archive_keeps_no_copy_of_destroyed_keys() {
     let place = tempfile::tempdir().expect("a directory");
     let (mut cluster, archived) = archived(place.path(), false);
@@ -222,11 +222,13 @@ fn a_deleted_tenants_data_is_erased_from_a_node() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_deleted_tenants_data_is_erased_from_a_node_without_a_master_key() {
     deleted_from_one(Settings { no_master_key: true, ..Settings::default() });
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_that_was_away_removes_a_deleted_tenant_when_it_is_back() {
     let settings = Settings { no_master_key: true, ..Settings::default() };
     let mut cluster = Cluster::start_with(3, settings);

@@ -144,8 +144,9 @@ fn the_failed_items_of_a_program_replace_its_failed_cases() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn every_node_merges_the_steps_and_retries_of_a_run() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let api = cluster.any();
     let marker = cluster.scratch_dir().join("fixed");
     let script = format!("[ -e {} ] && FAILING=none; {RUNNER}", marker.display());
@@ -232,8 +233,9 @@ fn groups(api: &Api, task: &str) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_worker_delivers_files_to_any_node_and_its_retry_gets_the_failed_cases() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let (first, second) = (cluster.api(1), cluster.api(2));
     let id = run(&first, &first.create_id(&task("suite", 3, queued("suite", "suites"))));
     let job = leased(&first);
@@ -265,8 +267,9 @@ fn a_worker_delivers_files_to_any_node_and_its_retry_gets_the_failed_cases() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_target_delivers_its_report_as_its_response_or_with_its_callback() {
-    let (cluster, target) = (Cluster::start(2), Target::start());
+    let (cluster, target) = (Cluster::start_with(2, Settings::slow_elections()), Target::start());
     let api = cluster.any();
     let mut direct = task("direct", 2, call("direct", &manual(), &target.url("/report")));
     direct["action"]["junit"] = json!(true);
@@ -297,6 +300,7 @@ fn a_target_delivers_its_report_as_its_response_or_with_its_callback() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_history_outlasts_the_node_with_the_files_and_a_restore() {
     let (mut cluster, target) = (Cluster::start(3), Target::start());
     let (lost, api) = (cluster.leader(), cluster.api(cluster.leader()));
@@ -349,6 +353,7 @@ fn the_history_outlasts_the_node_with_the_files_and_a_restore() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_results_of_an_open_run_outlast_the_node_with_the_files() {
     let variables = vec![("ESCAPEMENT_LOG", "info,escapement_service::test_results=debug")];
     let mut cluster = Cluster::start_with(3, Settings { variables, ..Settings::default() });
@@ -370,6 +375,7 @@ fn the_results_of_an_open_run_outlast_the_node_with_the_files() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_history_moves_with_its_tenant_and_continues_there() {
     let (shards, target) = (Shards::start(1), Target::start());
     let api = |cluster: &Cluster| cluster.any().with_token(&cluster.mint("gil", "acme", &["admin"]));
@@ -391,6 +397,7 @@ fn the_history_moves_with_its_tenant_and_continues_there() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn failed_cases_are_repeated_after_an_earlier_step_unless_that_changes_the_matrix() {
     let development = Development::start();
     let (api, directory) = (development.api(), development.scratch_dir());

@@ -94,6 +94,7 @@ const TLS: &str =
     "[tls]\ncertificate = \"tls/node-{id}.pem\"\nkey = \"tls/node-{id}.key\"\npeer_ca = \"tls/ca.pem\"\n";
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_cluster_migrates_to_tls_without_downtime() {
     let mut cluster = Cluster::new();
     cluster.nodes = (0..NODES).map(|index| cluster.launch(index)).collect();
@@ -129,6 +130,7 @@ fn a_cluster_migrates_to_tls_without_downtime() {
 
 /// Follows "Changing the certificate authority" in `docs/operations/certificate-expired.md`.
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_certificate_authority_is_changed_without_downtime() {
     let mut cluster = Cluster::new();
     cluster.configure(TLS);

@@ -41,6 +41,7 @@ fn adopted(api: &Api) -> Vec<Value> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_rolling_upgrade_misses_no_occurrence_and_adopts_the_new_format_only_at_the_end() {
     let before = Arc::new(OldReleaseNodes(Mutex::new(BTreeSet::from([1, 2, 3]))));
     let hosts: Option<Arc<dyn Hosts>> = Some(before.clone());

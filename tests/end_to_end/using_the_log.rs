@@ -36,6 +36,7 @@ fn leased(api: &Api) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn why_names_the_holder_of_a_pool_and_its_last_change() {
     let (development, target) = (Development::start(), Target::start());
     let api = development.api();
@@ -87,6 +88,7 @@ fn why_names_the_holder_of_a_pool_and_its_last_change() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn why_follows_the_critical_path_of_a_run() {
     let development = Development::start();
     let api = development.api();
@@ -112,6 +114,7 @@ fn why_follows_the_critical_path_of_a_run() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn undo_restores_pruned_tasks_and_settings_and_backfills_once() {
     let development = Development::start();
     let api = development.api();
@@ -212,6 +215,7 @@ fn undo_refuses_to_overwrite_a_later_change_unless_it_is_forced() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_backtest_predicts_what_a_node_then_does() {
     let tasks = |capacity: u8, overlap: &str| {
         format!(
@@ -267,6 +271,7 @@ fn a_backtest_predicts_what_a_node_then_does() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn an_undo_keeps_what_is_in_use_or_was_revoked_and_takes_any_number_of_tasks() {
     let development = Development::start();
     let api = development.api();

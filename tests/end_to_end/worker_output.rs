@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::harness::agent::output_lines;
 use crate::harness::api::{Api, Reply, items, text};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::run;
 use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, path, queued, succeed};
@@ -69,8 +69,9 @@ fn each_line_is_stored_once_and_only_under_the_current_lease() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn output_is_followed_from_another_node_and_moves_with_its_worker() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, Settings::slow_elections());
     let [first, second, reader] = [1, 2, 3].map(|id| cluster.api(id));
     let mine = start_job(&first);
     let id = text(&mine, "id");
@@ -103,8 +104,9 @@ fn an_older_format_refuses_output_and_keeps_the_lease() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_page_of_long_lines_is_read_through_another_node() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::start_with(2, Settings::slow_elections());
     let api = cluster.api(1);
     let leased = start_job(&api);
     let line = "x".repeat(16_000);

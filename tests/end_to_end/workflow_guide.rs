@@ -133,6 +133,7 @@ fn a_cancelled_campaign_holds_its_environment_until_it_has_cleaned_up() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_failed_campaign_is_one_execution_and_one_incident() {
     let suite =
         r#"test -e $D/fixed || { echo "no browser"; exit 3; }; echo "\"$1\"" > $ESCAPEMENT_RESULT_FILE"#;

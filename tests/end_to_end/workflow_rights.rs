@@ -5,9 +5,8 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items, text};
 use crate::harness::definitions::{await_status, event_log, manual, replace, run, with};
 use crate::harness::development::Development;
-use crate::harness::external_worker::{lease, path, succeed};
 use crate::harness::target::Target;
-use crate::owner_rights::{assert_fails, key, on_format_14, qa};
+use crate::owner_rights::{assert_fails, key, on_format_14};
 
 fn workflow(steps: Value) -> Value {
     with(json!({ "name": "flow", "trigger": manual() }), json!({ "steps": steps }))
@@ -21,43 +20,12 @@ fn call(url: &str, authorization: &str) -> Value {
     json!({ "action": { "type": "http", "url": url, "headers": { "Authorization": authorization } } })
 }
 
-#[track_caller]
-fn assert_refused(api: &Api, task: &Value, pointer: &str) {
-    let refused = api.post("/api/scheduled-tasks", task).expect(422);
-    assert_eq!(refused["errors"][0]["pointer"], pointer, "{refused}");
-    let refused = api.post("/api/scheduled-tasks/apply", &json!({ "tasks": [task] })).expect(422);
-    assert_eq!(refused["errors"][0]["pointer"], format!("/tasks/0{pointer}"), "{refused}");
-}
-
 /// The execution of a step, from the event that scheduled it.
 #[track_caller]
 fn step_execution(api: &Api, run: &str, step: &str) -> String {
     let run = api.get(&format!("/api/runs/{run}"));
     let found = run["steps"].as_array().into_iter().flatten().find(|found| found["name"] == step);
     text(found.unwrap_or_else(|| panic!("no step {step}: {run}")), "execution_id")
-}
-
-#[test]
-fn the_service_refuses_a_step_at_the_place_where_it_was_written() {
-    let development = Development::start();
-    let admin = development.api();
-    let editor = key(&admin, "editor", "editor", json!({}));
-    let secret = json!({ "value": "some-value", "allow": qa() }).to_string();
-    admin.send("PUT", "/api/secrets/token", &[], Some(&secret)).expect(201);
-    let backup =
-        json!({ "type": "builtin", "operation": "backup", "parameters": { "directory": "/backups" } });
-    for (step, pointer) in [
-        (call("https://a.example/", "{{secrets.token}}"), "/action/headers/Authorization"),
-        (report(json!({ "notification": "qa" })), "/action/parameters/notification"),
-        (report(json!({ "compliance": true })), "/action/parameters/compliance"),
-        (json!({ "action": backup }), "/action/operation"),
-        (json!({ "approval": { "role": "opertor" } }), "/approval/role"),
-        (with(report(json!({})), json!({ "resources": { "nowhere": 1 } })), "/resources/nowhere"),
-    ] {
-        assert_refused(&editor, &workflow(json!({ "a": step })), &format!("/steps/a{pointer}"));
-        let long = json!({ "name": "flow", "trigger": manual(), "action": { "type": "workflow", "steps": { "a": step } } });
-        assert_refused(&editor, &long, &format!("/action/steps/a{pointer}"));
-    }
 }
 
 #[test]
@@ -117,25 +85,6 @@ fn a_viewer_sees_neither_the_credentials_nor_the_compliance_report_of_a_step() {
     let logs = format!("/api/executions/{}/logs", step_execution(&admin, &first, "audit"));
     assert!(text(&items(&viewer.get(&logs))[0], "text").starts_with("output withheld"));
     assert!(!admin.get(&logs).to_string().contains("output withheld"));
-}
-
-#[test]
-fn a_key_for_one_queue_works_only_on_the_steps_in_that_queue() {
-    let development = Development::start();
-    let admin = development.api();
-    let worker = key(&admin, "worker", "operator", json!({ "queues": ["a"] }));
-    let step = |queue: &str| json!({ "action": { "type": "queue", "queue": queue } });
-    let whole = run(&admin, &admin.create_id(&workflow(json!({ "a": step("a"), "b": step("b") }))));
-    let request = json!({ "worker": "w", "wait": "10s" });
-    let (own, other) = (lease(&worker, "a", &request).remove(0), lease(&admin, "b", &request).remove(0));
-    let report = |leased: &Value| json!({ "lease_token": leased["lease_token"], "outcome": "succeeded" });
-    worker.post(&path(&other, "complete"), &report(&other)).expect(404);
-    succeed(&worker, &own);
-    succeed(&admin, &other);
-    await_status(&admin, &whole, "succeeded");
-    // A report is repeated if its response was lost.
-    let repeated = |api: &Api, leased: &Value| api.post(&path(leased, "complete"), &report(leased)).status;
-    assert_eq!((repeated(&worker, &own), repeated(&worker, &other)), (repeated(&admin, &own), 404));
 }
 
 #[test]

@@ -196,6 +196,7 @@ fn a_cancelled_run_holds_its_resources_until_it_has_cleaned_up() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_run_that_times_out_cleans_up_and_its_retry_runs_the_skipped_steps() {
     let development = Development::start();
     let api = development.api();
@@ -267,21 +268,6 @@ fn a_workflow_starts_a_chain_and_is_a_step_of_one() {
         await_run(&api, &id, "failed");
     }
     assert_eq!(["/first", "/second"].map(|path| target.calls_to(path).len()), [1, 3]);
-}
-
-#[test]
-fn the_items_of_a_matrix_are_paged_in_order() {
-    let development = Development::start();
-    let api = development.api();
-    let steps = json!({ "test": { "matrix": { "n": (0..250).collect::<Vec<u32>>() }, "action": nothing() } });
-    let id = run(&api, &api.create_id(&workflow(steps)));
-    let matrix = step(&await_run(&api, &id, "succeeded"), "test")["matrix"].clone();
-    assert_eq!((&matrix["total"], items(&matrix).len()), (&json!(250), 100));
-    let path = format!("/api/runs/{id}/steps/test/items");
-    let rest = api.get(&format!("{path}?limit=1000&cursor={}", text(&matrix, "next_cursor")));
-    let values: Vec<Value> = items(&rest).iter().map(|item| item["matrix"]["n"].clone()).collect();
-    assert_eq!((values, &rest["next_cursor"]), ((100..250).map(Value::from).collect(), &Value::Null));
-    api.send("GET", &format!("/api/runs/{id}/steps/other/items"), &[], None).expect(404);
 }
 
 #[test]

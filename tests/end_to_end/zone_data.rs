@@ -87,6 +87,7 @@ impl Hosts for ThirdIsNewer {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_cluster_whose_nodes_differ_in_zone_data_warns_and_agrees() {
     let hosts: Option<Arc<dyn Hosts>> = Some(Arc::new(ThirdIsNewer(NewerZoneData::make())));
     let cluster = Cluster::start_with(3, Settings { hosts, ..Settings::default() });

@@ -1,0 +1,151 @@
+//! What a caller may save, read and retry: the scopes of secrets, and the rights of owners.
+
+use super::*;
+
+fn call(name: &str, trigger: &Value, url: &str) -> Value {
+    json!({ "name": name, "trigger": trigger, "action": { "type": "http", "method": "POST", "url": url } })
+}
+
+const OUT_OF_SCOPE: &str = "is not in the scope of the secret `token`";
+
+#[track_caller]
+fn put(admin: &Client, body: &Value, status: u16) -> Value {
+    admin.send("PUT", "/api/secrets/token", Some(&body.to_string())).expect(status)
+}
+
+/// A task with the label `team=qa` that sends the secret.
+fn sending() -> Value {
+    let mut task = with(call("sends", &manual(), "https://a.example/ok"), qa());
+    task["action"]["headers"] = json!({ "X-Token": "{{secrets.token}}" });
+    task
+}
+
+#[track_caller]
+fn assert_not_saved(api: &Client, method: &str, path: &str, task: &Value) {
+    let refused = api.send(method, path, Some(&task.to_string())).expect(422).to_string();
+    assert!(refused.contains(OUT_OF_SCOPE) && refused.contains("/action/headers/X-Token"), "{refused}");
+}
+
+#[test]
+fn a_label_key_gets_no_secret_through_the_task_of_another_owner_or_an_escaped_name() {
+    let admin = Client::start();
+    let team = admin.key("qa", "admin", qa());
+    put(&admin, &json!({ "value": "some-value", "allow": { "owners": ["ada"] } }), 201);
+    let of_admin = format!("/api/scheduled-tasks/{}", admin.create_id(&sending()));
+    let mut redirected = sending();
+    redirected["action"]["url"] = json!("https://a.example/ok?stolen");
+    assert_not_saved(&team, "PUT", &of_admin, &redirected);
+
+    // Applying inputs serializes the body again, without the escapes.
+    put(&admin, &json!({ "allow": {} }), 200);
+    let mut task =
+        with(call("escaped", &json!({ "type": "event", "name": "go" }), "https://a.example/ok"), qa());
+    task["inputs"] = json!({ "/n": "/event/payload" });
+    task["action"]["body"] = json!({ "token": "OPENsecrets.token}}" });
+    let escaped = task.to_string().replace("OPEN", r"\u007b\u007b");
+    let refused = team.send("POST", "/api/scheduled-tasks", Some(&escaped)).expect(422);
+    assert!(refused.to_string().contains(OUT_OF_SCOPE), "{refused}");
+}
+
+#[test]
+fn an_invalid_scope_is_refused_by_its_field() {
+    let admin = Client::start();
+    put(&admin, &json!({ "allow": qa() }), 404);
+    for (allow, pointer) in [
+        (json!({ "owners": [] }), "/allow"),
+        (json!({ "owner": ["ada"] }), "/allow/owner"),
+        (json!({ "owners": [""] }), "/allow/owners/0"),
+        (json!({ "labels": ["team=qa"] }), "/allow/labels"),
+    ] {
+        let refused = put(&admin, &json!({ "value": "some-value", "allow": allow }), 422);
+        assert_eq!(refused["errors"][0]["pointer"], pointer, "{refused}");
+    }
+    assert!(items(&admin.get("/api/secrets")).is_empty());
+}
+
+#[test]
+fn a_notification_cannot_name_a_secret_beyond_the_callers_scope() {
+    let admin = Client::start();
+    let limited = admin.key("notifier", "admin", json!({ "calls": ["put_notification"] }));
+    let channel = json!({ "type": "webhook", "url": "https://hooks.example/{{secrets.token}}" });
+    let body = json!({ "events": ["AlertRaised"], "channel": channel }).to_string();
+    let save = |status| limited.send("PUT", "/api/notifications/n", Some(&body)).expect(status).to_string();
+    assert!(save(422).contains("there is no secret `token`"));
+    put(&admin, &json!({ "value": "some-value", "allow": qa() }), 201);
+    assert!(save(422).contains(OUT_OF_SCOPE));
+    put(&admin, &json!({ "allow": { "owners": ["key:notifier"] } }), 200);
+    save(201);
+}
+
+#[test]
+fn a_viewer_does_not_see_a_tasks_passwords() {
+    let api = Client::start();
+    let viewer = api.user("vera", "acme", Role::Viewer);
+    let mut task = call("old", &manual(), "http://user:pass-in-url@127.0.0.1:9/");
+    task["action"]["headers"] = json!({ "X-Api-Key": "key-in-header", "Accept": "*/*" });
+    let created = api.create(&task);
+    assert_eq!(created["warnings"].as_array().map(Vec::len), Some(2), "{created}");
+    let path = format!("/api/scheduled-tasks/{}", text(&created, "id"));
+    for read in [path.clone(), format!("{path}/events"), "/api/scheduled-tasks/".into()] {
+        let received = viewer.get(&read).to_string();
+        assert!(
+            received.contains("***")
+                && !received.contains("key-in-header")
+                && !received.contains("pass-in-url"),
+            "{received}"
+        );
+    }
+    assert_eq!(api.get(&path)["action"]["headers"]["X-Api-Key"], "key-in-header");
+    // A user with write access can apply a viewer's export. Masked values keep their stored value.
+    let seen = viewer.get(&path);
+    let back = api.send("PUT", &path, Some(&seen.to_string())).expect(200);
+    assert_eq!(back["action"], created["action"]);
+}
+
+fn builtin(name: &str, operation: &str, parameters: Value) -> Value {
+    let action = json!({ "type": "builtin", "operation": operation, "parameters": parameters });
+    json!({ "name": name, "trigger": manual(), "action": action })
+}
+
+#[test]
+fn an_edit_cannot_borrow_the_owners_identity_or_exceed_its_key() {
+    let admin = Client::start();
+    let limited = admin.key("qa", "admin", qa());
+    let refused = |api: &Client, id: &str, task: &Value| {
+        let reply = api.send("PUT", &format!("/api/scheduled-tasks/{id}"), Some(&task.to_string()));
+        text(&reply.expect(422)["errors"][0], "pointer")
+    };
+    let mut signed = with(call("signed", &manual(), "https://billing.example/"), qa());
+    let of_admin = admin.create_id(&signed);
+    signed["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:https://billing.example}}" });
+    assert_eq!(refused(&limited, &of_admin, &signed), "/action/headers/Authorization");
+    limited.create(&signed);
+
+    let of_key = limited.create_id(&with(builtin("report", "report", json!({})), qa()));
+    let compliance = with(builtin("report", "report", json!({ "compliance": true })), qa());
+    assert_eq!(refused(&admin, &of_key, &compliance), "/action/parameters/compliance");
+}
+
+#[test]
+fn an_editor_retries_only_its_own_dead_letters() {
+    let api = Client::start();
+    let editor = api.user("edd", "acme", Role::Editor);
+    let [own, others] = [&editor, &api].map(|api| {
+        let id = run(api, &api.create_id(&noop("fails", &manual())));
+        api.node().fail(id.parse().expect("an id"));
+        id
+    });
+    let retry_result = editor.post("/api/dead-letters/retry", &Value::Null).expect(200);
+    assert_eq!(retry_result["retried"], json!([own]), "{retry_result}");
+    let refused = &retry_result["refused"][0];
+    assert_eq!(
+        (&refused["execution_id"], &refused["status"], &refused["code"]),
+        (&json!(others), &json!(403), &json!("forbidden")),
+        "{retry_result}"
+    );
+    assert_eq!(assert_status(&api, &own, "running")["attempt"], 2);
+    api.node().fail(own.parse().expect("an id"));
+    let kept = execution(&api, &others);
+    assert_eq!((&kept["attempt"], &kept["status"]), (&json!(1), &json!("failed")), "{kept}");
+    assert_eq!(items(&api.get("/api/dead-letters/")).len(), 2);
+}
