@@ -13,7 +13,7 @@ use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{await_count, due_in, executions, manual, noop, script, with, worker_of};
 use crate::harness::program::run_cli;
 use crate::harness::wait::until;
-use crate::retention::{LargeTask, SHORT_RETENTION, finished_segments};
+use crate::retention::{LargeTask, SHORT_RETENTION, SMALL_EVENT_FILES, finished_segments};
 
 const RAFT: &str = "snapshot_entries = 100\n";
 const EAGER_SCRUB: [(&str, &str); 2] = [
@@ -84,7 +84,7 @@ impl Fixture {
             self.nodes.iter().all(has_base)
         });
         self.cluster.terminate_all(STOP_TIMEOUT);
-        self.cluster.set_variables(&[]);
+        self.cluster.set_variables(&[SMALL_EVENT_FILES]);
         self.start_all();
         until("every node has a finished segment", || {
             large.change(&self.cluster.any());
