@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 61] = [
+    pub const ALL: [(&str, Self); 62] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -91,6 +91,7 @@ impl Plant {
         ("forgotten-starts", Self::Program(Bug::ForgottenStarts)),
         ("freed-key", Self::Program(Bug::FreedKey)),
         ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
+        ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),
     ];
 }
 

@@ -38,11 +38,13 @@ pub enum Profile {
     Timers,
     /// All kinds of fault in two clusters and on their link, while tenants move back and forth.
     Shards,
+    /// All kinds of fault, while the nodes are upgraded under jobs, workflows and timers.
+    Upgrade,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -58,6 +60,7 @@ impl Profile {
         Self::Offline,
         Self::Timers,
         Self::Shards,
+        Self::Upgrade,
     ];
 
     /// Its name.
@@ -79,12 +82,23 @@ impl Profile {
             Self::Offline => "offline",
             Self::Timers => "timers",
             Self::Shards => "shards",
+            Self::Upgrade => "upgrade",
         }
     }
 
     /// Whether it has hosts with agents.
     pub(crate) fn has_agents(self) -> bool {
         matches!(self, Self::Agents | Self::Offline)
+    }
+
+    /// Whether it has the clients of workflows.
+    pub(crate) fn has_workflows(self) -> bool {
+        matches!(self, Self::Workflows | Self::Upgrade)
+    }
+
+    /// Whether it has the clients of timers.
+    pub(crate) fn has_timers(self) -> bool {
+        matches!(self, Self::Timers | Self::Upgrade)
     }
 
     /// The default profile of a seed.
@@ -142,7 +156,7 @@ impl Profile {
             Self::Storm => storm,
             Self::Shards => Settings { clients: 0, fault_gap_ms: 12_000, ..storm },
             Self::Timers => Settings { clients: 0, ..storm },
-            Self::Notifications | Self::Agents | Self::Offline => {
+            Self::Notifications | Self::Agents | Self::Offline | Self::Upgrade => {
                 Settings { clients: 0, fault_gap_ms: 9_000, ..storm }
             }
             Self::Workflows => Settings { clients: 1, fault_gap_ms: 9_000, ..storm },

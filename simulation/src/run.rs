@@ -94,11 +94,11 @@ fn conclude(
         violations.extend(notified::violations(&evidence, received));
         shortfalls.extend(notified::shortfalls(&evidence, received));
     }
-    if profile == Profile::Workflows {
+    if profile.has_workflows() {
         violations.extend(workflows::violations(&evidence));
         shortfalls.extend(workflows::shortfalls(&evidence));
     }
-    if profile == Profile::Timers {
+    if profile.has_timers() {
         violations.extend(timers::violations(&evidence));
         shortfalls.extend(timers::shortfalls(&evidence));
     }

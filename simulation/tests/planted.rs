@@ -21,7 +21,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
         Profile::Notifications | Profile::Shards => 10_000,
-        Profile::Workflows | Profile::Timers => 20_000,
+        Profile::Workflows | Profile::Timers | Profile::Upgrade => 20_000,
         Profile::Offline => 40_000,
         // The other bugs of agents need faults of hosts.
         Profile::Agents
@@ -48,6 +48,35 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     assert!(found, "{plant} was found by another invariant than expected: {}", violations[0]);
     let without = run_seed(seed, Planted::NOTHING);
     assert!(without.is_empty(), "{profile} {seed} fails without {plant}, too: {}", without[0]);
+}
+
+/// For bugs that show within seconds. Their long tests also check the seed without the bug.
+#[track_caller]
+fn check_found_quickly(bug: Bug, profile: Profile, active_ms: u64, by: &str) {
+    let planted = Planted::with(Plant::Program(bug)).expect("the tests are built with the feature");
+    let finds = |seed| {
+        let options = RunOptions { seed, profile, active_ms: Some(active_ms), planted, spoken: false };
+        run(options).expect("a runtime").violations.iter().any(|violation| violation.invariant == by)
+    };
+    // Seed 3 has only three nodes in these profiles.
+    assert!((3..=10).any(finds), "{by} does not find {bug:?}");
+}
+
+#[test]
+fn diverging_nodes_are_found_in_a_short_run() {
+    check_found_quickly(Bug::HashOrder, Profile::Calm, 3_000, "agreement");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn an_early_step_is_found_in_a_short_run() {
+    check_found_quickly(Bug::EarlyStep, Profile::Workflows, 5_000, "step-order");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_kept_timer_is_found_in_a_short_run() {
+    check_found_quickly(Bug::KeptCancelledTimer, Profile::Timers, 3_000, "timer-once");
 }
 
 #[test]
@@ -447,4 +476,10 @@ fn a_busy_host_that_withholds_its_lent_starts_is_found() {
 #[ignore = "long"]
 fn a_backlog_that_outlives_its_task_is_found() {
     check_found(Plant::Program(Bug::ForgottenBacklog), Profile::Timers, 1, &["phantom"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn an_upgrade_that_forgets_responses_is_found() {
+    check_found(Plant::Defect(Defect::ForgetfulUpgrade), Profile::Upgrade, 2, &["remembered"]);
 }

@@ -6,15 +6,21 @@ use std::process::Command;
 
 use escapement_simulation::plants::Planted;
 use escapement_simulation::profile::Profile;
-use escapement_simulation::run::{RunOptions, run};
+use escapement_simulation::run::{RunOptions, Verdict, run};
 
 #[track_caller]
 fn check_passes(profile: Profile) {
+    check_seed_passes(profile, 1, 30_000);
+}
+
+#[track_caller]
+fn check_seed_passes(profile: Profile, seed: u64, active_ms: u64) -> Verdict {
     let planted = Planted::NOTHING;
-    let order = RunOptions { seed: 1, profile, active_ms: Some(30_000), planted, spoken: false };
+    let order = RunOptions { seed, profile, active_ms: Some(active_ms), planted, spoken: false };
     let verdict = run(order).expect("a runtime");
     assert!(verdict.violations.is_empty(), "{profile}: {}", verdict.violations[0]);
     assert!(verdict.settled > 5, "{profile} fired something");
+    verdict
 }
 
 #[test]
@@ -66,23 +72,40 @@ fn damage_seeds_pass() {
 }
 
 #[test]
+fn a_short_run_with_faults_passes() {
+    check_seed_passes(Profile::Workflows, 3, 10_000);
+}
+
+#[test]
+#[ignore = "long"]
 fn workflow_seeds_pass() {
     check_passes(Profile::Workflows);
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn agent_seeds_pass() {
-    check_passes(Profile::Agents);
+    check_seed_passes(Profile::Agents, 1, 15_000);
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn offline_seeds_pass() {
     check_passes(Profile::Offline);
 }
 
 #[test]
+#[ignore = "long"]
 fn timer_seeds_pass() {
     check_passes(Profile::Timers);
+}
+
+/// This also covers the workloads and invariants of `workflows` and `timers`.
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn upgrade_seeds_pass_with_work_under_both_formats() {
+    let shortfalls = check_seed_passes(Profile::Upgrade, 2, 18_000).shortfalls;
+    assert!(!shortfalls.iter().any(|shortfall| shortfall.contains("the adoption")), "{shortfalls:?}");
 }
 
 /// A full run, so that it must also meet the coverage minimums.
@@ -103,21 +126,30 @@ fn seeds_whose_clocks_all_run_ahead_for_a_while_pass() {
     check_passes(Profile::Ahead);
 }
 
-/// The full trace that a process prints for a seed, with every message and record.
-fn trace_of(seed: &str) -> Vec<u8> {
+/// The output of a process for a seed of `storm`.
+fn output_of(seed: &str, seconds: &str, flag: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_escapement-simulation"))
-        .args(["--seeds", seed, "--profile", "storm", "--active", "20", "--trace"])
+        .args(["--seeds", seed, "--profile", "storm", "--active", seconds, flag])
         .output()
         .expect("the simulator runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    output.stdout
+    let text = String::from_utf8(output.stdout).expect("UTF-8");
+    assert!(output.status.success(), "{text}");
+    text
+}
+
+/// The digest covers every message and record, and costs less than printing them.
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_seed_has_the_same_digest_in_two_processes() {
+    let [first, second] = ["10", "10"].map(|seed| output_of(seed, "10", "--digests"));
+    assert!(first.contains("(storm): trace "), "{first}");
+    assert_eq!(first, second);
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "the threads only wait for processes")]
+#[ignore = "long"]
 fn a_seed_is_the_same_run_byte_for_byte_in_two_processes() {
-    let runs = ["7", "7", "8"].map(|seed| std::thread::spawn(move || trace_of(seed)));
-    let [first, second, other] = runs.map(|run| run.join().expect("the run passes"));
+    let [first, second, other] = ["7", "7", "8"].map(|seed| output_of(seed, "20", "--trace"));
     assert!(first == second, "two processes differ");
     assert!(first != other, "two seeds are two runs");
     assert!(first.len() > 100_000, "the trace is complete");

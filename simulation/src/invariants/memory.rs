@@ -21,7 +21,23 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
         return Vec::new();
     }
     let mut state = Replica::default();
-    evidence.records.iter().filter_map(|record| violation(&mut state, record)).collect()
+    let mut found = Vec::new();
+    // A bulk start is accepted as a whole, so only its first job must be within the limit.
+    for records in evidence.records.chunk_by(are_started_together) {
+        found.extend(violation(&mut state, &records[0]));
+        records[1..].iter().for_each(|record| state.evolve(record));
+    }
+    found
+}
+
+fn are_started_together(first: &Record, second: &Record) -> bool {
+    let is_manual = |record: &Record| {
+        matches!(record.event, Event::TaskScheduled { occurrence: Occurrence::Manual(_), .. })
+    };
+    is_manual(first)
+        && is_manual(second)
+        && first.header.log_index == second.header.log_index
+        && first.header.correlation_id == second.header.correlation_id
 }
 
 fn violation(state: &mut Replica, record: &Record) -> Option<String> {

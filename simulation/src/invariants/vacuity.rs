@@ -1,7 +1,10 @@
 //! Coverage minimums. A run in which nothing happened proves nothing, so it counts only if enough of
 //! everything happened.
 
+use escapement_domain::codec::VERSION;
 use escapement_domain::event::Event;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::record::Record;
 
 use crate::evidence::{Evidence, OperationOutcome};
 use crate::profile::Profile;
@@ -27,11 +30,33 @@ pub fn shortfalls(evidence: &Evidence, matched: u64) -> Vec<String> {
         floors.push(("crashes", counts.crashes, 3));
         floors.push(("leader changes", counts.changes, 2));
     }
+    if evidence.settings.profile == Profile::Upgrade {
+        floors.extend(floors_of_upgrade(&evidence.records));
+    }
     floors
         .into_iter()
         .filter(|(_, found, floor)| found < floor)
         .map(|(what, found, floor)| format!("only {found} {what}, minimum {floor}"))
         .collect()
+}
+
+/// Every kind of work must start under both formats.
+fn floors_of_upgrade(records: &[Record]) -> [(&'static str, u64, u64); 3] {
+    let adoption = records.iter().position(|record| matches!(record.event, Event::FormatAdopted(VERSION, _)));
+    let (before, after) = records.split_at(adoption.unwrap_or(0));
+    let fewest = |is_kind: fn(&Occurrence) -> bool| {
+        let starts = |record: &&Record| match &record.event {
+            Event::TaskScheduled { occurrence, .. } => is_kind(occurrence),
+            _ => false,
+        };
+        before.iter().filter(starts).count().min(after.iter().filter(starts).count()) as u64
+    };
+
+    [
+        ("jobs on one side of the adoption", fewest(|it| matches!(it, Occurrence::Manual(_))), 1),
+        ("steps on one side of the adoption", fewest(|it| matches!(it, Occurrence::Step { .. })), 1),
+        ("timers on one side of the adoption", fewest(|it| matches!(it, Occurrence::Timer { .. })), 1),
+    ]
 }
 
 /// Occurrences that became executions.

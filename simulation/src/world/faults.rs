@@ -184,7 +184,8 @@ impl World {
         });
     }
 
-    fn stop_for_a_while(self: &Rc<Self>, host: NodeId) {
+    /// Shuts a node down gracefully. The supervisor restarts it.
+    pub(super) fn stop_for_a_while(self: &Rc<Self>, host: NodeId) {
         self.disturb(8_000);
         self.counts.borrow_mut().stops += 1;
         self.context.note(&[7, host.0], || format!("node {host} is asked to shut down"));

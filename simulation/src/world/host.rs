@@ -68,6 +68,10 @@ pub(super) struct Host {
     /// Whether it lacks a program that others run.
     lacks_program: bool,
     options: Options,
+    /// The newest format of the program that its next start runs.
+    pub(super) installed_format: u8,
+    /// The same for its latest start.
+    pub(super) started_format: u8,
     pub(super) running: Option<Running>,
     /// When it restarts, or `None` if it does not restart automatically.
     pub(super) restart_at: Option<u64>,
@@ -87,6 +91,8 @@ pub(super) struct Host {
     pub(super) lost: bool,
     /// Whether its addition was ever acknowledged.
     pub(super) was_added: bool,
+    /// Whether its removal was ever requested.
+    pub(super) may_be_removed: bool,
     /// Whether it was removed from the cluster.
     pub(super) retired: bool,
 }
@@ -157,6 +163,8 @@ impl Host {
             slots,
             lacks_program: id.0.is_multiple_of(3) && !world.someone_lacks_program(),
             options,
+            installed_format: world.format_of_new_hosts.get(),
+            started_format: world.format_of_new_hosts.get(),
             running: None,
             restart_at: None,
             may_stop: false,
@@ -167,6 +175,7 @@ impl Host {
             damaged: false,
             log_health: LogHealth::Intact,
             lost: false,
+            may_be_removed: false,
             retired: false,
         };
         this.set_sync(QUICK_SYNC);
@@ -251,8 +260,10 @@ impl Host {
             lacks_program: self.lacks_program,
             indexes_output: world.settings.profile.has_agents() && !self.damaged,
             options: self.options.clone(),
+            newest_format: self.installed_format,
         };
         let process = Process::start(run(start, calls, inside.clone()));
+        self.started_format = self.installed_format;
         self.restart_at = None;
         self.may_stop = self.full;
         if self.log_health == LogHealth::Damaged {
@@ -285,6 +296,7 @@ struct StartInputs {
     /// start, but only files with a quarantine are checked for that, and the simulated ones have none.
     indexes_output: bool,
     options: Options,
+    newest_format: u8,
 }
 
 impl StartInputs {
@@ -330,7 +342,7 @@ impl StartInputs {
                 vault: Vault::default(),
                 messenger,
                 observer: Arc::new(LeadershipObserver { node: self.id, world: self.world.elections.clone() }),
-                newest_format: escapement_domain::codec::VERSION,
+                newest_format: self.newest_format,
                 warnings: Vec::new(),
                 configuration: None,
                 spans: Spans::default(),

@@ -31,6 +31,7 @@ mod storage;
 mod target;
 mod test_results;
 mod timer_clients;
+mod upgrade;
 mod watch;
 mod workflow_clients;
 
@@ -41,6 +42,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::machine::Machine;
+use escapement_domain::codec::VERSION;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::record::Hash;
 use escapement_raft::MemoryNetwork;
@@ -80,6 +82,8 @@ pub struct World {
     receivers: Receivers,
     elections: Leaders,
     hosts: RefCell<BTreeMap<NodeId, Host>>,
+    /// The newest format of the program on a new machine.
+    format_of_new_hosts: Cell<u8>,
     agent_hosts: RefCell<Vec<agents::HostSupervisors>>,
     host_outages: RefCell<Vec<HostOutage>>,
     ledger: RefCell<Ledger>,
@@ -169,6 +173,7 @@ impl World {
         let second = shard.as_ref().and_then(|shard| shard.second.as_ref());
         let receivers =
             second.map_or_else(Receivers::default, |second| second.receivers.for_another_cluster());
+        let format = if settings.profile == Profile::Upgrade { upgrade::OLD_FORMAT } else { VERSION };
         let world = Rc::new(Self {
             shard,
             target: Target::new(&context),
@@ -180,6 +185,7 @@ impl World {
             planted,
             elections: Leaders::default(),
             hosts: RefCell::default(),
+            format_of_new_hosts: Cell::new(format),
             agent_hosts: RefCell::default(),
             host_outages: RefCell::default(),
             ledger: RefCell::default(),
@@ -233,7 +239,11 @@ impl World {
             return watch::settle(&self).await;
         }
         self.start_workload();
-        self.pause(self.settings.active_ms).await;
+        if self.settings.profile == Profile::Upgrade {
+            upgrade::run(&self).await;
+        } else {
+            self.pause(self.settings.active_ms).await;
+        }
         self.heal();
         watch::settle(&self).await;
     }
@@ -242,14 +252,19 @@ impl World {
         for number in 0..self.settings.clients {
             tokio::task::spawn_local(clients::run_client(self.clone(), number));
         }
-        if self.settings.profile == Profile::Workflows {
+        if self.settings.profile.has_workflows() {
             tokio::task::spawn_local(workflow_clients::operate(self.clone()));
             tokio::task::spawn_local(workflow_clients::approve(self.clone()));
             tokio::task::spawn_local(workflow_clients::set_quotas(self.clone()));
+        }
+        if self.settings.profile.has_timers() {
+            tokio::task::spawn_local(timer_clients::operate(self.clone()));
+        }
+        // An upgrade starts these two later.
+        if self.settings.profile == Profile::Workflows {
             tokio::task::spawn_local(workflow_clients::limit_memory(self.clone()));
         }
         if self.settings.profile == Profile::Timers {
-            tokio::task::spawn_local(timer_clients::operate(self.clone()));
             tokio::task::spawn_local(job_client::operate(self.clone()));
         }
         if self.settings.profile.has_agents() {
@@ -339,6 +354,7 @@ impl World {
                 world.context.note(&[31, id.0, applied.index, content], || {
                     world.labelled(describe_applied(id, &applied))
                 });
+                world.check_adoption(&applied.records);
                 let now = world.context.now();
                 let wrong = world.ledger.borrow_mut().applied(id, &applied, now);
                 if let Some(shard) = &world.shard {

@@ -138,6 +138,7 @@ impl World {
     /// Removes a member permanently, and returns whether that succeeded.
     async fn remove(self: &Rc<Self>, id: NodeId) -> bool {
         self.context.note(&[23, id.0], || format!("the operator removes node {id}"));
+        self.with_host(id, |host| host.may_be_removed = true);
         for _ in 0..TRIES {
             let removal = self
                 .call_cluster(move |service| {

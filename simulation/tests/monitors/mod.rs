@@ -7,6 +7,9 @@ use escapement_simulation::plants::Planted;
 use escapement_simulation::profile::Profile;
 use escapement_simulation::world::monitored_jobs;
 
+/// It has three nodes, which cost half as much as five.
+const FIRST_SEED: u64 = 2;
+
 fn violations(seed: u64, profile: Profile, planted: Planted) -> Vec<Violation> {
     let (evidence, responses) = monitored_jobs::run(seed, profile, 60_000, planted).expect("a runtime");
     assert!(responses.acknowledged.len() >= 20, "{profile} {seed}: too few pings: {responses:?}");
@@ -16,13 +19,14 @@ fn violations(seed: u64, profile: Profile, planted: Planted) -> Vec<Violation> {
 #[track_caller]
 fn check_passes(profile: Profile) {
     let seeds = std::env::var("MONITOR_SEEDS").map_or(1, |seeds| seeds.parse().expect("a number of seeds"));
-    for seed in 1..=seeds {
+    for seed in (FIRST_SEED..).take(seeds) {
         let found = violations(seed, profile, Planted::NOTHING);
         assert!(found.is_empty(), "{profile} {seed}: {}", found[0]);
     }
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn monitors_keep_their_invariants_under_faults() {
     check_passes(Profile::Storm);
 }

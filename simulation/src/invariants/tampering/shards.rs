@@ -71,6 +71,7 @@ fn change_copies(west: &mut Evidence) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_invariants_of_moves_detect_their_alterations() {
     let options = RunOptions {
         seed: 1,
