@@ -1,6 +1,6 @@
 //! A fault campaign: three nodes under load, an injected fault, and a verdict.
 //!
-//! A campaign starts a cluster and creates a thousand tasks that fall due while the test injects faults and
+//! A campaign starts a cluster and creates tasks that fall due while the test injects faults and
 //! clients keep writing. It then waits until everything is settled, stops all nodes, and checks the
 //! invariants.
 
@@ -19,8 +19,6 @@ use crate::harness::target::Target;
 use crate::harness::wait::{now_ms, until, within};
 use crate::load::Load;
 
-/// Number of one-off tasks.
-pub(crate) const TASKS: usize = 1_000;
 /// Number of additional tasks that fire every second.
 const RECURRING_TASKS: usize = 4;
 /// Delay between creating the tasks and the first one falling due, in ms.
@@ -30,6 +28,22 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a node may take to shut down.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The size of a campaign.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scale {
+    /// Number of one-off tasks.
+    tasks: usize,
+    /// The time over which they fall due.
+    seconds: i64,
+}
+
+impl Scale {
+    /// For `.ci/long`.
+    pub(crate) const FULL: Self = Self { tasks: 1_000, seconds: 25 };
+    /// The same rate for a shorter time, for `.ci/run`.
+    pub(crate) const SHORT: Self = Self { tasks: 200, seconds: 5 };
+}
+
 /// A cluster under load.
 #[derive(Debug)]
 pub(crate) struct Campaign {
@@ -38,6 +52,7 @@ pub(crate) struct Campaign {
     /// Intervals in which a node was frozen, in Unix milliseconds.
     pub(crate) frozen: Vec<(u64, i64, i64)>,
     name: &'static str,
+    scale: Scale,
     load: Load,
     beats: Vec<TaskId>,
     epoch: i64,
@@ -51,18 +66,18 @@ impl Campaign {
     /// Starts three nodes, with tasks that fall due over `seconds`.
     #[track_caller]
     pub(crate) fn start(name: &'static str, settings: Settings, seconds: i64) -> Self {
-        Self::begin(name, Cluster::start_with(3, settings), Target::start(), seconds)
+        Self::begin(name, Cluster::start_with(3, settings), Target::start(), Scale { seconds, ..Scale::FULL })
     }
 
     /// Puts a running cluster under a load that calls `target`.
     #[track_caller]
-    pub(crate) fn begin(name: &'static str, cluster: Cluster, target: Target, seconds: i64) -> Self {
+    pub(crate) fn begin(name: &'static str, cluster: Cluster, target: Target, scale: Scale) -> Self {
         // The cluster formed within the last minute.
         let epoch = now_ms() - 60_000;
         let began = Instant::now();
         let load = Load::new(apis(&cluster), epoch);
         let beats = load.create_recurring(&target, RECURRING_TASKS);
-        let last_due = load.create_due(&target, TASKS, LEAD_MS, seconds * 1_000);
+        let last_due = load.create_due(&target, scale.tasks, LEAD_MS, scale.seconds * 1_000);
         let disturbances = Vec::new();
         let without_quorum = Vec::new();
         let frozen = Vec::new();
@@ -71,6 +86,7 @@ impl Campaign {
             target,
             frozen,
             name,
+            scale,
             load,
             beats,
             epoch,
@@ -153,7 +169,7 @@ impl Campaign {
         if listed.windows(2).any(|pair| pair[0] != pair[1]) {
             verdict.violations.push("agreement: the nodes return different executions".into());
         }
-        verdict.report(self.name, self.began, TASKS);
+        verdict.report(self.name, self.began, self.scale.tasks);
     }
 }
 

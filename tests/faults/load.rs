@@ -1,4 +1,4 @@
-//! The load: a thousand tasks that fall due, and clients that keep working during faults.
+//! The load: tasks that fall due, and clients that keep working during faults.
 //!
 //! Every operation has a number, which is its correlation id. For a create, the number is also the suffix of
 //! the idempotency key. The request is retried with both until a node responds, and must take effect exactly

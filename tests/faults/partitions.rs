@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::campaign::{Campaign, await_calls, skip};
+use crate::campaign::{Campaign, Scale, await_calls, skip};
 use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::target::Target;
 use crate::harness::wait::{now_ms, until};
@@ -17,16 +17,18 @@ const LONG_MS: i64 = 5_000;
 /// Which links of the leader are cut: `(from, to)`.
 type Links = fn(leader: u64, other: u64) -> Vec<(u64, u64)>;
 
+const BOTH_WAYS: Links = |leader, other| vec![(leader, other), (other, leader)];
+
 /// Cuts the leader's links repeatedly.
 #[track_caller]
-fn check(name: &'static str, links: &[Links]) {
+fn check(name: &'static str, scale: Scale, links: &[Links]) {
     let network = match Network::new(3) {
         Ok(network) => Arc::new(network),
         Err(reason) => return skip(name, &reason),
     };
     let target = Target::start_at(network.test());
     let settings = Settings { hosts: Some(network.clone()), ..Settings::default() };
-    let mut campaign = Campaign::begin(name, Cluster::start_with(3, settings), target, 25);
+    let mut campaign = Campaign::begin(name, Cluster::start_with(3, settings), target, scale);
     let mut changes = 0;
     let faults: Vec<(Links, i64)> =
         CUT_MS.into_iter().flat_map(|cut_ms| links.iter().map(move |links| (*links, cut_ms))).collect();
@@ -63,7 +65,13 @@ fn check(name: &'static str, links: &[Links]) {
 
 #[test]
 fn the_leader_is_cut_off_both_ways() {
-    check("two-way partitions of the leader", &[|leader, other| vec![(leader, other), (other, leader)]]);
+    check("two-way partitions of the leader", Scale::SHORT, &[BOTH_WAYS]);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_leader_is_cut_off_under_a_thousand_tasks() {
+    check("two-way partitions of the leader", Scale::FULL, &[BOTH_WAYS]);
 }
 
 #[test]
@@ -71,6 +79,7 @@ fn the_leader_is_cut_off_both_ways() {
 fn the_leader_is_cut_off_in_one_direction() {
     check(
         "one-way partitions of the leader",
+        Scale::FULL,
         &[|leader, other| vec![(leader, other)], |leader, other| vec![(other, leader)]],
     );
 }

@@ -1,7 +1,8 @@
 //! Killing and freezing the leader's process, repeatedly.
 
-use crate::campaign::{Campaign, await_calls};
-use crate::harness::cluster::Settings;
+use crate::campaign::{Campaign, Scale, await_calls};
+use crate::harness::cluster::{Cluster, Settings};
+use crate::harness::target::Target;
 use crate::harness::wait::{now_ms, until};
 
 /// Freeze durations, in ms: longer than an election, and longer than the leader's leases.
@@ -9,7 +10,19 @@ const FROZEN_MS: [i64; 2] = [1_500, 6_500];
 
 #[test]
 fn the_leader_is_killed_repeatedly() {
-    let mut campaign = Campaign::start("kill -9 of the leader", Settings::default(), 25);
+    check_kills(Scale::SHORT);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_leader_is_killed_under_a_thousand_tasks() {
+    check_kills(Scale::FULL);
+}
+
+#[track_caller]
+fn check_kills(scale: Scale) {
+    let cluster = Cluster::start_with(3, Settings::default());
+    let mut campaign = Campaign::begin("kill -9 of the leader", cluster, Target::start(), scale);
     let mut kills = 0;
     while campaign.has_tasks_due() || kills < 3 {
         campaign.disturb(|cluster, target| {
