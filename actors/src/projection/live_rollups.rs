@@ -85,9 +85,11 @@ impl LiveRollups {
 
         let known = live.tasks.len();
         let rollup = live.tasks.entry(transition.task).or_default();
-        // If the longest execution is retried, the second longest is not known.
+        // If the longest execution is retried, the second longest is not known. Nor is the next greatest lateness, if a lent
+        // execution turns out never to have fired.
         let is_outdated =
-            rollup.longest.is_some_and(|it| it.id == transition.id && Some(it) != transition.finished);
+            rollup.longest.is_some_and(|it| it.id == transition.id && Some(it) != transition.finished)
+ || transition.before.is_some_and(|it| it.late.is_some() && it.late != transition.after.late);
         rollup.change(transition);
         self.task_count += live.tasks.len() - known;
 
