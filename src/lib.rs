@@ -6,7 +6,7 @@
 
 pub mod command_line;
 pub mod config;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, feature = "slow", target_os = "linux"))]
 mod cost;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

@@ -253,6 +253,24 @@ fn no_code_is_marked_unfinished() {
 }
 
 #[test]
+fn formats_are_compared_only_through_capabilities() {
+    let compares = |line: &str| {
+        ["format", "format()", "format)"]
+            .iter()
+            .any(|name| [" >= ", " < "].iter().any(|operator| line.contains(&format!("{name}{operator}"))))
+    };
+    let violations: Vec<String> = sources()
+        .into_iter()
+        .filter(|(name, _)| !name.contains("tests") && !name.ends_with("capability.rs"))
+        // They negotiate the format, and check that negotiation.
+        .filter(|(name, _)| name != "crates/node/src/formats.rs" && name != "simulation/src/world/upgrade.rs")
+        .filter(|(_, text)| text.lines().any(compares))
+        .map(|(name, _)| name)
+        .collect();
+    assert_no_violations(&violations, "compares a format: use `Capability`");
+}
+
+#[test]
 fn the_core_has_no_unordered_map_and_no_float() {
     let words = [
         "HashMap",

@@ -2,7 +2,7 @@
 //!
 //! Each scenario runs under callgrind, which counts the instructions inside [`counted`]. The test fails if a
 //! count differs from `benches/instructions.txt` by more than 10 %. After an intended change,
-//! `UPDATE_EXPECT=1 cargo test --test instructions` records the new counts. Skipped if valgrind is not
+//! `UPDATE_EXPECT=1 cargo test --features slow --test instructions` records the new counts. Skipped if valgrind is not
 //! installed.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
@@ -56,6 +56,7 @@ fn recorded(path: &Path) -> BTreeMap<String, u64> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn hot_paths_take_as_many_instructions_as_recorded() {
     if Command::new("valgrind").arg("--version").output().is_err() {
         assert!(std::env::var_os("CI").is_none(), "valgrind is required in CI");

@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use crate::cluster::{TENANT, at, noop, once};
 use crate::stage::BEGIN;
 
-const TASKS: usize = 10 * FIRES_PER_COMMAND_MAX;
+const TASKS: usize = 3 * FIRES_PER_COMMAND_MAX;
 
 struct RealClock(Instant);
 

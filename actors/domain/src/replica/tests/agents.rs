@@ -5,7 +5,6 @@ use crate::agent::{
     self, AgentEnd, AgentRejection, AgentReport, AgentRequest, AttemptUpdate, BatchSize, HostSelector, Hosts,
     IfOffline, JoinToken, Labels, RunOn,
 };
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::record::Hash;

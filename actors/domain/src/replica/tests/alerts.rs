@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::alert::{AlertFinding, AlertRequest};
-use crate::codec::{self, Since};
+use crate::codec::Since;
 
 const SLOW: (TaskId, ExecutionId) = (TaskId(7), ExecutionId(70));
 

@@ -2,7 +2,6 @@
 
 use super::leases::{complete, lease, queued};
 use super::*;
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::state::Stage;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;

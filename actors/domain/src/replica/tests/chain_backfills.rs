@@ -2,7 +2,6 @@
 
 use super::chains::{after, manual};
 use super::*;
-use crate::codec::Since;
 use crate::deadline::Deadline;
 use crate::event::SkipReason;
 use crate::task::trigger::AfterCondition::AllSucceeded;

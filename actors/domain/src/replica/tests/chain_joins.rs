@@ -2,7 +2,6 @@
 
 use super::chains::after;
 use super::*;
-use crate::codec::Since;
 use crate::task::trigger::AfterCondition::AllSucceeded;
 
 const HOUR: i64 = 3_600_000;

@@ -2,7 +2,7 @@
 
 use super::chains::{after, manual};
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::command::{Idempotency, TaskChange, TaskChanges};
 use crate::quota::{Quota, QuotaRequest};
 use crate::task::state::Phase;

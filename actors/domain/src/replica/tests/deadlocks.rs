@@ -3,7 +3,6 @@
 use super::*;
 use crate::agent::AgentRequest;
 use crate::agent::instance::InstanceRequest;
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::GiveUpCause;
 use crate::replica::placement::ConcurrencyLimit;

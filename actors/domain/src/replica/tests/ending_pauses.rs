@@ -1,7 +1,7 @@
 //! Pauses with an end time.
 
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::task::state::{PauseTerms, Phase};
 
 const UNTIL: i64 = 5_000_000;

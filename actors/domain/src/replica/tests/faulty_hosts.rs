@@ -2,7 +2,7 @@
 
 use super::agents::{each, named, on, one, succeeded};
 use super::*;
-use crate::agent::instance::{self, Instance, InstanceReport, InstanceRequest, Standing};
+use crate::agent::instance::{Instance, InstanceReport, InstanceRequest, Standing};
 use crate::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, BatchSize, Hosts, IfOffline};
 use crate::capability::Capability;
 use crate::codec::Since;

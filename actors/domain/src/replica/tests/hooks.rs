@@ -1,7 +1,6 @@
 //! Hooks: deduplication, rotation, snapshots and tenant deletion.
 
 use super::{World, restored};
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Request;
 use crate::hook::{

@@ -1,7 +1,7 @@
 //! Legal holds: their scope, lifetime and tenant.
 
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::legal_hold::{LegalHold, LegalHoldRequest};
 
 fn place(world: &mut World, tenant: &str, name: &str, task: Option<TaskId>) -> Result<Accepted, Rejection> {

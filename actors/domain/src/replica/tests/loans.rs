@@ -4,7 +4,6 @@ use super::agents::{named, on, succeeded};
 use super::*;
 use crate::agent::loan::{LentDecision, LentOutcome, Loan, LoanChange, LoanObstacle, LoanRequest};
 use crate::agent::{AgentEnd, AgentId, AgentRejection, AgentRequest, AttemptUpdate};
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Change;
 use crate::replica::placement::ConcurrencyLimit;

@@ -1,7 +1,7 @@
 //! Notifications: that events are settled in order and once, and that all of it is part of the state.
 
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::notification::{Delivery, FailureStreak, NotificationRequest, Settlement};
 
 const SENT: Delivery = Delivery::Sent { messages: 1 };

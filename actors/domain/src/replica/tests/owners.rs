@@ -1,7 +1,6 @@
 //! No attempt starts while the owner of its task is disabled.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::leases::{complete, lease, queued};
 use super::*;

@@ -1,7 +1,6 @@
 //! Which instants run after a pause.
 
 use super::*;
-use crate::codec::Since;
 use crate::command::Change;
 use crate::schedule::jitter_of;
 use crate::task::definition::MisfirePolicy;

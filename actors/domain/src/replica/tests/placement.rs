@@ -1,7 +1,7 @@
 //! Grants, fencing, leases that ran out, retries.
 
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::configuration::NodeSettings;
 use crate::event::{PlacementEvent, RequeueCause};
 use crate::execution::state::Stage;

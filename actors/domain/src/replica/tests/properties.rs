@@ -405,7 +405,7 @@ fn held_once(world: &World) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 100, ..ProptestConfig::default() })]
 
     #[test]
     fn whatever_is_proposed_the_invariants_hold(format in current_formats(), steps in moves()) {

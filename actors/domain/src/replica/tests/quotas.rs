@@ -1,7 +1,7 @@
 //! Tenant quotas: rejected requests, skipped occurrences and delayed executions.
 
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::quota::{Quota, QuotaRequest};
 use crate::replica::placement::WaitsFor;

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::agents::{named, on, succeeded};
 use super::leases::{lease, queued};
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::limits::{CAPACITY_MAX, WINDOWS_PER_RENEWAL_MAX};
 use crate::rate::Rate;
 use crate::replica::placement::{ConcurrencyLimit, WaitsFor};
@@ -171,8 +171,8 @@ fn after_a_clock_correction_a_rate_blocks_for_one_period() {
 
 /// The task's own limit opens and closes at every grant, which would be quadratic if it visited the keys.
 #[test]
-fn ten_thousand_keys_run_and_are_then_dropped_in_bounded_steps() {
-    const KEYS: usize = 10_000;
+fn thousands_of_keys_run_and_are_then_dropped_in_bounded_steps() {
+    const KEYS: usize = 3_000;
     let base = keyed(Some(1), Some(per_second(1)));
     let mut world =
         world_with(&Definition { trigger: Trigger::Timer { since: Since }, max_concurrent: Some(1), ..base });

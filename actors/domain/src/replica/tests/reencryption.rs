@@ -1,7 +1,7 @@
 //! Re-encryption replaces a ciphertext and nothing else, and only the one that was read.
 
 use super::*;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::notification::NotificationRequest;
 use crate::replica::CLUSTER_TENANT;
 use crate::replica::notifications::StoredNotification;

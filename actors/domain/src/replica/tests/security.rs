@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::activity::{Activity, ActivityKind};
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::limits::ACTIVITIES_PER_COMMAND_MAX;
 use crate::replica::CLUSTER_TENANT;

@@ -1,7 +1,6 @@
 //! Whatever the state holds is written in bounded parts, and can be read.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::tenants::{calendar, send, snapshot};
 use super::*;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::alert::AlertRequest;
-use crate::codec::{self, Since};
+use crate::codec::Since;
 use crate::command::Idempotency;
 use crate::legal_hold::{LegalHold, LegalHoldRequest};
 use crate::limits::{CREATES_PER_COMMAND_MAX, TENANT_TASKS_PER_COMMAND_MAX};

@@ -2,7 +2,6 @@
 
 use super::leases::{lease, queued};
 use super::*;
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::artifact::Artifact;
 use crate::record::Hash;

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::record::Hash;
 use crate::replica::placement::{ConcurrencyLimit, WaitsFor};
 use crate::task::parameters::Parameter;
 use crate::workflow::{
-    self, Approval, ApprovalDecision, Axis, KeptStep, RecalledWorkflow, RetryFrom, Step, StepWork, When,
+    Approval, ApprovalDecision, Axis, KeptStep, RecalledWorkflow, RetryFrom, Step, StepWork, When,
     WorkflowRejection, WorkflowRequest,
 };
 
