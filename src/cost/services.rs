@@ -1,8 +1,6 @@
 //! The cost of requests that involve the replicated state: applying tasks, resolving names, linking chains,
 //! and warnings.
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use escapement_domain::limits::{
     AWAITED_PER_TASK_MAX, BULK_TASKS_MAX, CHAIN_DEPTH_MAX, CHANGES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX,
 };
@@ -22,8 +20,7 @@ const APPLY_BYTES: usize = 32 * BODY_BYTES;
 
 fn with_node(work: impl AsyncFnOnce(&Service, &Caller)) {
     actix_web::rt::System::new().block_on(async {
-        let node = TestNode::start();
-        node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
+        let node = TestNode::newest();
         tokio::task::yield_now().await;
         work(&node.service, &caller("ada", "acme", &[Role::Admin])).await;
     });

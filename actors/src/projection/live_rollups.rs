@@ -89,7 +89,7 @@ impl LiveRollups {
         // execution turns out never to have fired.
         let is_outdated =
             rollup.longest.is_some_and(|it| it.id == transition.id && Some(it) != transition.finished)
- || transition.before.is_some_and(|it| it.late.is_some() && it.late != transition.after.late);
+                || transition.before.is_some_and(|it| it.late.is_some() && it.late != transition.after.late);
         rollup.change(transition);
         self.task_count += live.tasks.len() - known;
 

@@ -111,7 +111,7 @@ async fn measure(what: &str, definition: Definition, next: Timestamp) {
     let zone_data = Arc::new(|| zone_data_version().into());
     let _wheel =
         WheelHandle::start(WheelDependencies { log, machine, clock, clocks, room, observer, zone_data });
-    while commands.load(Ordering::Relaxed) < 10 {
+    while commands.load(Ordering::Relaxed) < (TASKS / FIRES_PER_COMMAND_MAX) as u64 {
         tokio::task::yield_now().await;
     }
     let took = begin.elapsed();

@@ -14,6 +14,7 @@ use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::worker::clocks::ClockWatch;
+use escapement_domain::codec;
 use escapement_domain::command::{
     AttemptOutcome, AttemptResult, Command, Due, Origin, Programs, Report, Request, WorkerCapabilities,
 };
@@ -339,6 +340,14 @@ pub struct TestNode {
 }
 
 impl TestNode {
+    /// Starts a node that has adopted the newest format. [`Self::start`] stays in the oldest.
+    #[must_use]
+    pub fn newest() -> Self {
+        let node = Self::start();
+        node.scheduler(Request::AdoptFormat { version: codec::VERSION, since: codec::Since });
+        node
+    }
+
     /// The clock of the node's service.
     pub fn clock(&self) -> Arc<dyn Clock> {
         self.service.deps.clock.clone()

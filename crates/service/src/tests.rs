@@ -31,7 +31,7 @@ pub(crate) fn noop(service: &Service) -> ValidatedTask {
 
 #[actix_web::test]
 async fn a_client_without_http_creates_runs_and_reads() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Editor]);
     let task = node.service.task_service().create_task(&ada, noop(&node.service)).await.expect("created");
@@ -45,7 +45,7 @@ async fn a_client_without_http_creates_runs_and_reads() {
 
 #[actix_web::test]
 async fn a_read_waits_for_a_leader_until_the_timeout() {
-    let node = std::rc::Rc::new(TestNode::start());
+    let node = std::rc::Rc::new(TestNode::newest());
     let ada = caller("ada", "acme", &[Role::Editor]);
     let task = node.service.task_service().create_task(&ada, noop(&node.service)).await.expect("created");
     node.set_leader_link(LeaderLink::Closed);
@@ -65,7 +65,7 @@ async fn a_read_waits_for_a_leader_until_the_timeout() {
 
 #[actix_web::test]
 async fn an_execution_of_a_deleted_task_requires_an_operator() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Editor]);
     let task = node.service.task_service().create_task(&ada, noop(&node.service)).await.expect("created");
@@ -85,7 +85,7 @@ async fn an_execution_of_a_deleted_task_requires_an_operator() {
 
 #[actix_web::test]
 async fn a_delete_repeated_with_its_key_succeeds() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let mut ada = caller("ada", "acme", &[Role::Editor]);
     let task = node.service.task_service().create_task(&ada, noop(&node.service)).await.expect("created");
     let digest = fingerprint("ada", &["DELETE", "the task"]);
@@ -99,7 +99,7 @@ async fn a_delete_repeated_with_its_key_succeeds() {
 
 #[actix_web::test]
 async fn a_bulk_repeated_with_its_key_keeps_its_results_after_a_task_time_has_passed() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let ada = with_key("the bulk");
     let bulk = |passed: &[usize]| {
         let mut tasks: Vec<ValidatedTask> = (0..3).map(|_| noop(&node.service)).collect();
@@ -125,7 +125,7 @@ async fn a_bulk_repeated_with_its_key_keeps_its_results_after_a_task_time_has_pa
 /// passed yet.
 #[actix_web::test]
 async fn a_partly_rejected_bulk_is_not_created_again_by_a_delayed_earlier_try() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let ada = with_key("the bulk");
     let mut tasks = vec![noop(&node.service), noop(&node.service)];
     tasks[1].definition.trigger = long_ago();
@@ -161,7 +161,7 @@ fn long_ago() -> Trigger {
 /// The first try was delayed between its parts and its commit, and its retry was rejected meanwhile.
 #[actix_web::test]
 async fn a_rejected_bulk_is_not_created_by_a_delayed_earlier_try() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let mut ada = caller("ada", "acme", &[Role::Editor]);
     let digest = fingerprint("ada", &["POST", "the bulk"]);
     let bulk = node.service.fresh_command();
@@ -191,7 +191,7 @@ async fn a_rejected_bulk_is_not_created_by_a_delayed_earlier_try() {
 
 #[actix_web::test]
 async fn a_rejected_create_stays_rejected_for_its_key() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let mut ada = caller("ada", "acme", &[Role::Editor]);
     let digest = fingerprint("ada", &["POST", "the task"]);
     ada.idempotency = Some(Idempotency { key: "k".into(), digest });
@@ -212,7 +212,7 @@ async fn a_rejected_create_stays_rejected_for_its_key() {
 /// A task can lose its label between the authorization of a request and the arrival of its body.
 #[actix_web::test]
 async fn a_label_key_cannot_change_run_or_delete_a_task_without_its_label() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let service = &node.service;
     let mut key = caller("key:qa", "acme", &[Role::Admin]);
     let task = service.task_service().create_task(&key, noop(service)).await.expect("created").id;

@@ -1,8 +1,6 @@
 //! Atomic changes to several tasks, and tasks referenced by name.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use escapement_security::Role;
 use serde_json::{Value, json};
 
@@ -10,12 +8,6 @@ use super::{Api, ApiRequest, Reply, interval, items, manual, text, with};
 
 const APPLY: &str = "/api/scheduled-tasks/apply";
 const DRY: &str = "/api/scheduled-tasks/apply?dry_run=true";
-
-fn start() -> Api {
-    let api = Api::start();
-    api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
-    api
-}
 
 fn after(name: &str, tasks: &[&str]) -> Value {
     with(manual(name), json!({ "trigger": { "type": "after", "tasks": tasks }, "overlap": "queue_all" }))
@@ -40,7 +32,7 @@ async fn names(api: &Api) -> Vec<String> {
 
 #[actix_web::test]
 async fn changes_are_applied_in_dependency_order() {
-    let api = start();
+    let api = Api::start();
     apply(&api, json!([after("c", &["b"]), after("b", &["a"]), manual("a")])).await.expect(200);
     let [a, b, c] = [named(&api, "a").await, named(&api, "b").await, named(&api, "c").await];
     assert_eq!(c["trigger"]["tasks"], json!([b["id"]]));
@@ -57,7 +49,7 @@ async fn changes_are_applied_in_dependency_order() {
 
 #[actix_web::test]
 async fn a_refusal_names_the_task_and_the_field_and_nothing_is_changed() {
-    let api = start();
+    let api = Api::start();
     apply(&api, json!([manual("y1"), after("y2", &["y1"])])).await.expect(200);
     let by_calendar = with(interval("n2", "1h"), json!({ "calendars": ["none"] }));
     for (second, pointer, detail) in [
@@ -83,7 +75,7 @@ async fn a_refusal_names_the_task_and_the_field_and_nothing_is_changed() {
 
 #[actix_web::test]
 async fn overdue_occurrences_are_settled_and_the_state_changes_with_the_definition() {
-    let api = start();
+    let api = Api::start();
     let task = |name, every, state| with(interval(name, every), json!({ "state": state }));
     apply(&api, json!([task("a", "1m", "active"), task("b", "1m", "paused")])).await.expect(200);
     api.node.advance(61_000);
@@ -97,7 +89,7 @@ async fn overdue_occurrences_are_settled_and_the_state_changes_with_the_definiti
 
 #[actix_web::test]
 async fn a_repeated_idempotency_key_returns_the_original_response() {
-    let api = start();
+    let api = Api::start();
     api.create(manual("first")).await;
     let keyed = |path, body: Value| {
         api.send_as_admin(ApiRequest::of(Method::POST, path).header("Idempotency-Key", path).json(&body))
@@ -114,7 +106,7 @@ async fn a_repeated_idempotency_key_returns_the_original_response() {
 
 #[actix_web::test]
 async fn an_editor_changes_only_its_own_and_hidden_values_stay() {
-    let api = start();
+    let api = Api::start();
     let call = |key: &str| {
         let action =
             json!({ "type": "http", "url": "https://runner.example/", "headers": { "X-Api-Key": key } });
@@ -135,7 +127,7 @@ async fn an_editor_changes_only_its_own_and_hidden_values_stay() {
 
 #[actix_web::test]
 async fn an_oversized_change_set_is_rejected_as_a_whole() {
-    let api = start();
+    let api = Api::start();
     let many = |count: usize, bytes: usize| -> Value {
         let task = |number| with(manual(&format!("t{number}")), json!({ "description": "x".repeat(bytes) }));
         (0..count).map(task).collect()
@@ -149,7 +141,7 @@ async fn an_oversized_change_set_is_rejected_as_a_whole() {
 
 #[actix_web::test]
 async fn predecessors_are_accepted_by_name_and_returned_by_id() {
-    let api = start();
+    let api = Api::start();
     let nightly = json!([api.create(manual("nightly")).await["id"]]);
     assert_eq!(api.create(after("a", &["nightly"])).await["trigger"]["tasks"], nightly);
     let path = format!("/api/scheduled-tasks/{}", text(&api.create(manual("b")).await, "id"));
@@ -164,7 +156,7 @@ async fn predecessors_are_accepted_by_name_and_returned_by_id() {
 
 #[actix_web::test]
 async fn a_task_put_by_name_may_omit_the_name_from_the_body() {
-    for api in [start(), Api::start()] {
+    for api in [Api::start(), Api::start()] {
         api.create(manual("nightly")).await;
         let mut task = after("", &["nightly"]);
         task.as_object_mut().expect("an object").remove("name");
@@ -179,7 +171,7 @@ async fn a_task_put_by_name_may_omit_the_name_from_the_body() {
 
 #[actix_web::test]
 async fn many_names_find_the_existing_tasks_of_the_tenant_alone() {
-    let api = start();
+    let api = Api::start();
     let other = api.token("bob", "other", &[escapement_security::Role::Admin]);
     api.send(ApiRequest::of(Method::POST, "/api/scheduled-tasks").json(&manual("t7")).token(&other))
         .await

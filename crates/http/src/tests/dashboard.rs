@@ -8,8 +8,7 @@ mod settings;
 mod sizes;
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Programs, Request};
+use escapement_domain::command::Programs;
 use escapement_domain::identifier::ExecutionId;
 use escapement_security::Role;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -283,8 +282,6 @@ async fn an_execution_shows_its_chain_with_downstream_tasks() {
 #[actix_web::test]
 async fn an_active_alert_is_on_the_alerts_page_and_the_home_page() {
     let api = Api::start();
-    let adopted = api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
-    assert!(adopted.outcome.is_ok());
     let id = text(&api.create(manual("nightly")).await, "id");
     let rule = json!({ "figure": "queue_length", "limit": 0 });
     api.send_as_admin(ApiRequest::of(Method::PUT, "/api/alerts/crowded").json(&rule)).await.expect(201);

@@ -55,7 +55,7 @@ async fn an_execution_is_returned_in_the_documented_shape() {
                        "cpu_seconds": null, "peak_memory_bytes": null }],
         "progress": null, "result": { "passed": 7 }, "error": null, "retry_items": null, "reason": null,
         "is_workflow": false, "step": null, "matrix": null, "round": null, "parameters": null,
-        "duration_ms": 1_000,
+        "duration_ms": 1_000, "number": 1,
         "priority": null, "waiting_for": null, "log_index": done["log_index"], "correlation_id": done["correlation_id"]
     });
     assert_eq!(done, expected);
@@ -339,7 +339,7 @@ async fn the_event_log_is_listed_by_tenant_task_and_sequence() {
     let first = events("limit=1").await;
     let second = events(&format!("limit=1&cursor={}", text(&first, "next_cursor"))).await;
     assert_eq!(items(&second)[0]["seq"], json!(2));
-    assert_eq!(items(&events("tenant=$cluster").await)[0]["type"], json!("TenantAdded"));
+    assert_eq!(items(&events("tenant=$cluster").await)[0]["type"], json!("FormatAdopted"));
     api.get("/api/audit/events?tenant=nobody").await.problem(404, "not_found");
     let admin = api.token("eve", "other", &[Role::Admin]);
     let other = ApiRequest::of(Method::GET, "/api/audit/events?tenant=acme").token(&admin);

@@ -1,8 +1,6 @@
 //! Hooks and their deliveries. `tests/webhooks/check.py` signs deliveries with the senders' libraries.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use escapement_domain::record::Hash;
 use escapement_security::Role;
 use serde_json::{Value, json};
@@ -13,9 +11,7 @@ const SITE: &str = "https://ops.example/scheduler";
 const TOKEN: &str = "geheimes Wört";
 
 fn start() -> Api {
-    let api = Api::behind(SITE);
-    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
-    api
+    Api::behind(SITE)
 }
 
 async fn put(api: &Api, hook: &Value) -> Reply {

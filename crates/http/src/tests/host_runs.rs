@@ -5,7 +5,7 @@ use std::sync::Arc;
 use actix_web::http::Method;
 use escapement_actors::intent::Intent;
 use escapement_domain::agent::{AgentEnd, AgentId, AgentReport, AgentRequest, AttemptUpdate, JoinToken};
-use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, AttemptResult, Programs, Request, WorkerCapabilities};
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::execution::state::Execution;
@@ -54,7 +54,6 @@ fn report(api: &Api, request: AgentRequest) {
 /// Fires a task on `web-1`, `web-2` and `web-3`, which is offline and skipped. Returns the run's id.
 async fn start() -> (Api, String) {
     let api = Api::start();
-    api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.expect("supported");
     for name in ["web-1", "web-2", "web-3"] {
         join(&api, name).await;
     }

@@ -1,8 +1,6 @@
 //! The API as external workers see it.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use escapement_domain::timestamp::Span;
 use escapement_security::{Keys, Role};
 use escapement_service::testing::NOW;
@@ -231,7 +229,6 @@ async fn invalid_fields_are_reported_and_nothing_is_written() {
 #[actix_web::test]
 async fn jobs_start_in_bulk_and_one_exchange_reports_each_on_its_own() {
     let api = Api::start();
-    api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.expect("supported");
     let price = json!({ "price": { "type": "number", "multipleOf": 0.01 }, "count": { "type": "integer" } });
     let task = api.create(with(queued("bill"), json!({ "parameters": price }))).await;
     let path = format!("/api/scheduled-tasks/{}/runs", text(&task, "id"));

@@ -1,8 +1,6 @@
 //! Behaviour common to every path: tokens, path normalization, correlation ids and problem details.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use escapement_security::Role;
 use escapement_service::testing::LeaderLink;
 use serde_json::json;
@@ -59,7 +57,6 @@ async fn unknown_paths_and_methods_return_problem_details() {
 #[actix_web::test]
 async fn a_key_in_another_encoding_replaces_no_timer() {
     let api = Api::start();
-    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
     api.create(with(manual("one"), json!({ "trigger": { "type": "timer" } }))).await;
     let set = async |key: &str| {
         let path = format!("/api/scheduled-tasks/by-name/one/timers/{key}");

@@ -52,8 +52,6 @@ use escapement_api::middleware::entry::Shared;
 use escapement_api::middleware::forwarding::Forwarder;
 use escapement_api::site::Site;
 use escapement_dashboard::Dashboard;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use escapement_security::{CustomRole, CustomRoles, Keys, Permission, Role, TrustSettings};
 use escapement_service::testing::TestNode;
 use escapement_telemetry::{Metrics, Spans};
@@ -117,17 +115,15 @@ impl Api {
             roles: CustomRoles(Permission::ALL.iter().map(role).collect()),
             ..TrustSettings::default()
         };
-        let api = Self::assemble(
+        Self::assemble(
             Keys::from_bytes(SECRET).expect("a key").trusting(trusted),
             requests_per_second,
             Site::default(),
-        );
-        assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
-        api
+        )
     }
 
     fn assemble(keys: Keys, requests_per_second: Option<NonZeroU32>, site: Site) -> Self {
-        let node = TestNode::start();
+        let node = TestNode::newest();
         let shared = Shared {
             shards: None,
             spans: Spans::default(),

@@ -1,18 +1,9 @@
 //! The notification API.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use serde_json::{Value, json};
 
 use super::{Api, ApiRequest, items};
-
-fn start() -> Api {
-    let api = Api::start();
-    let adopted = api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
-    assert!(adopted.outcome.is_ok());
-    api
-}
 
 fn put(notification: &Value) -> ApiRequest<'_> {
     ApiRequest::of(Method::PUT, "/api/notifications/on-call").json(notification)
@@ -20,7 +11,7 @@ fn put(notification: &Value) -> ApiRequest<'_> {
 
 #[actix_web::test]
 async fn a_notification_is_put_read_sent_back_and_deleted_and_its_secrets_stay() {
-    let api = start();
+    let api = Api::start();
     let url = "https://hooks.example/T0/B0/x";
     let made = api.send_as_admin(put(&json!({ "channel": { "type": "slack", "url": url } }))).await;
     assert_eq!(made.header("location"), Some("/api/notifications/on-call"));
@@ -41,7 +32,7 @@ async fn a_notification_is_put_read_sent_back_and_deleted_and_its_secrets_stay()
 
 #[actix_web::test]
 async fn a_rejected_notification_reports_the_reason() {
-    let api = start();
+    let api = Api::start();
     let hidden = json!({ "channel": { "type": "slack", "url": "***" } });
     assert_eq!(api.send_as_admin(put(&hidden)).await.problem(422, "invalid"), ["/channel"]);
     api.send_as_admin(put(&json!({ "channel": { "type": "email", "to": "ops@example.com" } })))

@@ -1,8 +1,6 @@
 //! Saving tasks with `offline`, and what their responses say about loans.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use serde_json::{Value, json};
 
 use super::{Api, ApiRequest, Reply, interval, text, with};
@@ -15,19 +13,13 @@ fn offline(name: &str) -> Value {
     with(interval(name, "1h"), fields)
 }
 
-fn start() -> Api {
-    let api = Api::start();
-    api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.expect("supported");
-    api
-}
-
 async fn put(api: &Api, path: &str, body: &Value) -> Reply {
     api.send_as_admin(ApiRequest::of(Method::PUT, path).json(body)).await
 }
 
 #[actix_web::test]
 async fn a_task_says_why_nothing_is_lent_and_can_be_sent_back() {
-    let api = start();
+    let api = Api::start();
     let task = api.create(offline("backup")).await;
     assert!(text(&task, "no_loan_reason").contains("has not joined") && task.get("loan").is_none(), "{task}");
     let path = format!("{TASKS}{}", text(&task, "id"));
@@ -38,7 +30,7 @@ async fn a_task_says_why_nothing_is_lent_and_can_be_sent_back() {
 
 #[actix_web::test]
 async fn offline_is_refused_with_secrets_and_id_tokens() {
-    let api = start();
+    let api = Api::start();
     for reference in ["{{secrets.password}}", "{{id_token:vault}}"] {
         let mut task = offline("backup");
         task["action"]["env"] = json!({ "KEY": reference });
@@ -51,7 +43,7 @@ async fn offline_is_refused_with_secrets_and_id_tokens() {
 #[actix_web::test]
 async fn a_limit_refuses_offline_unless_the_task_is_unchanged() {
     for limit in ["/api/limits/label/team=qa", "/api/limits/tenant/acme"] {
-        let api = start();
+        let api = Api::start();
         let path = format!("{TASKS}{}", text(&api.create(offline("backup")).await, "id"));
         put(&api, limit, &json!({ "max_concurrent": 2 })).await.expect(201);
         assert_eq!(api.post(TASKS, &offline("other")).await.problem(422, "invalid"), ["/offline"]);

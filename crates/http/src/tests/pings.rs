@@ -1,18 +1,9 @@
 //! The API as jobs that run elsewhere see it.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use serde_json::{Value, json};
 
 use super::{Api, ApiRequest, Reply, items, manual, text, with};
-
-fn start() -> Api {
-    let api = Api::start();
-    let adopted = api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
-    assert!(adopted.outcome.is_ok());
-    api
-}
 
 /// Calls a job's ping URL without a token.
 async fn ping(api: &Api, address: &str, signal: &str, said: &'static str) -> Reply {
@@ -27,7 +18,7 @@ async fn last(api: &Api, task: &Value) -> Value {
 
 #[actix_web::test]
 async fn a_job_that_runs_elsewhere_reports_its_outcome() {
-    let api = start();
+    let api = Api::start();
     let action = json!({ "type": "queue", "queue": "pings" });
     let task = api.create(with(manual("backup"), json!({ "action": action }))).await;
     let path = format!("/api/scheduled-tasks/{}", text(&task, "id"));
@@ -50,7 +41,7 @@ async fn a_job_that_runs_elsewhere_reports_its_outcome() {
 
 #[actix_web::test]
 async fn only_the_issued_ping_url_is_accepted() {
-    let api = start();
+    let api = Api::start();
     let action = json!({ "type": "queue", "queue": "pings" });
     let task = api.create(with(manual("backup"), json!({ "action": action }))).await;
     let path = format!("/api/scheduled-tasks/{}/ping", text(&task, "id"));

@@ -1,23 +1,13 @@
 //! The API for secrets and API keys, and the rate limit on invalid tokens.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
 use serde_json::json;
 
 use super::{Api, ApiRequest, items, text};
 
-/// A node whose peers all support secrets.
-fn start() -> Api {
-    let api = Api::start();
-    let adopted = api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
-    assert!(adopted.outcome.is_ok());
-    api
-}
-
 #[actix_web::test]
 async fn a_secret_is_put_listed_and_deleted_and_its_value_is_never_returned() {
-    let api = start();
+    let api = Api::start();
     let put = |value: &str| ApiRequest::of(Method::PUT, "/api/secrets/db").json(&json!({ "value": value }));
     let made = api.send_as_admin(put("s3cret")).await;
     assert_eq!(made.header("location"), Some("/api/secrets/db"));
@@ -34,7 +24,7 @@ async fn a_secret_is_put_listed_and_deleted_and_its_value_is_never_returned() {
 
 #[actix_web::test]
 async fn each_validation_error_has_its_pointer() {
-    let api = start();
+    let api = Api::start();
     let put = |body: serde_json::Value| ApiRequest::of(Method::PUT, "/api/secrets/db").json(&body);
     assert_eq!(
         api.send_as_admin(put(json!({ "value": "", "x": 1 }))).await.problem(422, "invalid"),
@@ -50,7 +40,7 @@ async fn each_validation_error_has_its_pointer() {
 
 #[actix_web::test]
 async fn a_key_is_returned_once_and_expires() {
-    let api = start();
+    let api = Api::start();
     let wanted = json!({ "name": "ci", "roles": ["viewer"], "expires_in": "1h" });
     let token = text(&api.post("/api/api-keys", &wanted).await.expect(201), "token");
     api.send(ApiRequest::of(Method::GET, "/api/scheduled-tasks").token(&token)).await.expect(200);
@@ -64,7 +54,7 @@ async fn a_key_is_returned_once_and_expires() {
 
 #[actix_web::test]
 async fn invalid_tokens_are_rate_limited_and_valid_ones_still_pass() {
-    let api = start();
+    let api = Api::start();
     let wrong = || api.send(ApiRequest::of(Method::GET, "/api/scheduled-tasks").token("wrong"));
     for _ in 0..60 {
         wrong().await.problem(401, "unauthenticated");

@@ -31,7 +31,7 @@ fn start(node: &TestNode, address: SocketAddr) -> Result<crate::ServerHandle, Se
 
 #[actix_web::test]
 async fn a_server_responds_until_stopped_and_owns_its_address() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let server = start(&node, ([127, 0, 0, 1], 0).into()).expect("a free port");
     let address = server.addresses()[0];
     let refused = start(&node, address).expect_err("taken");
@@ -60,7 +60,7 @@ async fn response_to(address: SocketAddr, request: &str) -> String {
 
 #[actix_web::test]
 async fn head_is_served_as_get_without_the_body() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let server = start(&node, ([127, 0, 0, 1], 0).into()).expect("a free port");
     for (path, status, length) in
         [("/healthz", "200 ok", "\r\ncontent-length: 15\r\n"), ("/api/executions", "401", "")]
@@ -133,7 +133,7 @@ async fn a_silent_http2_client_is_disconnected() {
     const PART_OF_THE_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
     const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let keep_alive = Duration::from_millis(100);
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     for opening in [PART_OF_THE_PREFACE, PREFACE_AND_SETTINGS] {
         let mut client = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
@@ -149,7 +149,7 @@ async fn a_silent_http2_client_is_disconnected() {
 
 #[actix_web::test]
 async fn a_malformed_request_is_rejected_with_a_problem() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let server = start(&node, ([127, 0, 0, 1], 0).into()).expect("a free port");
     let long = format!("GET /healthz HTTP/1.1\r\nHost: x\r\nX-Long: {}\r\n\r\n", "x".repeat(200 << 10));
     for (request, status, code) in [
@@ -167,7 +167,7 @@ async fn a_malformed_request_is_rejected_with_a_problem() {
 
 #[actix_web::test]
 async fn only_pages_of_listed_origins_may_call() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let keys = Keys::from_bytes(SECRET).expect("a key");
     let origins = vec!["https://ui.example".to_owned()];
     let listener = listen(([127, 0, 0, 1], 0).into()).expect("a free port");
@@ -212,7 +212,7 @@ async fn a_body_that_never_arrives_times_out() {
 
 #[actix_web::test]
 async fn a_request_is_refused_before_its_body_and_the_client_can_finish_sending() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let server = start(&node, ([127, 0, 0, 1], 0).into()).expect("a free port");
     let body = vec![b' '; 16 << 20];
     let head = format!(

@@ -1,7 +1,6 @@
 //! Explanations for a task with too many events to read.
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Programs, Request};
+use escapement_domain::command::Programs;
 use escapement_domain::task::state::PauseTerms;
 use escapement_formats::json;
 use escapement_security::Role;
@@ -11,8 +10,7 @@ use crate::testing::{TestNode, caller};
 
 #[actix_web::test]
 async fn an_explanation_stays_the_same_when_its_task_becomes_busy() {
-    let node = TestNode::start();
-    node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
+    let node = TestNode::newest();
     let ada = caller("ada", "acme", &[Role::Admin]);
     let tasks = node.service.task_service();
     let definition = |attempts: u32| {

@@ -372,7 +372,7 @@ mod tests {
     /// Exact counting and summed aggregates give the same result.
     #[actix_web::test]
     async fn aggregates_match_exact_counts() {
-        let node = TestNode::start();
+        let node = TestNode::newest();
         node.worker(Programs::Any);
         let ada = caller("ada", "acme", &[Role::Admin]);
         let service = &node.service;

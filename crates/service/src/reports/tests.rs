@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use escapement_audit::fires::Range;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Programs, Request};
+use escapement_domain::command::Programs;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::security::KeyLimits;
@@ -29,7 +28,7 @@ struct Scene {
 
 impl Scene {
     fn start() -> Self {
-        let node = TestNode::start();
+        let node = TestNode::newest();
         node.worker(Programs::Any);
         Self { node, ada: caller("ada", "acme", &[Role::Admin]) }
     }
@@ -198,7 +197,6 @@ async fn a_month_at_100_executions_a_second_is_reported_and_backtested() {
 
     let rule = json::parse(br#"{"figure":"failure_rate","limit":0.005,"over":"24h"}"#).expect("JSON");
     let rule = crate::alerts::input::alert(rule).expect("valid");
-    scene.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
     let alerts = service.alert_service();
     alerts.put_alert(&scene.ada, "failures", rule).await.expect("saved");
     alerts.check_alert("acme", "failures").await.expect("evaluated");

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{AttemptOutcome, Programs, Request};
+use escapement_domain::command::{AttemptOutcome, Programs};
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -215,8 +214,7 @@ fn an_export_keeps_any_text_inside_its_element() {
 
 /// A node on which a run has just ended with results. The read models get that end only when the test yields.
 async fn node_with_lagging_read_models() -> (TestNode, Caller, TaskId) {
-    let node = TestNode::start();
-    node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
+    let node = TestNode::newest();
     node.worker(Programs::Any);
     let (ada, tasks) = (caller("ada", "acme", &[Role::Admin]), node.service.task_service());
     let text =

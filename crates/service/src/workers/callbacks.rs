@@ -305,7 +305,7 @@ mod tests {
     /// The response is read from the read models at that index. At an earlier one, the attempt has no outcome.
     #[actix_web::test]
     async fn the_index_of_an_end_includes_the_entry_that_was_being_applied() {
-        let node = TestNode::start();
+        let node = TestNode::newest();
         node.worker(Programs::Any);
         let (ada, tasks) = (caller("ada", "acme", &[Role::Editor]), node.service.task_service());
         let task = tasks.create_task(&ada, noop(&node.service)).await.expect("created");

@@ -1,7 +1,6 @@
 //! The pages of an execution and its log.
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{AttemptOutcome, Programs, Request};
+use escapement_domain::command::{AttemptOutcome, Programs};
 use escapement_domain::identifier::ExecutionId;
 use escapement_security::Role;
 use serde_json::json;
@@ -80,7 +79,7 @@ async fn search_links_and_download_cover_the_whole_log() {
     assert!(line.expect("a linked line").contains("Row 40001.") && linked.contains("Row 39990."));
     assert!(view(&api, id, "?line=50000").await.contains("the log has 45000 lines"));
     let file = get_page(&api, &format!("/executions/{id}/log/download"), Role::Viewer).await;
-    assert_eq!(file.header("content-disposition"), Some("attachment; filename=\"nightly-attempt-1.log\""));
+    assert_eq!(file.header("content-disposition"), Some("attachment; filename=\"nightly-1-attempt-1.log\""));
     assert!(file.text.lines().eq((1..=45_000).map(|number| format!("Row {number}."))));
 }
 
@@ -102,7 +101,9 @@ async fn cancelling_asks_first_and_the_history_names_the_user() {
     }
     let id = start(&api, &task).await;
     let cancel = format!("/executions/{id}/cancel");
-    assert!(get_page(&api, &cancel, Role::Operator).await.text.contains("Cancel this execution of nightly?"));
+    assert!(
+        get_page(&api, &cancel, Role::Operator).await.text.contains("Cancel this execution of nightly #201?")
+    );
     let page = view(&api, id, "").await;
     assert!(!page.contains("<b>Cancelled") && !page.contains(&cancel), "{page}");
     submit(&api, &cancel, Role::Operator, &[]).await;
@@ -118,7 +119,6 @@ async fn cancelling_asks_first_and_the_history_names_the_user() {
 #[actix_web::test]
 async fn a_run_names_its_approver() {
     let api = Api::start();
-    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
     let task = json!({ "name": "release", "trigger": { "type": "manual" }, "steps": { "gate": { "approval": {} } } });
     let run = start(&api, &text(&api.create(task).await, "id")).await;
     let gate = text(&api.get("/api/approvals").await.expect(200)["items"][0], "id");

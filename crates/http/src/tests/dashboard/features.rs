@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_web::http::Method;
 use escapement_actors::intent::Intent;
 use escapement_domain::agent::{AgentReport, AgentRequest, Labels};
-use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::codec::Since;
 use escapement_domain::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::record::Hash;
 use escapement_security::Role::{self, Admin, Operator, Viewer};
@@ -16,9 +16,7 @@ use super::{get_page, submit};
 use crate::tests::{Api, ApiRequest, manual, text, with};
 
 fn start() -> Api {
-    let api = Api::start_with(None);
-    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
-    api
+    Api::start_with(None)
 }
 
 /// Returns a page, which must contain all of `parts`.

@@ -1,8 +1,7 @@
 //! Pages stay under 100 KB with large contents, and lead to the parts that they leave out.
 
 use actix_web::http::Method;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Programs, Request};
+use escapement_domain::command::Programs;
 use escapement_security::Role::Admin;
 use serde_json::{Value, json};
 
@@ -11,7 +10,6 @@ use crate::tests::{Api, ApiRequest, manual, text, with};
 
 fn start() -> Api {
     let api = Api::start_with(None);
-    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
     api.node.worker(Programs::Any);
     api.node.outputs.lines.lock().insert(1, vec!["a line of output"; 1_000]);
     api

@@ -18,6 +18,7 @@ use crate::testing::{TestNode, caller};
 
 /// A node on which `runs` executions of one task have ended.
 async fn node(runs: usize) -> TestNode {
+    // In the oldest format, a backup is encrypted only on request.
     let node = TestNode::start();
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Editor]);
@@ -134,7 +135,7 @@ async fn events_that_do_not_lead_to_the_state_are_reported() {
 
 #[actix_web::test]
 async fn a_backup_requires_the_cluster_admin_role() {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let admin = caller("ada", "acme", &[Role::Admin]);
     let refused = node.service.cluster_service().backup(&admin).await.expect_err("of one tenant only");
     assert!(refused.to_string().contains("cluster-admin"), "{refused}");

@@ -334,7 +334,7 @@ mod tests {
 
     #[actix_web::test]
     async fn tasks_and_events_outside_the_range_are_not_read() {
-        let node = TestNode::start();
+        let node = TestNode::newest();
         let minute = |minutes| NOW.plus(Span::minutes(minutes));
         let triggers = |minutes: u64| {
             [

@@ -155,7 +155,7 @@ fn ignore_rejection(done: Result<(), ServiceError>) {
 
 /// Runs one random scenario, and returns the outcome of every occurrence.
 async fn run_scenario(seed: u64) -> Vec<Fire> {
-    let node = TestNode::start();
+    let node = TestNode::newest();
     let mut choices = Choices(seed);
     let ((), mut log) = node.machine.subscribe(|_, _| ());
     node.worker(Programs::Any);
