@@ -33,12 +33,14 @@ pub(super) fn keep_limits_current(
 
     async move {
         let mut applied = machine.watch_applied();
-        while machine.read(|state| !state.supports(Capability::MemoryLimits))
-            && applied.changed().await.is_ok()
-        {}
-
         loop {
             disk_space.set_state_bytes(machine.read(|state| state.memory_usage(None).total()));
+            if !machine.supports(Capability::MemoryLimits) {
+                if applied.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
 
             let members = group.status().members;
             let is_leader = leadership.borrow().leading;

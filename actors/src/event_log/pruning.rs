@@ -10,7 +10,7 @@ use escapement_domain::shard::ShardFact;
 use escapement_domain::timestamp::Timestamp;
 use parking_lot::Mutex;
 
-use super::base::StoredBase;
+use super::base::{NewBase, StoredBase};
 use super::chain::Chain;
 use super::stored::BlockStore;
 use super::{EventLog, Segments};
@@ -126,17 +126,19 @@ impl EventLog {
         Ok(true)
     }
 
-    /// Prunes the files that a new compaction snapshot covers. Returns `false` while the log is held, or unless
-    /// `is_allowed`. No hold is granted between that check and the removal.
-    pub(crate) fn prune(&self, base: StoredBase, is_allowed: impl FnOnce() -> bool) -> Result<bool, Failure> {
+    /// Publishes a new compaction snapshot, and prunes the files that it covers. Returns `false` while the log is
+    /// held, or unless `is_allowed`. No hold is granted between that check and the removal.
+    pub(crate) fn prune(&self, base: NewBase, is_allowed: impl FnOnce() -> bool) -> Result<bool, Failure> {
         // New holds wait until this is done.
         let holds = self.holds.lock();
-        let begins: Vec<_> = (0..).map(TenantId).zip(base.header().chains.iter().map(|c| c.begin)).collect();
-        // Do this even while the log is held: the old snapshot's file is already gone.
-        *self.base.write() = Some(Arc::new(base));
         let Some(segments) = self.segments().filter(|_| *holds == 0 && is_allowed()) else {
-            return Ok(false);
+            // Backups and peers would skip the events that it covers.
+            return base.discard().map(|()| false).map_err(Failure::Files);
         };
+
+        let base = base.publish().map_err(Failure::Files)?;
+        let begins: Vec<_> = (0..).map(TenantId).zip(base.header().chains.iter().map(|c| c.begin)).collect();
+        *self.base.write() = Some(Arc::new(base));
         for (tenant, begin) in begins {
             // New readers start after the pruned records.
             if let Some(chain) = self.chains.write().by_tenant.get_mut(&tenant)

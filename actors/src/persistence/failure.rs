@@ -117,6 +117,12 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Whether an event file is damaged or missing, so that trying again does not help.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged(_))
+            || matches!(self, Self::Files(error) if super::damage::is_damage(error))
+    }
+
     /// Converts the failure to an I/O error.
     #[must_use]
     pub fn to_io(&self) -> io::Error {

@@ -88,22 +88,22 @@ impl Base {
         self.models.flushed(&written);
     }
 
-    /// Stores the snapshot, replacing the previous one. `begins` gives the last pruned record of each hash
+    /// Writes the snapshot without publishing it. `begins` gives the last pruned record of each hash
     /// chain.
-    pub(super) fn store(
+    pub(super) fn stage(
         &self,
         files: Arc<dyn Files>,
         begins: &BTreeMap<TenantId, ChainHead>,
-    ) -> io::Result<StoredBase> {
+    ) -> io::Result<NewBase> {
         let mut new = NewBase::begin(files);
         let mut to = new.writer();
         match self.write_to(begins, &mut to).and_then(|()| to.finish()) {
-            Ok(_) => new.publish(),
+            Ok(_) => Ok(new),
             Err(error) => new.discard().and(Err(error)),
         }
     }
 
-    /// The bytes that [`Base::store`] would write, apart from the frames.
+    /// The bytes that [`Base::stage`] would write, apart from the frames.
     pub(super) fn stored_bytes(&self) -> io::Result<u64> {
         let mut bytes = 0;
         let mut to = PieceWriter::new(1 << 16, |piece: &[u8]| {

@@ -144,6 +144,7 @@ pub(super) fn erase_in_base(core: &Arc<Core>, tenant: TenantId, deletion: Deleti
         let mut base = Base::open(&known)?;
         base.forget(tenant)?;
         let begins = (0..).map(TenantId).zip(known.header().chains.iter().map(|chain| chain.begin));
-        base.store(core.files.clone(), &begins.collect::<BTreeMap<_, _>>()).map_err(Failure::Files)
+        let staged = base.stage(core.files.clone(), &begins.collect::<BTreeMap<_, _>>());
+        staged.and_then(|staged| staged.publish()).map_err(Failure::Files)
     })
 }

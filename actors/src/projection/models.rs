@@ -200,13 +200,18 @@ impl Models {
         storage: &dyn Storage,
         open_in: impl Fn(&StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure>,
     ) -> Result<(), Failure> {
+        let mut open = None;
         for (tenant, folded) in self.folded.clone() {
             let Some(mut since) = folded.deferred_since else { continue };
             // Retention has pruned the first of these records, so continue from its compaction snapshot.
             if let Some(base) = log.base().filter(|_| since <= log.begin(tenant).sequence)
                 && base.header().chain(tenant).1.sequence <= folded.sequence
             {
-                for row in open_in(&base)?.into_iter().filter(|row| row.tenant == tenant) {
+                let open = match &mut open {
+                    Some(open) => open,
+                    unread => unread.insert(open_in(&base)?),
+                };
+                for row in open.extract_if(.., |row| row.tenant == tenant) {
                     self.executions.defer_unless_stored(Arc::unwrap_or_clone(row), since, None, storage)?;
                 }
                 since = base.header().chain(tenant).1.sequence + 1;

@@ -187,6 +187,9 @@ pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Repli
         for extent in core.log.extents(tenant).into_iter().filter(|extent| extent.first <= pruned(tenant)) {
             let records = (extent.first, extent.last.min(pruned(tenant)));
             if let Err(failure) = copy_into_rows(core, tenant, records, Timestamp::MIN, Pass::Copy) {
+                if !failure.is_damage() {
+                    return Err(failure);
+                }
                 tracing::warn!(%failure, "finished executions lose the parameters that were only in these events");
                 unreadable.push((tenant, records.0.max(erased(tenant))..=records.1));
             }

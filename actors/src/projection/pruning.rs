@@ -245,7 +245,9 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
     let begin = |tenant: TenantId| old.get(&tenant).map_or_else(|| log.begin(tenant), |old| old.last);
     let begins: BTreeMap<TenantId, ChainHead> =
         log.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect();
-    let base = base.store(core.files.clone(), &begins).map_err(Failure::Files)?;
+    let base = base.stage(core.files.clone(), &begins).map_err(Failure::Files)?;
+    // Readers wait while it is published, so the long sync comes first.
+    core.files.sync().map_err(Failure::Files)?;
     if log.prune(base, is_allowed)? {
         core.files.sync().map_err(Failure::Files)?;
         prune_events.removed = bytes;

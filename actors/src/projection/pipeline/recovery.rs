@@ -4,15 +4,10 @@ use super::super::base::{Base, open_executions};
 use super::super::executions::Flush;
 use super::super::models::Models;
 use super::{FLUSH_NOW, Runner};
-use crate::persistence::damage::is_damage;
 use crate::persistence::failure::Failure;
 
 /// Records folded between yields during a rebuild.
 const REBUILD_SLICE_RECORDS: usize = 1_024;
-
-fn means_damage(failure: &Failure) -> bool {
-    matches!(failure, Failure::Damaged(_)) || matches!(failure, Failure::Files(error) if is_damage(error))
-}
 
 impl Runner {
     /// Folds the stored records, waiting for the repair of any damaged file. Returns `false` if it was
@@ -22,7 +17,7 @@ impl Runner {
         loop {
             let mut repaired = core.log.damage().watch_closed();
             let failure = match self.fold_stored().await {
-                Err(failure) if core.log.is_repairable() && means_damage(&failure) => failure,
+                Err(failure) if core.log.is_repairable() && failure.is_damage() => failure,
                 outcome => return outcome,
             };
             let is_reported = !core.log.damage().open().is_empty()
