@@ -260,7 +260,11 @@ impl EventRetention {
             let now = SystemClock.now();
             let cutoff = |name: &str| Some(now.minus(span(self.keep.of(original_of(name).unwrap_or(name))?)));
             if let Err(error) = self.prune_events(&cutoff).await {
+                let error =
+                    if let Failure::Files(cause) = &error { cause.to_string() } else { error.to_string() };
                 tracing::warn!(%error, "cannot prune old events");
+                // Each attempt reads all expired events again.
+                tokio::time::sleep(FULL_DISK_INTERVAL.min(pause * 5)).await;
             }
         }
     }

@@ -208,8 +208,8 @@ fn check_space(
         return Ok(());
     }
     let reason = format!(
-        "pruning needs {} MiB of free disk space for the work that was open then, and {} MiB are free: enlarge the \
-         disk, or let queued jobs end",
+        "pruning needs {} MiB of free disk space to copy unfinished work, and {} MiB are free: remove other \
+         files, enlarge the disk, or let queued jobs end",
         needed.div_ceil(1 << 20),
         free >> 20
     );

@@ -120,7 +120,7 @@ impl<'a> AlertService<'a> {
     pub(crate) fn held_disk_warning(self, status: &ClusterStatus) -> Option<String> {
         status.nodes.iter().find(|node| node.disk.is_some_and(|disk| disk.level == Level::Exhausted))?;
         let is_held = self.deps.machine.read(|state| !state.legal_holds().is_empty());
-        is_held.then(|| "a legal hold keeps its tenant's events and all output from being pruned".into())
+        is_held.then(|| "a legal hold keeps its tenant's events and all output from being pruned: see `escapement legal-hold list`".into())
     }
 
     /// Only a rule can raise an alert. While a disk is filling, this adds one to each tenant that has a notification
