@@ -36,8 +36,6 @@ type Key = (TenantId, ExecutionId);
 
 /// Ticks for which the first write of an open execution is deferred: a minute.
 const DEFERRED_TICKS: u64 = 240;
-/// Open executions beyond which a job of a backlog is written at once.
-const DEFERRED_MAX: usize = 100_000;
 /// Open executions beyond which a queued one is evicted after its first write. Its start then costs a read.
 const OPEN_KEPT_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 
@@ -183,11 +181,9 @@ impl Executions {
         let reopens = matches!(record.event, Event::TaskReopened { .. });
         if let Some(row) = created.take_if(|_| !reopens) {
             let transition = Transition::to(&row, None, None);
-            let will_wait = self.open.len() >= DEFERRED_MAX
-                && row.binding.as_ref().is_some_and(|binding| binding.is_backlog);
             self.begin(row, record.header.sequence, reference_to(record));
-            // A tenant arrives with its whole backlog at once, and these rows share nothing with the state.
-            if will_wait || record.header.origin.is_some() {
+            if record.header.origin.is_some() {
+                // A tenant arrives with its whole backlog at once, and these rows share nothing with the state.
                 self.dirty.insert(key);
             }
             return Ok((!execution.is_step()).then_some(transition));
