@@ -151,3 +151,32 @@ fn an_occurrence_is_skipped_and_listed_on_the_command_line() {
     let explained = run_cli(&api, &["task", "explain", &task, "--at", &at], None).expect(0).out;
     assert!(explained.contains("skipped manually"), "{explained}");
 }
+
+#[test]
+fn a_freeze_and_a_hold_outlast_an_unchanged_file() {
+    let development = Development::start();
+    let api = development.api();
+    let cli = |line: &str| run_cli(&api, &Vec::from_iter(line.split(' ')), None).expect(0).out;
+    let window = "2020-01-01T18:00/2200-01-01T06:00";
+    let fields = json!({ "calendars": ["freeze"], "labels": { "team": "ops" }, "state": "active" });
+    let file = json!({
+        "calendars": [{ "name": "freeze", "timezone": "UTC", "windows": [window, "22:00-23:00"], "enforce": true }],
+        "tasks": [with(noop("deploy", &json!({ "type": "event", "name": "push" })), fields)],
+    });
+    let apply = |flags: &[&str]| {
+        run_cli(&api, &[&["apply", "-f", "-"], flags].concat(), Some(&file.to_string())).expect(0)
+    };
+    apply(&[]);
+    assert!(run_cli(&api, &["task", "run", "deploy"], None).expect(1).err.contains("`freeze`"));
+    assert!(cli("task list").contains("frozen"));
+
+    cli("event publish push");
+    assert!(cli("task pause deploy").contains("1 job will still run"));
+    assert!(cli("task pause --label team=ops --hold").contains("holding 1 job"));
+    apply(&["--dry-run", "--check"]);
+    apply(&[]);
+    assert!(cli("execution override-calendar deploy --reason hotfix").contains("held"));
+
+    cli("task resume deploy");
+    await_status(&api, &text(&items(&api.get("/api/executions"))[0], "id"), "succeeded");
+}

@@ -54,6 +54,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("DELETE", "/api/scheduled-tasks/{id}", "admin", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/versions", "viewer", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/rollback", "admin", 404, r#"{"version": 1}"#),
+    ("POST", "/api/scheduled-tasks/by-name/{name}/run", "operator", 404, ""),
+    ("POST", "/api/scheduled-tasks/by-name/{name}/runs", "operator", 404, "{}"),
     ("POST", "/api/scheduled-tasks/{id}/run", "operator", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/runs", "operator", 404, r#"{"runs": [{}]}"#),
     ("POST", "/api/scheduled-tasks/{id}/pause", "operator", 404, ""),
@@ -203,6 +205,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/scheduled-tasks/{id}/tests/flaky", "viewer", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/tests/history", "viewer", 400, ""),
     ("POST", "/api/executions/{id}/cancel", "operator", 404, ""),
+    ("POST", "/api/executions/{id}/override-calendar", "admin", 404, r#"{"reason": "hotfix"}"#),
     ("POST", "/api/executions/{id}/retry", "operator", 404, ""),
     (
         "POST",

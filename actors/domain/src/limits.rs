@@ -164,7 +164,7 @@ pub const BREAKERS_MAX: usize = 10_000;
 pub const PAUSED_QUEUES_MAX: usize = 10_000;
 /// Days and ranges of days of one calendar.
 pub const CALENDAR_DAYS_MAX: usize = 5_000;
-/// Windows of one calendar.
+/// Windows of one calendar, recurring and dated.
 pub const CALENDAR_WINDOWS_MAX: usize = 200;
 /// Future occurrences of one task that are manually skipped or moved.
 pub const OVERRIDES_PER_TASK_MAX: usize = 1_000;

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use chrono_tz::Tz;
+use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::schedule::{
@@ -41,6 +42,7 @@ fn the_most_recently_adopted_data_applies_everywhere() {
         timezone: None,
         days: Vec::new(),
         windows: vec!["08:00-10:00".parse().expect("a window")],
+        extension: CalendarExtension::default(),
     };
     let nine = |offset: &str| at(&format!("2026-07-01T09:00:00{offset}"));
     let check = |offset: &str| {

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use escapement_domain::change::{GROUP_PREFIX, Subject};
 use escapement_domain::codec;
 use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{Hash, Record};
+use escapement_domain::start::StartEvent;
 use serde::Serialize;
 
 use super::handle::Projections;
@@ -36,6 +37,10 @@ pub enum Mark {
     ChangeOf(Subject),
     /// A part of the change with this actor and correlation id.
     PartOf(Arc<str>, Arc<str>),
+    /// The possible start or end of a hold of one task, or by one calendar.
+    Hold(Subject),
+    /// An override of calendars for one execution.
+    Override(ExecutionId),
 }
 
 /// Records with a mark, in the order of the search.
@@ -61,10 +66,20 @@ impl Mark {
         if matches!(record.event, Event::WaitNoted(..)) {
             return vec![Self::Wait];
         }
-        let Some(subject) = Subject::changed_by(record) else { return Vec::new() };
+        let hold = match (&record.event, record.event.start_event()) {
+            (Event::TaskResumed { task, .. }, _) | (_, Some(StartEvent::Held(task))) => {
+                Some(Self::Hold(Subject::Task(*task)))
+            }
+            (Event::CalendarPut { name, .. }, _) | (_, Some(StartEvent::Calendar(name, _))) => {
+                Some(Self::Hold(Subject::Calendar(name.clone())))
+            }
+            (_, Some(StartEvent::Overridden(_, execution, _))) => Some(Self::Override(*execution)),
+            _ => None,
+        };
+        let Some(subject) = Subject::changed_by(record) else { return Vec::from_iter(hold) };
         // Tasks are created by the million.
         let own = (!matches!(record.event, Event::TaskCreated { .. })).then_some(Self::ChangeOf(subject));
-        [Some(Self::Change), own, Self::of_group(record)].into_iter().flatten().collect()
+        [Some(Self::Change), own, Self::of_group(record), hold].into_iter().flatten().collect()
     }
 
     pub(super) fn key(&self) -> TaskId {

@@ -10,7 +10,7 @@ use actix::{Actor, Addr, AsyncContext, Context, Handler, Message};
 use escapement_domain::command::{Client, Origin, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::response::{CommandResponse, Rejection};
-use escapement_domain::workflow::WorkflowRequest;
+use escapement_domain::start::StartRequest;
 use futures::future::join;
 use tokio::sync::RwLock;
 
@@ -18,7 +18,7 @@ use super::bulk::propose_once;
 use super::drafting::{ExistingTask, SubmissionTimes, new_task, update};
 use super::occurrences::TaskSchedule;
 use super::pairing::LeasePairing;
-use super::proposing::{Proposer, execute_idempotently, refusal};
+use super::proposing::{Proposer, execute_idempotently, is_manual_start, refusal};
 use super::router::{InFlight, Submit};
 use crate::intent::{Intent, Submission, SubmitError};
 
@@ -27,7 +27,7 @@ pub(super) const COMMANDS_MAX: usize = 4_096;
 /// How many of them may have to wait for each other.
 pub(super) const CHANGES_MAX: usize = 64;
 /// Maximum retries of a command because an occurrence became due meanwhile.
-const ROUNDS_MAX: usize = 16;
+pub(super) const ROUNDS_MAX: usize = 16;
 
 /// A command for this task.
 pub(super) struct ExecuteCommand {
@@ -126,11 +126,7 @@ pub(super) fn is_independent(proposer: &Proposer, Submission { client, intent }:
             | Request::CompleteWithArtifacts(..)
             | Request::ReportProgress { .. },
         ) => true,
-        Intent::OfTask(
-            task,
-            Request::RunTask { .. }
-            | Request::Workflow(WorkflowRequest::Run { .. } | WorkflowRequest::RunMany { .. }, _),
-        ) => proposer.machine().read(|replica| {
+        Intent::OfTask(task, request) if is_manual_start(request) => proposer.machine().read(|replica| {
             let task = replica.tenant_number(&client.tenant).and_then(|tenant| replica.task(tenant, *task));
             task.is_some_and(|task| task.takes_jobs() && !task.is_metered())
         }),
@@ -151,17 +147,18 @@ pub(super) async fn execute(
     let settles_first = matches!(
         intent,
         Intent::UpdateTask { .. } | Intent::OfTask(_, Request::PauseTask { .. } | Request::DeleteTask { .. })
-    );
+    ) || matches!(&intent, Intent::OfTask(_, request) if matches!(request.start_request(), Some(StartRequest::Hold(..))));
     for _ in 0..ROUNDS_MAX {
         if settles_first && proposer.settle(&client.tenant, task).await? {
             continue;
         }
         let response = propose(&proposer, &client, &intent).await?;
-        // An occurrence became due between the check and the commit. The command was neither applied nor
-        // remembered.
+        // An occurrence became due between the check and the commit, or the state of a calendar has ended. The command
+        // was neither applied nor remembered.
         if !matches!(response.outcome, Err(Rejection::Overdue { .. })) {
             return Ok(response);
         }
+        proposer.plan_calendars(&client.tenant).await?;
     }
     Err(SubmitError::Busy)
 }

@@ -7,11 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::command::{Client, Origin, Request};
+use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::CommandId;
 use escapement_domain::limits::CREATES_PER_COMMAND_MAX;
+use escapement_domain::response::Rejection;
 use escapement_domain::response::{Accepted, CommandResponse};
 use escapement_domain::timestamp::Span;
 
+use super::actor::ROUNDS_MAX;
 use super::changing;
 use super::drafting::{SubmissionTimes, each, new_task, planned, unschedulable};
 use super::proposing::Proposer;
@@ -37,12 +40,35 @@ pub(super) async fn execute(
             let index = proposer.machine().applied();
             Ok(CommandResponse { index, outcome: Ok(Accepted::Leased(Vec::new())) })
         }
+        Intent::Shared(
+            request @ (Request::PutCalendar { .. }
+            | Request::RetryRun(_)
+            | Request::Extension(RequestExtension::Start(..))),
+        ) => Box::pin(propose_and_plan(&proposer, client, request)).await,
         Intent::Shared(request) => propose_once(&proposer, client, request).await,
         Intent::CreateTask(_) | Intent::UpdateTask { .. } | Intent::Backfill { .. } | Intent::OfTask(..) => {
             debug_assert!(false, "single-task requests go to the task's actor");
             Err(SubmitError::Stopped { reason: "internal error: the request was misrouted".into() })
         }
     }
+}
+
+/// Proposes a request that ends the state of an enforced calendar, or needs to know it.
+async fn propose_and_plan(
+    proposer: &Proposer,
+    client: Client,
+    request: Request,
+) -> Result<CommandResponse, SubmitError> {
+    for _ in 0..ROUNDS_MAX {
+        let response = propose_once(proposer, client.clone(), request.clone()).await?;
+        let planned = proposer.plan_calendars(&client.tenant).await;
+        // A request that was applied keeps its response. The wheel makes up for a plan that has failed.
+        if !matches!(response.outcome, Err(Rejection::Overdue { .. })) {
+            return Ok(response);
+        }
+        planned?;
+    }
+    Err(SubmitError::Busy)
 }
 
 /// Proposes a request that does not depend on the state, unless it already has a response.

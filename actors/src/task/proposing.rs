@@ -11,6 +11,7 @@ use escapement_domain::replica::Replica;
 use escapement_domain::replica::window::Recalled;
 use escapement_domain::response::{CommandResponse, Rejection};
 use escapement_domain::shard::{self, ShardStep};
+use escapement_domain::start::StartRequest;
 use escapement_domain::task::plan::{self, Delay, Timetable};
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::{Stamp, Timestamp};
@@ -111,6 +112,29 @@ impl Proposer {
         })
     }
 
+    /// Plans a tenant's enforced calendars whose states have ended, so that a request need not wait for the wheel.
+    pub(super) async fn plan_calendars(&self, tenant: &str) -> Result<(), SubmitError> {
+        let now = self.stamp()?.at;
+        let ended: Vec<_> = self.machine.read(|replica| {
+            let own = replica.tenant_number(tenant);
+            let ended = replica
+                .enforced_calendars()
+                .filter(|(tenant, _, state)| Some(*tenant) == own && state.until <= now);
+            ended
+                .filter_map(|(tenant, name, _)| {
+                    Some((tenant, name.clone(), replica.calendars().get(tenant, name)?.clone()))
+                })
+                .collect()
+        });
+
+        for (tenant, name, stored) in ended {
+            let state = stored.calendar.state_at(now);
+            let request = StartRequest::PlanCalendar { tenant, name, version: stored.version, state };
+            self.propose(Origin::Scheduler, request.into()).await?;
+        }
+        Ok(())
+    }
+
     /// Proposes a task's overdue occurrences. Returns whether there were any.
     pub(super) async fn settle(&self, tenant: &str, task: TaskId) -> Result<bool, SubmitError> {
         let stamp = self.stamp()?;
@@ -142,6 +166,15 @@ pub(super) async fn execute_idempotently<C: Future<Output = Result<CommandRespon
     }
 }
 
+/// Whether a request is a manual or bulk start.
+pub(super) fn is_manual_start(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::RunTask { .. }
+            | Request::Workflow(WorkflowRequest::Run { .. } | WorkflowRequest::RunMany { .. }, _)
+    ) || matches!(request.start_request(), Some(StartRequest::Run { .. }))
+}
+
 /// Whether a request adds data or work. Requests that end, pause or remove work are accepted even on a full
 /// disk.
 fn adds_work(request: &Request) -> bool {
@@ -154,14 +187,20 @@ fn adds_work(request: &Request) -> bool {
     if let Request::ChangeTasks(changes) = request {
         return changes.items.iter().any(|(_, change)| !matches!(change, TaskChange::Delete { .. }));
     }
+    if is_manual_start(request)
+        || matches!(
+            request.start_request(),
+            Some(StartRequest::Retry(..) | StartRequest::RetryRun(..) | StartRequest::CatchUp { .. })
+        )
+    {
+        return true;
+    }
     matches!(
         request,
         Request::CreateTasks(_)
             | Request::StageTasks { .. }
             | Request::CommitStaged { .. }
             | Request::UpdateTask { .. }
-            | Request::RunTask { .. }
-            | Request::Workflow(WorkflowRequest::Run { .. } | WorkflowRequest::RunMany { .. }, _)
             | Request::RetryExecution(_)
             | Request::RetryRun(_)
             | Request::Backfill { .. }

@@ -14,6 +14,7 @@
 
 mod actor;
 mod breakers;
+mod calendars;
 mod counters;
 mod expiries;
 mod filling;

@@ -1,5 +1,5 @@
 //! The leader's maintenance proposals: leftover work, expired responses, uncommitted bulks, expired breakers,
-//! deadlines, queues without a worker, and the reasons of waits.
+//! enforced calendars, deadlines, queues without a worker, and the reasons of waits.
 //!
 //! Does not contain: when to check, which the caller decides.
 
@@ -20,6 +20,7 @@ use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::breakers::Breakers;
+use super::calendars::CalendarChecks;
 use super::expiries::Expiries;
 use super::incidents::IncidentTimers;
 use super::pauses::Pauses;
@@ -36,6 +37,7 @@ pub(super) struct Upkeep {
     /// Whether the last proposal continued leftover work.
     continued: bool,
     breakers: Breakers,
+    calendars: CalendarChecks,
     incidents: IncidentTimers,
     pauses: Pauses,
     expiries: Expiries,
@@ -53,6 +55,7 @@ impl Upkeep {
             window_divisor: NonZeroU64::MIN,
             continued: false,
             breakers,
+            calendars: CalendarChecks::of(replica),
             incidents,
             pauses,
             expiries,
@@ -72,6 +75,7 @@ impl Upkeep {
     pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], replica: &Replica) {
         for record in records {
             self.breakers.on_record(record);
+            self.calendars.on_record(record, replica);
             self.incidents.on_record(record);
             self.waits.on_record(record);
             self.queues.on_record(record, replica);
@@ -109,6 +113,9 @@ impl Upkeep {
         if replica.supports(Capability::ClockCorrections) && replica.logged().since(now) > CLOCK_AHEAD_MAX {
             tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
+        }
+        if let Some(request) = self.calendars.due(replica, now) {
+            return Some(request);
         }
         let due = self.breakers.due(replica, now);
         if !due.is_empty() {
@@ -167,6 +174,7 @@ impl Upkeep {
         timers
             .into_iter()
             .chain([
+                self.calendars.next(),
                 attendance,
                 minute,
                 replica.queue().next_renewal(),

@@ -8,13 +8,17 @@ mod permissions;
 mod tasks_schema;
 mod workflow_steps;
 
+use escapement_documents::tasks::RunRequestExtension;
+use escapement_responses::execution_extension::ExecutionExtension;
+use escapement_responses::holds::{CalendarState, TaskHold};
+use escapement_service::tasks::holds::PauseEffect;
 use serde_json::{Value, json};
 pub use tasks_schema::tasks_schema;
 use utoipa::openapi::path::{Operation, Paths};
 use utoipa::openapi::schema::Discriminator;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Content, Ref, RefOr, Response, Schema};
-use utoipa::{Modify, OpenApi};
+use utoipa::{Modify, OpenApi, PartialSchema as _};
 
 use super::problem::{PROBLEM_JSON, ProblemBody};
 use super::router::Address;
@@ -24,7 +28,7 @@ use super::routes::OPERATIONS;
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Escapement", description = "A scheduler that fires every task exactly once, on a Raft-replicated event log. Trailing slashes are optional; /api/v1/… is the same as /api/…."),
-    components(schemas(ProblemBody<'static>)),
+    components(schemas(ProblemBody<'static>, CalendarState, PauseEffect, TaskHold)),
     security(("token" = [])),
     tags(
         (name = "agents", description = "Hosts outside the cluster that run tasks, and their join tokens."),
@@ -54,9 +58,43 @@ pub(crate) fn served() -> String {
     // The annotations consist of strings and numbers, which always serialise.
     let mut document = serde_json::to_value(Document::openapi()).unwrap_or_default();
     legacy_fields::add_to(&mut document["components"]["schemas"]);
+    add_hold_fields(&mut document["components"]["schemas"]);
     workflow_steps::forbid_nesting(&mut document["components"]["schemas"]);
     add_released_names(&mut document["components"]["schemas"]);
+    add_extensions(&mut document["components"]["schemas"]);
     document.to_string()
+}
+
+/// Adds the optional fields that are declared apart from their object, because its released Rust type cannot grow.
+fn add_extensions(schemas: &mut Value) {
+    for (object, extension) in [
+        ("/RunRequest", RunRequestExtension::schema()),
+        ("/Execution", ExecutionExtension::schema()),
+        ("/List_Execution/properties/items/items", ExecutionExtension::schema()),
+    ] {
+        if let Some(Value::Object(fields)) = schemas.pointer_mut(&format!("{object}/properties"))
+            && let Value::Object(later) = json!(extension)["properties"].take()
+        {
+            fields.extend(later);
+        }
+    }
+}
+
+/// Adds the fields of [`escapement_responses::holds`].
+fn add_hold_fields(schemas: &mut Value) {
+    let field = |name, description| json!({ "$ref": format!("#/components/schemas/{name}"), "description": description });
+    let task = &mut schemas["Task"]["properties"];
+    task["hold"] = field("TaskHold", "Present while the task is held, or frozen by an enforced calendar.");
+    task["pause_effect"] = field("PauseEffect", "Present in the response to a pause.");
+
+    for place in ["/Calendar", "/List_Calendar/properties/items/items"] {
+        let Some(calendar) = schemas.pointer_mut(&format!("{place}/allOf/1/properties")) else { continue };
+        calendar["state"] = field("CalendarState", "Present if the calendar is enforced.");
+        calendar["warnings"] = json!({
+            "type": "array", "items": { "type": "string" },
+            "description": "In the response to a put: probable mistakes, and hosts that the change has not reached.",
+        });
+    }
 }
 
 /// Adds the released schemas that no operation refers to, because generated clients export each as a type.

@@ -43,11 +43,16 @@ pub(crate) fn calendar_json(calendar: &Calendar) -> Value {
         CalendarMode::Exclude => "exclude",
         CalendarMode::Only => "only",
     };
-    json!({
+    let mut json = json!({
         "description": calendar.description,
         "mode": mode,
         "timezone": calendar.timezone,
         "days": calendar.days.iter().map(ToString::to_string).collect::<Vec<String>>(),
-        "windows": calendar.windows.iter().map(ToString::to_string).collect::<Vec<String>>(),
-    })
+        "windows": Vec::from_iter(calendar.window_texts()),
+    });
+    // Exports of earlier events stay as they were.
+    if calendar.is_enforced() {
+        json["enforce"] = true.into();
+    }
+    json
 }

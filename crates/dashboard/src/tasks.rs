@@ -17,12 +17,13 @@ use escapement_domain::deadline::{Deadline, DeadlineRule};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::DisplayedInstant;
+use escapement_domain::start::Hold;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::{json, yaml};
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
-use escapement_service::schedules::occurrence_input::pause_terms;
+use escapement_service::schedules::occurrence_input::pause_request;
 use escapement_service::tasks::condition::TaskCondition;
 use escapement_service::tasks::redaction::conceal_json;
 use escapement_service::{TaskState, TaskView};
@@ -42,6 +43,8 @@ use super::zone::Zone;
 /// Executions and upcoming fires on a task's page.
 const EXECUTIONS: usize = run_grid::COLUMNS;
 const FIRES: usize = 5;
+/// The page is refreshed often, so it does not count the held jobs of a larger backlog.
+const COUNTED_JOBS_MAX: usize = 10_000;
 /// The HTML of the definition and of the labels, each.
 const SECTION_BYTES_MAX: usize = 14_000;
 const LINE_MARKUP_BYTES: usize = 70;
@@ -90,6 +93,9 @@ struct TaskPage {
     may_change: bool,
     has_tests: bool,
     is_paused: bool,
+    is_held: bool,
+    /// Its hold, its freeze, and what its pause does to its open executions.
+    holds: Vec<String>,
     /// The time that the user asked about, and its explanation.
     requested_time: String,
     explanation: String,
@@ -267,8 +273,15 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
     conceal_json(&mut definition["action"]);
     let definition = Value::from(minimal_fields(&definition, &defaults()));
+    let is_held = service.task_service().hold(&task) == Some(Hold::Paused);
+    let effect =
+        service.task_service().pause_effect(&task, COUNTED_JOBS_MAX).and_then(|it| it.sentence(is_held));
+    let (holds, waits): (Vec<_>, Vec<_>) = explained
+        .waits_for
+        .iter()
+        .partition(|wait| wait.execution.is_none() && ["held", "calendar"].contains(&wait.reason));
     // The schedule and the upcoming fires already show these.
-    let waits = explained.waits_for.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
+    let waits = waits.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
     let waits = waits.filter(|wait| wait.reason != "trigger" || task.definition.trigger != Trigger::Manual);
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
@@ -315,7 +328,9 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         explanation: explained
             .instant
             .map_or_else(String::new, |instant| visitor.zone.localize(&instant.explanation)),
-        is_paused: task.state == TaskState::Paused,
+        is_paused: task.state == TaskState::Paused || is_held,
+        is_held,
+        holds: holds.iter().map(|wait| visitor.zone.localize(&wait.detail)).chain(effect).collect(),
         deadline: deadline_sentence(&task.definition),
         loan: loan_sentences(&task, visitor.zone),
         description: task.definition.description,
@@ -345,27 +360,33 @@ fn back(id: TaskId) -> HttpResponse {
     see_other(&format!("/tasks/{id}"))
 }
 
-/// The pause form: end time and reason, both optional.
+/// The pause form: end time, reason and hold, all optional.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pause {
     until: String,
     reason: String,
+    hold: bool,
 }
 
 pub(crate) async fn pause(visitor: Visitor, form: Form<Pause>) -> Page {
     let id = visitor.call.task()?;
-    let Pause { until, reason } = form.0.clone();
+    let Pause { until, reason, hold } = form.0.clone();
     let non_blank = |text: String| Some(text).filter(|text| !text.trim().is_empty());
     let until =
         non_blank(until).map(|until| visitor.zone.read(&until).map_or(until, |until| until.to_string()));
     let text = serde_json::json!({ "until": until, "reason": non_blank(reason) }).to_string();
     let node = json::parse(text.as_bytes()).map_err(Problem::from)?;
-    let terms = match pause_terms(node, visitor.call.service.now()) {
-        Ok(terms) => terms,
+    let terms = match pause_request(node, visitor.call.service.now()) {
+        Ok((terms, _)) => terms,
         Err(errors) => return reject_pause(&visitor, form.into_inner(), Problem::invalid(errors)).await,
     };
-    visitor.call.service.task_service().pause_task(&visitor.caller, id, terms).await?;
+    let tasks = visitor.call.service.task_service();
+    if hold {
+        tasks.hold_task(&visitor.caller, id, terms).await?;
+    } else {
+        tasks.pause_task(&visitor.caller, id, terms).await?;
+    }
     Ok(back(id))
 }
 

@@ -12,6 +12,7 @@
 //! | folder | covers |
 //! | --- | --- |
 //! | `tasks` | creating, changing, listing and applying definitions |
+//! | `starts` | who may start a task in each way, and the checks before an attempt |
 //! | `executions` | executions, attempts, output, artifacts, dead letters |
 //! | `delays` | where the time of an execution went |
 //! | `changes` | who changed tasks and settings, and undoing it |
@@ -55,10 +56,12 @@ mod offloading;
 pub mod read_models;
 mod rejection_wording;
 mod released;
+mod released_bodies;
 pub mod reports;
 pub mod schedules;
 pub mod secrets;
 pub mod shards;
+pub mod starts;
 mod submit;
 pub mod tasks;
 pub mod test_results;
@@ -187,6 +190,8 @@ pub struct Service {
     gateway: Arc<agents::gateway::Gateway>,
     shards: Arc<shards::ShardState>,
     result_copies: Arc<test_results::ResultCopies>,
+    /// Set only in the copy that [`Service::overriding_calendars`] returns.
+    override_reason: Option<Arc<str>>,
     /// Whether validation may use other threads.
     has_threads: Arc<std::sync::atomic::AtomicBool>,
 }
@@ -215,6 +220,7 @@ impl Service {
             gateway: Arc::default(),
             shards: Arc::default(),
             result_copies: Arc::default(),
+            override_reason: None,
             has_threads: Arc::default(),
         }
     }

@@ -23,6 +23,7 @@ use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::CommandResponse;
+use escapement_domain::start::StartRequest;
 use escapement_domain::task::plan::{self, Delay, Timetable};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::{Phase, Task};
@@ -473,6 +474,25 @@ impl TestNode {
     /// Settles everything that is due, as the scheduler would.
     pub fn settle(&self) {
         let now = self.service.now();
+        let plans: Vec<_> = self.machine.read(|replica| {
+            let ended = replica.enforced_calendars().filter(|(.., state)| state.until <= now);
+            ended
+                .filter_map(|(tenant, name, _)| {
+                    let stored = replica.calendars().get(tenant, name)?;
+                    let state = stored.calendar.state_at(now);
+                    Some(StartRequest::PlanCalendar {
+                        tenant,
+                        name: name.clone(),
+                        version: stored.version,
+                        state,
+                    })
+                })
+                .collect()
+        });
+        for plan in plans {
+            self.scheduler(plan.into());
+        }
+
         for _ in 0..ROUNDS {
             let mut due = Vec::new();
             let mut moved = Vec::new();

@@ -1,12 +1,13 @@
 //! Calendars: named sets of days and weekly windows that restrict the schedules of the tasks that use them.
 //!
 //! A calendar either forbids the times it covers or allows only those. Days are local days, in the calendar's
-//! zone if it has one and otherwise in the task's. A window is a weekly or daily range of wall-clock time
-//! with an exclusive end, and may have its own zone.
+//! zone if it has one and otherwise in the task's. A window is a weekly, daily or dated range of wall-clock time
+//! with an exclusive end, and may have its own zone. An enforced calendar is the same for all tasks, so its default zone is UTC.
 //!
 //! Does not contain: names, tenants, or the handling of forbidden instants.
 
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 use chrono_tz::Tz;
@@ -16,6 +17,8 @@ use super::civil::{date_of, day_number, days_in_month, weekday_of};
 use super::error::{ScheduleError, ScheduleFieldError};
 use super::timezone;
 use super::zone::Zone;
+use crate::codec::Since;
+use crate::extension::CalendarExtension;
 use crate::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use crate::timestamp::Timestamp;
 
@@ -35,8 +38,11 @@ pub struct Calendar {
     pub timezone: Option<String>,
     /// Its days.
     pub days: Vec<Days>,
-    /// Its windows.
+    /// Its weekly and daily windows.
     pub windows: Vec<Window>,
+    /// Later fields.
+    #[serde(with = "Since::<24>")]
+    pub extension: CalendarExtension,
 }
 
 /// The effect of a calendar on the times that it covers.
@@ -81,21 +87,54 @@ pub struct Window {
     pub timezone: Option<String>,
 }
 
+/// One uninterrupted period. Each end is the first instant at which the wall clock shows its time, or a later one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatedWindow {
+    /// In wall-clock minutes since the epoch.
+    minutes: Range<u32>,
+    /// The IANA zone of its wall clock; the calendar's if absent.
+    pub timezone: Option<String>,
+}
+
 impl Calendar {
+    /// Whether it applies to every way of starting a task, and not only to schedules.
+    #[must_use]
+    pub fn is_enforced(&self) -> bool {
+        self.extension.is_enforced
+    }
+
+    /// Its recurring and then its dated windows, as text.
+    pub fn window_texts(&self) -> impl Iterator<Item = String> {
+        let dated = self.extension.dated_windows.iter().map(ToString::to_string);
+        self.windows.iter().map(ToString::to_string).chain(dated)
+    }
+
+    /// The zone that each of its windows names.
+    pub fn window_zones(&self) -> impl Iterator<Item = Option<&str>> {
+        let dated = self.extension.dated_windows.iter().map(|window| window.timezone.as_deref());
+        self.windows.iter().map(|window| window.timezone.as_deref()).chain(dated)
+    }
+
+    /// The zone of its days, for a task in `task_zone`.
+    pub(super) fn zone(&self, task_zone: Tz) -> Tz {
+        zone_or(self.timezone.as_deref(), if self.is_enforced() { Tz::UTC } else { task_zone })
+    }
+
     /// Validates the calendar.
     ///
     /// # Errors
     /// [`ScheduleError`] with every validation error and its field.
     pub fn check(&self) -> Result<(), ScheduleError> {
         let mut errors = Vec::new();
-        let mut zone = |pointer, name: &Option<String>| {
-            if let Some(Err(detail)) = name.as_deref().map(timezone::parse) {
+        let mut zone = |pointer, name: Option<&str>| {
+            if let Some(Err(detail)) = name.map(timezone::parse) {
                 errors.push(ScheduleFieldError::new(pointer, detail));
             }
         };
-        zone("/timezone", &self.timezone);
-        self.windows.iter().for_each(|window| zone("/windows", &window.timezone));
-        if self.days.is_empty() && self.windows.is_empty() {
+        zone("/timezone", self.timezone.as_deref());
+        self.window_zones().for_each(|name| zone("/windows", name));
+        let windows = self.windows.len() + self.extension.dated_windows.len();
+        if self.days.is_empty() && windows == 0 {
             errors.push(ScheduleFieldError::new("/days", "a calendar must cover at least one day or window"));
         }
         let mut bounded = |pointer, what, found: usize, limit: usize| {
@@ -105,7 +144,7 @@ impl Calendar {
             }
         };
         bounded("/days", "days and ranges", self.days.len(), CALENDAR_DAYS_MAX);
-        bounded("/windows", "windows", self.windows.len(), CALENDAR_WINDOWS_MAX);
+        bounded("/windows", "windows", windows, CALENDAR_WINDOWS_MAX);
         if errors.is_empty() { Ok(()) } else { Err(ScheduleError { faults: errors }) }
     }
 
@@ -114,12 +153,12 @@ impl Calendar {
     /// A zone that this program does not know counts as the task's: [`Calendar::check`] found it known once.
     #[must_use]
     pub fn permits(&self, instant: Timestamp, zone: Tz) -> bool {
-        let named = |name: &Option<String>| name.as_deref().and_then(|name| timezone::parse(name).ok());
-        let own = named(&self.timezone).unwrap_or(zone);
+        let own = self.zone(zone);
         let second = instant.0.div_euclid(1_000);
         let covered = self.covers_day(local(second, own).div_euclid(DAY_SECONDS))
+            || self.extension.dated_windows.iter().any(|window| window.seconds(own).contains(&second))
             || self.windows.iter().any(|window| {
-                let zone = named(&window.timezone).unwrap_or(own);
+                let zone = zone_or(window.timezone.as_deref(), own);
                 window.covers(local(second, zone))
             });
         match self.mode {
@@ -149,6 +188,10 @@ impl Calendar {
             }
         })
     }
+}
+
+pub(super) fn zone_or(name: Option<&str>, default: Tz) -> Tz {
+    name.and_then(|name| timezone::parse(name).ok()).unwrap_or(default)
 }
 
 /// The wall clock of a zone, as seconds since the epoch's midnight there.
@@ -253,7 +296,8 @@ impl FromStr for Window {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let invalid = || {
             format!(
-                "`{text}` is not a window such as `Sat 22:00-Sun 04:00 Europe/Paris`, or `22:00-04:00` for every day"
+                "`{text}` is not a window such as `Sat 22:00-Sun 04:00 Europe/Paris`, `22:00-04:00` for every day, \
+                 or `2027-11-25T18:00/2027-11-30T06:00`"
             )
         };
         // The zone comes last, and may hold a hyphen itself: it is what follows the second time of day.
@@ -325,9 +369,62 @@ impl fmt::Display for Window {
     }
 }
 
+impl DatedWindow {
+    /// Its seconds since the epoch, in a calendar whose zone is `default`.
+    pub(super) fn seconds(&self, default: Tz) -> Range<i64> {
+        let zone = Zone::of(zone_or(self.timezone.as_deref(), default));
+        let second = |minute: u32| zone.first_instant_from(i64::from(minute) * 60);
+        second(self.minutes.start)..second(self.minutes.end)
+    }
+}
+
+impl FromStr for DatedWindow {
+    type Err = String;
+
+    /// Reads `2027-11-25T18:00/2027-11-30T06:00 Europe/Berlin`; the zone may be left out.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = || {
+            format!(
+                "`{text}` is not a window such as `2027-11-25T18:00/2027-11-30T06:00`, which a space and a time zone may follow"
+            )
+        };
+        let (range, zone) = text.trim().split_once(' ').unwrap_or((text, ""));
+        let (from, to) = range.split_once('/').ok_or_else(invalid)?;
+
+        let minutes = dated_minute(from).ok_or_else(invalid)?..dated_minute(to).ok_or_else(invalid)?;
+        if minutes.is_empty() {
+            return Err(format!("`{text}` does not end after it begins"));
+        }
+        Ok(Self { minutes, timezone: (!zone.is_empty()).then(|| zone.trim().to_owned()) })
+    }
+}
+
+/// Reads `2027-11-25T18:00`.
+fn dated_minute(text: &str) -> Option<u32> {
+    let (date, time) = text.split_once('T')?;
+    let (year, month, day) = parts(date)?;
+    let (None, minute) = moment(time)? else { return None };
+
+    let minute =
+        day_number(year?.into(), month.into(), day.into()) * i64::from(DAY_MINUTES) + i64::from(minute);
+    u32::try_from(minute).ok().filter(|_| minute * 60_000 <= Timestamp::MAX.0)
+}
+
+impl fmt::Display for DatedWindow {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [from, to] = [self.minutes.start, self.minutes.end].map(|minute| {
+            let (year, month, day) = date_of(i64::from(minute) / i64::from(DAY_MINUTES));
+            format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}", minute / 60 % 24, minute % 60)
+        });
+        write!(formatter, "{from}/{to}")?;
+        self.timezone.iter().try_for_each(|zone| write!(formatter, " {zone}"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::start::CalendarState;
 
     fn calendar(mode: CalendarMode, days: &[&str], windows: &[&str]) -> Calendar {
         Calendar {
@@ -336,6 +433,7 @@ mod tests {
             timezone: None,
             days: days.iter().map(|days| days.parse().expect("days")).collect(),
             windows: windows.iter().map(|window| window.parse().expect("a window")).collect(),
+            extension: CalendarExtension::default(),
         }
     }
 
@@ -389,6 +487,37 @@ mod tests {
             ("2026-12-05T21:00:00Z", false),
         ] {
             assert_eq!(blackout.permits(at(instant), Tz::Asia__Tokyo), permitted, "{instant}");
+        }
+    }
+
+    #[test]
+    fn a_dated_window_is_one_period_across_clock_changes() {
+        for (text, from, to) in [
+            ("2027-11-25T18:00/2027-11-30T06:00", "2027-11-25T18:00:00Z", "2027-11-30T06:00:00Z"),
+            // It begins in a gap and ends in a fold.
+            (
+                "2027-03-28T02:30/2027-10-31T02:30 Europe/Berlin",
+                "2027-03-28T01:00:00Z",
+                "2027-10-31T00:30:00Z",
+            ),
+        ] {
+            let mut freeze = calendar(CalendarMode::Exclude, &[], &[]);
+            freeze.extension.is_enforced = true;
+            freeze.extension.dated_windows.push(text.parse().expect(text));
+            assert_eq!(Vec::from_iter(freeze.window_texts()), [text]);
+
+            assert_eq!(freeze.state_at(at("2027-01-01T00:00:00Z")), CalendarState::new(true, at(from)));
+            assert_eq!(freeze.state_at(at(from)), CalendarState::new(false, at(to)));
+            assert!(freeze.state_at(at(to)).until > at("2028-10-31T00:00:00Z"));
+            assert!(!freeze.permits(at(from), Tz::America__New_York), "the task's zone does not count");
+        }
+        for text in [
+            "2027-11-25T18:00",
+            "2027-11-25/2027-11-26",
+            "11-25T18:00/11-26T18:00",
+            "2027-11-25T18:00/2027-11-25T18:00",
+        ] {
+            assert!(text.parse::<DatedWindow>().is_err(), "{text}");
         }
     }
 

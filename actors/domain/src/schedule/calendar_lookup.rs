@@ -1,4 +1,4 @@
-//! Checks many instants against the same calendars.
+//! Checks many instants against the same calendars, and finds when a calendar next opens or closes.
 //!
 //! [`Calendar::permits`] reads every day and window. A search checks up to 100,000 instants, so after the
 //! first few it switches to sorted ranges, and an instant then costs a binary search per calendar and time
@@ -12,17 +12,42 @@ use std::sync::Arc;
 
 use chrono_tz::Tz;
 
-use super::calendar::{Calendar, CalendarMode, Days};
+use super::calendar::{Calendar, CalendarMode, Days, zone_or};
 use super::civil::{DAY_SECONDS, date_of, day_number};
-use super::timezone;
 use super::zone::{Segment, Zone};
-use crate::timestamp::Timestamp;
+use crate::start::CalendarState;
+use crate::timestamp::{Span, Timestamp};
 
 /// Checks of a calendar before it is indexed. Most searches end sooner.
 const UNINDEXED_CHECKS: u8 = 8;
 const DAY_MINUTES: i64 = 24 * 60;
 /// Minutes from a Monday to the epoch, which was a Thursday.
 const EPOCH_MINUTE_OF_WEEK: i64 = 3 * DAY_MINUTES;
+/// How far a change is looked for.
+const HORIZON: Span = Span::hours(400 * 24);
+/// The horizon advances in these steps, so that a state without a change is seldom recorded again.
+const HORIZON_STEP: Span = Span::hours(30 * 24);
+/// Lookups in one search for a change. Only windows in several zones that cover each other's gaps use them up.
+const SEARCH_LOOKUPS_MAX: usize = 20_000;
+
+impl Calendar {
+    /// Whether it allows work at a time, and until when. That is its next change, or the end of a search of about a year.
+    #[must_use]
+    pub fn state_at(&self, now: Timestamp) -> CalendarState {
+        let horizon = now.floor(HORIZON_STEP).plus(HORIZON).0 / 1_000;
+        let mut index = Index::of(self, Tz::UTC);
+        let mut second = now.0.div_euclid(1_000);
+        let is_covered = index.covers(second);
+
+        for _ in 0..SEARCH_LOOKUPS_MAX / (index.windows.len() + 1) {
+            second = index.unchanged_until(second).min(horizon);
+            if second == horizon || index.covers(second) != is_covered {
+                break;
+            }
+        }
+        CalendarState::new(is_covered == (self.mode == CalendarMode::Only), Timestamp(second * 1_000))
+    }
+}
 
 /// The state of a series of checks. Every call must pass the same calendars and zone.
 ///
@@ -79,6 +104,8 @@ struct Index {
     dates: Ranges,
     /// Values of [`month_and_day`].
     yearly: Ranges,
+    /// Seconds since the epoch.
+    dated: Ranges,
     windows: Vec<ZoneWindows>,
 }
 
@@ -96,8 +123,7 @@ fn month_and_day(month: u32, day: u32) -> i64 {
 
 impl Index {
     fn of(calendar: &Calendar, task_zone: Tz) -> Self {
-        let named = |name: &Option<String>| name.as_deref().and_then(|name| timezone::parse(name).ok());
-        let own_zone = named(&calendar.timezone).unwrap_or(task_zone);
+        let own_zone = calendar.zone(task_zone);
         let mut dates = Vec::new();
         let mut yearly = Vec::new();
         for days in &calendar.days {
@@ -115,7 +141,7 @@ impl Index {
         }
         let mut by_zone = BTreeMap::new();
         for window in &calendar.windows {
-            let zone = named(&window.timezone).unwrap_or(own_zone);
+            let zone = zone_or(window.timezone.as_deref(), own_zone);
             let (_, daily, weekly) = by_zone.entry(zone.name()).or_insert((zone, Vec::new(), Vec::new()));
             push_wrapping(if window.weekly { weekly } else { daily }, window.from.into(), window.to.into());
         }
@@ -128,15 +154,45 @@ impl Index {
             clock: Clock::of(own_zone),
             dates: Ranges::of(dates),
             yearly: Ranges::of(yearly),
+            dated: Ranges::of(
+                calendar.extension.dated_windows.iter().map(|it| it.seconds(own_zone)).collect(),
+            ),
             windows: windows.collect(),
         }
     }
 
+    /// A later second before which [`Self::covers`] does not change.
+    fn unchanged_until(&mut self, second: i64) -> i64 {
+        let mut covered_until = None;
+        let mut earliest = i64::MAX;
+        let mut note = |(is_covered, until): (bool, i64)| {
+            covered_until = covered_until.max(is_covered.then_some(until));
+            earliest = earliest.min(until);
+        };
+
+        note(self.dated.run_at(second));
+        let day = self.clock.local(second).div_euclid(DAY_SECONDS);
+        note((self.covers_day(day), self.clock.reaches((day + 1) * DAY_SECONDS)));
+        for ZoneWindows { clock, daily, weekly } in &mut self.windows {
+            let minute = clock.local(second).div_euclid(60);
+            for (ranges, period) in [(daily, DAY_MINUTES), (weekly, 7 * DAY_MINUTES)] {
+                let position = (minute + EPOCH_MINUTE_OF_WEEK).rem_euclid(period);
+                let (is_covered, end) = ranges.run_at(position);
+                note((is_covered, clock.reaches((minute + end.min(period) - position) * 60)));
+            }
+        }
+        covered_until.unwrap_or(earliest)
+    }
+
+    fn covers_day(&self, day: i64) -> bool {
+        let (_, month, day_of_month) = date_of(day);
+        self.dates.contains(day) || self.yearly.contains(month_and_day(month, day_of_month))
+    }
+
     fn covers(&mut self, second: i64) -> bool {
         let day = self.clock.local(second).div_euclid(DAY_SECONDS);
-        let (_, month, day_of_month) = date_of(day);
-        self.dates.contains(day)
-            || self.yearly.contains(month_and_day(month, day_of_month))
+        self.covers_day(day)
+            || self.dated.contains(second)
             || self.windows.iter_mut().any(|windows| {
                 let minute = windows.clock.local(second).div_euclid(60);
                 windows.daily.contains(minute.rem_euclid(DAY_MINUTES))
@@ -169,8 +225,16 @@ impl Ranges {
     }
 
     fn contains(&self, value: i64) -> bool {
-        let position = self.0.partition_point(|range| range.end <= value);
-        self.0.get(position).is_some_and(|range| range.start <= value)
+        self.run_at(value).0
+    }
+
+    /// Whether a value is contained, and the next value for which that differs.
+    fn run_at(&self, value: i64) -> (bool, i64) {
+        match self.0.get(self.0.partition_point(|range| range.end <= value)) {
+            Some(range) if range.start <= value => (true, range.end),
+            Some(range) => (false, range.start),
+            None => (false, i64::MAX),
+        }
     }
 }
 
@@ -193,6 +257,11 @@ impl Clock {
         }
         second + self.segment.offset
     }
+
+    /// When the wall clock next shows `local`, or is changed, after the last instant.
+    fn reaches(&self, local: i64) -> i64 {
+        (local - self.segment.offset).min(self.segment.end)
+    }
 }
 
 #[cfg(test)]
@@ -201,6 +270,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::extension::CalendarExtension;
     use crate::schedule::calendar::Window;
 
     fn zone() -> impl Strategy<Value = Option<String>> {
@@ -220,15 +290,35 @@ mod tests {
                 let minutes = if weekly { 210 } else { 30 };
                 Window { weekly, from: from * minutes, to: to * minutes, timezone }
             });
-        (any::<bool>(), zone(), vec(days, 0..4), vec(window, 0..4)).prop_map(
-            |(only, timezone, days, windows)| {
+        let dated = (date(), zone()).prop_map(|((year, month, day), zone)| {
+            let text = format!(
+                "{year}-{month:02}-{day:02}T02:30/{year}-{month:02}-28T18:00 {}",
+                zone.unwrap_or_default()
+            );
+            text.parse().expect("a dated window")
+        });
+        (any::<[bool; 2]>(), zone(), vec(days, 0..4), vec(window, 0..4), vec(dated, 0..3)).prop_map(
+            |([only, is_enforced], timezone, days, windows, dated_windows)| {
+                let extension = CalendarExtension { is_enforced, dated_windows };
                 let mode = if only { CalendarMode::Only } else { CalendarMode::Exclude };
-                Arc::new(Calendar { description: String::new(), mode, timezone, days, windows })
+                Arc::new(Calendar { description: String::new(), mode, timezone, days, windows, extension })
             },
         )
     }
 
     proptest! {
+        #[test]
+        fn a_state_lasts_exactly_until_the_next_change(calendar in calendar(), half_hour in 0..35_000_i64) {
+            let now = Timestamp(1_767_225_600_000 + half_hour * 1_800_000);
+            let state = calendar.state_at(now);
+            let is_same = |instant| calendar.permits(Timestamp(instant), Tz::UTC) == state.is_open;
+
+            let half_hours = (state.until.0 - now.0) / 1_800_000;
+            prop_assert!((0..200).all(|part| is_same(now.0 + half_hours * part / 200 * 1_800_000)));
+            prop_assert!(is_same(state.until.0 - 1));
+            prop_assert!(!is_same(state.until.0) || half_hours > 366 * 48);
+        }
+
         #[test]
         fn the_index_agrees_with_the_calendars(calendars in vec(calendar(), 1..4), half_hours in vec(0..35_000_i64, 400)) {
             let zone = Tz::America__New_York;

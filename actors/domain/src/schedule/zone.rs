@@ -133,6 +133,15 @@ impl Zone {
         self.segment_in_table(instant)
     }
 
+    /// Returns the first instant at which the wall clock shows `local` or a later time.
+    pub(super) fn first_instant_from(&self, local: i64) -> i64 {
+        let mut segment = self.segment(local - OFFSET_BOUND_SECONDS);
+        while local - segment.offset >= segment.end {
+            segment = self.segment(segment.end);
+        }
+        (local - segment.offset).max(segment.start)
+    }
+
     fn segment_in_table(&self, instant: i64) -> Segment {
         let index = self.transitions.partition_point(|change| change.at <= instant);
         let offset_from = |count: usize| match count.checked_sub(1) {

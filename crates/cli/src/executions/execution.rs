@@ -12,6 +12,7 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{self, Attempt, DeadLettersRetried, Execution, NotRetried};
 use escapement_service::limits::gate_input::ExecutionChange;
 use serde_json::value::RawValue;
@@ -79,6 +80,17 @@ pub(crate) enum ExecutionCommand {
     /// Retry an execution that has ended
     #[command(after_long_help = RETRY_EXAMPLES)]
     Retry(RetryOptions),
+    /// Let a waiting execution run despite enforced calendars; requires the role admin
+    #[command(
+        after_long_help = "Examples:\n  escapement execution override-calendar deploy#12 --reason 'fixes the outage'"
+    )]
+    OverrideCalendar {
+        #[command(flatten)]
+        execution: ExecutionName,
+        /// The reason, for the audit log
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
     /// Change the priority of a queued execution
     #[command(after_long_help = PRIORITY_EXAMPLES)]
     Priority {
@@ -105,6 +117,9 @@ pub(crate) struct RetryOptions {
     /// Run a step that was skipped by its condition; the audit log records who forced it
     #[arg(long, conflicts_with = "all")]
     force: bool,
+    /// Run despite enforced calendars, and record this reason; requires the role admin
+    #[arg(long, value_name = "REASON", conflicts_with = "all")]
+    override_calendar: Option<String>,
     #[command(flatten)]
     filter: DeadLetterFilter,
 }
@@ -204,7 +219,8 @@ impl ExecutionCommand {
             Self::Logs(options) => options.run(client, screen).await,
             Self::Show(execution) => {
                 let response = client.execute(&Request::get(execution.path(&[], client).await?)).await?;
-                screen.response(&response, sheet)?;
+                let extension = response.parse()?;
+                screen.response(&response, |execution, zone| sheet(execution, &extension, zone))?;
                 let shown: Execution = response.parse()?;
                 let has_failed = screen.output == Output::Table && shown.error.is_some();
                 let causes =
@@ -227,6 +243,15 @@ impl ExecutionCommand {
                     &response,
                     &format!("execution {} has priority {priority} now", execution.id),
                 )
+            }
+            Self::OverrideCalendar { execution, reason } => {
+                let request =
+                    Request::post(execution.path(&["override-calendar"], client).await?).with_fresh_key()?;
+                let response = client.execute(&request.json(&json!({ "reason": reason }))?).await?;
+                screen.response(&response, |shown: &Execution, _| {
+                    let state = shown.waiting_for.clone().unwrap_or_else(|| shown.status.to_string());
+                    format!("calendars no longer apply to execution {}: {state}\n", execution.id)
+                })
             }
             Self::Retry(options) => options.run(client, screen).await,
             Self::DeadLetters(options) => options.run(client, screen).await,
@@ -279,7 +304,10 @@ impl RetryOptions {
         let Some(id) = &self.id else { return self.retry_all(client, screen).await };
         let request = Request::post(["api", "executions", &id.find(client).await?.to_string(), "retry"])
             .with_fresh_key()?;
-        let request = request.query("force", self.force.then_some(true));
+        let mut request = request.query("force", self.force.then_some(true));
+        if let Some(reason) = &self.override_calendar {
+            request = request.json(&json!({ "override_calendar": reason }))?;
+        }
         let response = client.execute(&request).await?;
         screen.confirmation(&response, &format!("retrying execution {id}"))
     }
@@ -374,7 +402,7 @@ fn reason(execution: &Execution) -> &str {
         .map_or("", String::as_str)
 }
 
-fn sheet(execution: &Execution, zone: Zone) -> String {
+fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &execution.id);
     sheet.line("task", or_empty(&execution.task_name));
@@ -394,9 +422,15 @@ fn sheet(execution: &Execution, zone: Zone) -> String {
     sheet.line("task version", execution.task_version.to_string());
     sheet.line("tenant", &execution.tenant);
     sheet.line("trigger", execution.trigger.as_str());
+    sheet.line("key", or_empty(&extension.key));
+    sheet.line("requested by", extension.requesters.join(", "));
+    sheet.line("override", or_empty(&extension.override_calendar));
     sheet.line("status", execution.status.as_str());
     sheet.line("scheduled", exact_time(&execution.scheduled_at, zone));
     sheet.line("fired", exact_time(&execution.fired_at, zone));
+    if extension.delayed_until.is_some() {
+        sheet.line("delayed until", exact_time(&extension.delayed_until, zone));
+    }
     sheet.line("started", exact_time(&execution.started_at, zone));
     sheet.line("finished", exact_time(&execution.finished_at, zone));
     if let Some(lateness) = execution.lateness_ms {
@@ -485,7 +519,7 @@ e1  t1    schedule  failed  2026-03-01 00:00:00        4        2  HTTP 500
 
     #[test]
     fn a_sheet_ends_with_the_attempts() {
-        let sheet = sheet(&execution(), Zone(Tz::UTC));
+        let sheet = sheet(&execution(), &ExecutionExtension::default(), Zone(Tz::UTC));
         assert!(sheet.contains("late by         4 ms\n"), "{sheet}");
         assert!(
             sheet.contains("\n\nATTEMPT  WORKER  STARTED (UTC)        FINISHED             OUTCOME  CPU S  PEAK MIB  ERROR\n"),

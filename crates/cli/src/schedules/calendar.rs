@@ -6,8 +6,9 @@ use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, or_dash, or_empty, short_time};
-use escapement_client::table::{Narrow, Sheet, Table};
+use escapement_client::table::{Narrow, Sheet, Table, visible};
 use escapement_client::zone::Zone;
+use escapement_responses::holds::{CalendarState, CalendarWithState};
 use escapement_responses::received::Calendar;
 
 use crate::arguments::document::read_json;
@@ -17,12 +18,14 @@ const PUT_EXAMPLES: &str = "Examples:
   escapement calendar put de-holidays -f holidays.json
   echo '{\"windows\": [\"Sat 22:00-Sun 04:00 Europe/Paris\"]}' | escapement calendar put blackout -f -
 
-A calendar covers days, ranges of days, and weekly or daily windows:
+A calendar covers days, ranges of days, and weekly, daily or dated windows:
   { \"description\": \"public holidays\", \"mode\": \"exclude\", \"timezone\": \"Europe/Berlin\",
     \"days\": [\"2026-12-25\", \"2026-12-24/2027-01-01\", \"05-01\"],
-    \"windows\": [\"Sat 22:00-Sun 04:00 Europe/Paris\", \"22:00-04:00\"] }
+    \"windows\": [\"Sat 22:00-Sun 04:00 Europe/Paris\", \"22:00-04:00\", \"2027-11-25T18:00/2027-11-30T06:00\"] }
 
-Tasks do not run at the covered times; with \"mode\": \"only\", they run only then. Without a timezone, days and windows use each task's time zone. A task lists its calendars: \"calendars\": [\"de-holidays\"]. An existing calendar with this name is replaced, and its tasks are rescheduled immediately.";
+Tasks do not run at the covered times; with \"mode\": \"only\", they run only then. Without a timezone, days and windows use each task's time zone. A task lists its calendars: \"calendars\": [\"de-holidays\"]. An existing calendar with this name is replaced, and its tasks are rescheduled immediately.
+
+With \"enforce\": true, it applies to every start: manual starts and retries are refused, and events, timers and calls wait. Its default time zone is then UTC.";
 
 const LIST_EXAMPLES: &str = "\
 Examples:
@@ -82,6 +85,9 @@ impl CalendarCommand {
                 let body = read_json(&file, "run `put` once for each, with its own name")?;
                 let response =
                     client.execute(&Request::put(calendar.path()).with_fresh_key()?.body(body)).await?;
+                for warning in response.parse::<CalendarWithState<Calendar>>()?.warnings {
+                    note(&format!("warning: {}", visible(&warning)));
+                }
                 screen.response(&response, put)
             }
             Self::List(options) => screen.list(&client.execute(&options.request("calendars")).await?, table),
@@ -100,9 +106,19 @@ impl CalendarCommand {
     }
 }
 
-fn put(calendar: &Calendar, _: Zone) -> String {
+fn put(CalendarWithState { calendar, state, .. }: &CalendarWithState<Calendar>, zone: Zone) -> String {
     let Calendar { name, version, .. } = calendar;
-    format!("calendar {name}, version {version}, {}\n", used_by(calendar))
+    let state =
+        state.as_ref().map(|state| format!("; enforced, {}", state_text(state, zone))).unwrap_or_default();
+    format!("calendar {name}, version {version}, {}{state}\n", used_by(calendar))
+}
+
+fn state_word(state: &CalendarState) -> &'static str {
+    if state.open { "open" } else { "closed" }
+}
+
+fn state_text(state: &CalendarState, zone: Zone) -> String {
+    format!("{} until at least {} ({})", state_word(state), short_time(&state.until, zone), zone.name())
 }
 
 fn used_by(calendar: &Calendar) -> String {
@@ -113,17 +129,18 @@ fn used_by(calendar: &Calendar) -> String {
     }
 }
 
-fn table(calendars: &[Calendar], zone: Zone) -> String {
+fn table(calendars: &[CalendarWithState<Calendar>], zone: Zone) -> String {
     if calendars.is_empty() {
         return "no calendars; create one with `escapement calendar put NAME -f calendar.json`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
     let mut table = Table::new(["NAME", "MODE", "TIMEZONE", ">DAYS", ">WINDOWS", ">TASKS", &changed])
         .narrowing(&[Narrow::Hide("CHANGED")]);
-    for calendar in calendars {
+    for CalendarWithState { calendar, state, .. } in calendars {
+        let state = state.as_ref().map(|state| format!(", enforced ({})", state_word(state)));
         table.row([
             calendar.name.clone(),
-            calendar.definition.mode.clone(),
+            calendar.definition.mode.clone() + &state.unwrap_or_default(),
             or_dash(&calendar.definition.timezone),
             calendar.definition.days.len().to_string(),
             calendar.definition.windows.len().to_string(),
@@ -134,12 +151,13 @@ fn table(calendars: &[Calendar], zone: Zone) -> String {
     table.to_string()
 }
 
-fn sheet(calendar: &Calendar, zone: Zone) -> String {
+fn sheet(CalendarWithState { calendar, state, .. }: &CalendarWithState<Calendar>, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     let definition = &calendar.definition;
     sheet.line("name", &calendar.name);
     sheet.line("description", &definition.description);
     sheet.line("mode", &definition.mode);
+    sheet.line("enforced", or_empty(&state.as_ref().map(|state| state_text(state, zone))));
     sheet.line("timezone", or_empty(&definition.timezone));
     for (name, entries) in [("days", &definition.days), ("windows", &definition.windows)] {
         for (index, entry) in entries.iter().enumerate() {
@@ -162,7 +180,7 @@ mod tests {
 
     const UTC: Zone = Zone(Tz::UTC);
 
-    fn calendar() -> Calendar {
+    fn calendar() -> CalendarWithState<Calendar> {
         read(
             json!({ "name": "de-holidays", "description": "", "mode": "exclude", "timezone": "Europe/Berlin",
                 "days": ["2026-12-25", "12-31/01-01"], "windows": ["22:00-04:00"], "version": 2,

@@ -6,8 +6,9 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
+use escapement_responses::holds::TaskWithHold;
 use escapement_responses::received::Task;
-use escapement_service::schedules::occurrence_input::Pause;
+use serde_json::json;
 
 use super::task::changed;
 use super::task_selection::{TaskOperation, TaskSelection};
@@ -17,6 +18,7 @@ use crate::arguments::time_input::parse_upcoming;
 const PAUSE_EXAMPLES: &str = "Examples:
   escapement task pause nightly
   escapement task pause nightly --until 'mon 8:00' --reason 'the test environment moves'
+  escapement task pause --label team=billing --hold
 
 Occurrences missed during the pause are handled by the task's misfire policy.";
 
@@ -32,17 +34,34 @@ pub(crate) struct PauseOptions {
     /// The reason, for the record
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    /// Also keep queued and newly started work from running; work that has begun goes on
+    #[arg(long)]
+    hold: bool,
 }
 
 impl PauseOptions {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let pause = Pause { until: self.until, reason: self.reason };
-        self.tasks.run(&TaskOperation::Pause(pause), client, screen).await
+        let mut body = json!({ "until": self.until.map(|until| until.to_string()), "reason": self.reason });
+        // An older node rejects the field.
+        if self.hold {
+            body["hold"] = true.into();
+        }
+        self.tasks.run(&TaskOperation::Pause { body, holds: self.hold }, client, screen).await
     }
 }
 
 /// The confirmation of a pause.
-pub(crate) fn paused(task: &Task, zone: Zone) -> String {
+pub(crate) fn paused(paused: &TaskWithHold<Task>, zone: Zone) -> String {
+    let hint = if paused.is_held() { "" } else { "; --hold keeps those that have not started from running" };
+    let effect = paused.pause_effect.and_then(|effect| effect.sentence(paused.is_held()));
+    let warnings = paused.task.warnings.iter().map(|warning| format!("warning: {warning}\n"));
+
+    let mut text = headline(&paused.task, zone);
+    text.extend(effect.map(|effect| format!("{effect}{hint}\n")).into_iter().chain(warnings));
+    text
+}
+
+fn headline(task: &Task, zone: Zone) -> String {
     let Some(until) = &task.paused_until else { return changed("paused", task, zone) };
     let until = short_time(until, zone);
     let notice = recall_notice(task, zone);

@@ -18,6 +18,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::received::Task;
+use serde::de::IgnoredAny;
 
 use super::definition::DefinitionOptions;
 use super::editing::edit;
@@ -26,7 +27,9 @@ use super::task_creation::CreateOptions;
 use super::task_ref::TaskRef;
 use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
-use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table};
+use super::task_view::{
+    Names, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table, with_hold_in_state,
+};
 use super::versions::VersionCommand;
 use crate::arguments::completion::task_names;
 use crate::arguments::document::read_task;
@@ -79,6 +82,7 @@ const RUN_EXAMPLES: &str = "Examples:
   escapement task run nightly
   escapement task run dump --param database=crm --wait
   escapement task run release --follow
+  escapement task run refresh --key shelf-7 --delay 30s --priority 8
   escapement task run --label team=qa --wait
 
 The task's overlap policy also applies to manual starts: with `skip`, the start is rejected or skipped while another execution runs.";
@@ -297,7 +301,10 @@ async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> R
         }
         names = Names::look_up(&[task], client).await?;
     }
-    screen.response(&response, |task, zone| sheet(task, &names, monitor.as_ref(), zone))
+    let task = response.parse()?;
+    screen.response(&response, |_: &IgnoredAny, zone| {
+        sheet(&with_hold_in_state(task, Some(zone)), &names, monitor.as_ref(), zone)
+    })
 }
 
 /// Replaces a task with the file's or its current definition, with the options applied.
@@ -356,12 +363,14 @@ impl ListOptions {
             .query("calendar", self.calendar.as_ref())
             .query("cursor", self.cursor.as_ref());
         let response = client.execute(&request).await?;
-        let names = match screen.output {
-            Output::Json => Names::default(),
-            Output::Table => Names::look_up(&response.parse::<List<Task>>()?.items, client).await?,
+        let listed = match screen.output {
+            Output::Json => Vec::new(),
+            Output::Table => response.parse::<List<_>>()?.items,
         };
+        let tasks = Vec::from_iter(listed.into_iter().map(|task| with_hold_in_state(task, None)));
+        let names = Names::look_up(&tasks, client).await?;
         let filtered = self.is_filtered();
-        screen.list(&response, |tasks: &[Task], zone| match tasks {
+        screen.list(&response, |_: &[IgnoredAny], zone| match &tasks[..] {
             [] if filtered => "no matching tasks\n".into(),
             tasks => table(tasks, &names, zone),
         })

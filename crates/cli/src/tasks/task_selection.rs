@@ -11,9 +11,9 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
+use escapement_responses::holds::TaskWithHold;
 use escapement_responses::received::Task;
 use escapement_responses::timers::Timer;
-use escapement_service::schedules::occurrence_input::Pause;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -42,7 +42,7 @@ fn parse_selector(text: &str) -> Result<String, String> {
 /// What is done to each selected task.
 pub(crate) enum TaskOperation {
     Run,
-    Pause(Pause),
+    Pause { body: serde_json::Value, holds: bool },
     Resume,
     Delete,
 }
@@ -75,7 +75,7 @@ impl TaskOperation {
     async fn send(&self, task: ResolvedTask, client: &Client) -> Result<ApiResponse, Failure> {
         let request = match self {
             Self::Run => Request::post(task.path(&["run"])),
-            Self::Pause(pause) => Request::post(task.path(&["pause"])).json(pause)?,
+            Self::Pause { body, .. } => Request::post(task.path(&["pause"])).json(body)?,
             Self::Resume => Request::post(task.path(&["resume"])),
             Self::Delete => {
                 warn_of_loan(task, client).await;
@@ -98,7 +98,7 @@ impl TaskOperation {
             Self::Run => screen.response(response, |execution: &Execution, _| {
                 format!("execution {}{of} is {}\n", execution.id, execution.status)
             }),
-            Self::Pause(_) => screen.response(response, paused),
+            Self::Pause { .. } => screen.response(response, paused),
             Self::Resume => screen.response(response, |task, zone| changed("resumed", task, zone)),
             Self::Delete => {
                 note(&format!("deleted task {}{of}", task.0));
@@ -109,11 +109,14 @@ impl TaskOperation {
 
     /// Whether one of the tasks with a label needs it. A task that is already paused keeps the terms of its pause,
     /// and a step of a chain would otherwise run twice.
-    fn applies_to(&self, task: &Task, labelled: &BTreeSet<String>) -> bool {
+    fn applies_to(&self, listed: &TaskWithHold<Task>, labelled: &BTreeSet<String>) -> bool {
+        let task = &listed.task;
         let predecessors = &task.definition.trigger.tasks;
         match self {
-            Self::Pause(_) => task.definition.state == "active",
-            Self::Resume => task.definition.state == "paused",
+            Self::Pause { holds, .. } => {
+                task.definition.state == "active" || *holds && task.definition.state == "paused"
+            }
+            Self::Resume => task.definition.state == "paused" || listed.is_held(),
             Self::Run => {
                 predecessors.is_empty() || !predecessors.iter().all(|id| labelled.contains(id.as_str()))
             }
@@ -163,22 +166,22 @@ pub(crate) async fn labelled_tasks(
     client: &Client,
 ) -> Result<Vec<Task>, Failure> {
     let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
-    let mut tasks: Vec<Task> = client.fetch_all(&request).await?;
+    let mut tasks: Vec<TaskWithHold<Task>> = client.fetch_all(&request).await?;
     let labelled = tasks.len();
     if labelled == 0 {
         return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
     }
-    let ids = tasks.iter().map(|task| task.id.clone()).collect();
+    let ids = tasks.iter().map(|listed| listed.task.id.clone()).collect();
     tasks.retain(|task| operation.applies_to(task, &ids));
     if tasks.len() < labelled {
         let reason = match operation {
             TaskOperation::Resume => "not paused, and left unchanged",
-            TaskOperation::Pause(_) => "not active, and left unchanged",
+            TaskOperation::Pause { .. } => "not active, and left unchanged",
             TaskOperation::Run | TaskOperation::Delete => "will run after their predecessors",
         };
         note(&format!("{reason}: {} of {labelled} tasks", labelled - tasks.len()));
     }
-    Ok(tasks)
+    Ok(tasks.into_iter().map(|listed| listed.task).collect())
 }
 
 /// Continues after a task that the node refuses, and fails at the end.
@@ -192,10 +195,15 @@ async fn run_on_label(
     let mut pending: Vec<&Task> = tasks.iter().collect();
     let selected = pending.len();
     let mut outcomes = Outcomes::default();
+    let hold_on_same_terms = TaskOperation::Pause { body: json!({ "hold": true }), holds: true };
     let refused = loop {
         let mut refused = Vec::new();
         for task in &pending {
             let id = ResolvedTask(id_of(task)?);
+            let operation = match operation {
+                TaskOperation::Pause { .. } if task.definition.state == "paused" => &hold_on_same_terms,
+                operation => operation,
+            };
             match operation.send(id, client).await {
                 Ok(response) if screen.output == Output::Table => {
                     operation.print(

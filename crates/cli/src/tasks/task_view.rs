@@ -9,6 +9,7 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
+use escapement_responses::holds::TaskWithHold;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
 use escapement_responses::tasks::task::TaskLoan;
@@ -76,6 +77,19 @@ pub(crate) async fn periodic_monitor(task_id: &str, client: &Client) -> Result<O
         Err(Failure::Refused(problem)) if problem.status < 500 => Ok(None),
         Err(failure) => Err(failure),
     }
+}
+
+/// A task whose `state` includes its hold. With a zone, it also says which calendar freezes it, and until when.
+pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) -> Task {
+    let TaskWithHold { mut task, hold, .. } = shown;
+    task.definition.state.extend(hold.map(|hold| match (hold.calendar, zone) {
+        (None, _) => ", held".to_owned(),
+        (Some(_), None) => ", frozen".to_owned(),
+        (Some(name), Some(zone)) => {
+            format!(", frozen by {name} until at least {}", short_time(&hold.until, zone))
+        }
+    }));
+    task
 }
 
 /// Tasks, a row each.

@@ -57,6 +57,9 @@ pub(crate) enum RunCommand {
         /// Repeat only the test cases that failed, in only the steps and matrix items in which they failed
         #[arg(long)]
         failed_cases: bool,
+        /// Run despite enforced calendars, and record this reason; requires the role admin
+        #[arg(long, value_name = "REASON")]
+        override_calendar: Option<String>,
         /// Wait until the run ends, and exit with 0 only if it succeeded
         #[arg(long)]
         wait: bool,
@@ -188,11 +191,14 @@ impl RunCommand {
         match self {
             Self::Show(options) => options.run(client, screen).await,
             Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
-            Self::Retry { run, from, failed_cases, wait, follow } => {
-                let body = match from {
+            Self::Retry { run, from, failed_cases, override_calendar, wait, follow } => {
+                let mut body = match from {
                     from if failed_cases => Some(json!({ "from": from, "failed_cases": true })),
                     from => from.map(|step| json!({ "from": step })),
                 };
+                if let Some(reason) = override_calendar {
+                    body.get_or_insert_default()["override_calendar"] = reason.into();
+                }
                 if wait || follow {
                     return run.retry_and_wait(body, follow, client, screen).await;
                 }

@@ -5,10 +5,10 @@ use escapement_domain::limits::CALENDARS_MAX;
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_responses::schedules::calendar::Calendar;
 use escapement_security::Permission;
-use escapement_service::schedules::calendar_input::calendar;
+use escapement_service::schedules::calendar_input::{CalendarBody, calendar};
 use serde_json::{Value, json};
 
-use super::form::Control::{Lines, Paragraph, Select, Text};
+use super::form::Control::{Flag, Lines, Paragraph, Select, Text};
 use super::form::{Field, Section};
 use super::listing::{self, Cell, Row};
 use super::{Change, Kind, Outcome, Setting, parse};
@@ -36,23 +36,28 @@ impl Setting for Calendars {
             Field::new(Lines, "days", "Days")
                 .hint("One per line: `2026-12-25`, `2026-12-24/2027-01-01`, or `12-25` for every year."),
             Field::new(Lines, "windows", "Time windows")
-                .hint("One per line: `22:00-04:00` for every day, or `Sat 22:00-Sun 04:00`."),
+                .hint("One per line: `22:00-04:00` for every day, `Sat 22:00-Sun 04:00`, or `2027-11-25T18:00/2027-11-30T06:00`."),
             Field::new(Text, "timezone", "Time zone of the calendar")
-                .hint("Such as `Europe/Berlin`. If empty, each task's own time zone applies."),
+                .hint("Such as `Europe/Berlin`. If empty, each task's own time zone applies, or UTC if it is enforced."),
+            Field::new(Flag, "enforce", "Enforce it for every start")
+                .hint("Manual starts and retries are refused. Events, timers and calls wait."),
         ];
         vec![Section::new("Calendar", general), Section::new("Times", times)]
     }
 
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
         let view = visitor.call.service.schedule_service().calendar(&visitor.caller, name).await?;
-        let calendar: Calendar = view.into();
-        Ok(json!(calendar))
+        Ok(json!(Calendar::<CalendarBody>::of(&view)))
     }
 
     async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
         let input = parse(&change.document, calendar)?;
-        visitor.call.service.schedule_service().put_calendar(&visitor.caller, change.name, input).await?;
-        Ok(None)
+        let schedules = visitor.call.service.schedule_service();
+        let (view, _) = schedules.put_calendar(&visitor.caller, change.name, input).await?;
+
+        let warnings = schedules.calendar_warnings(&visitor.caller, &view);
+        let message = visitor.zone.localize(&format!("Warning: {}.", warnings.join("; ")));
+        Ok((!warnings.is_empty()).then_some(Outcome { message, values: Vec::new() }))
     }
 
     fn consequence(visitor: &Visitor, name: &str) -> String {
@@ -79,14 +84,18 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
     let relative = |at| visitor.zone.relative(visitor.call.service.now(), at);
     listing::show(&visitor, Calendars::KIND, may_manage, found, |view| {
         let days = view.calendar.days.iter().map(ToString::to_string);
-        let windows = view.calendar.windows.iter().map(ToString::to_string);
+        let windows = view.calendar.window_texts();
         let mut times: Vec<String> = windows.chain(days).take(TIMES_LISTED_MAX).collect();
-        let more = view.calendar.days.len() + view.calendar.windows.len() - times.len();
+        let more = view.calendar.days.len() + view.calendar.window_zones().count() - times.len();
         times.extend((more > 0).then(|| format!("and {more} more")));
         let mode = if view.calendar.mode == CalendarMode::Only { "only" } else { "except" };
+        let state = visitor.call.service.schedule_service().calendar_state(&visitor.caller, &view);
+        let enforced =
+            state.map_or("no", |state| if state.is_open { "yes, open now" } else { "yes, closed now" });
         let cells = vec![
             Cell::text("Description", &*view.calendar.description).or("none"),
             Cell::text("Tasks run", format!("{mode} {}", times.join(", "))),
+            Cell::text("Enforced", enforced),
             Cell::text("Tasks using it", view.tasks.to_string()),
             Cell::time("Changed", Some(relative(view.updated_at))),
         ];

@@ -165,7 +165,10 @@ impl FormPage {
     fn respond(mut self, visitor: &Visitor, saved: Result<Option<Outcome>, Problem>) -> HttpResponse {
         match saved {
             Ok(None) => see_other(&format!("{}?saved={}", self.kind.list, self.kind.slug)),
-            Ok(Some(outcome)) => visitor.show(&OutcomePage::new(visitor, self.kind, "was created", outcome)),
+            Ok(Some(outcome)) => {
+                let predicate = if outcome.values.is_empty() { "was saved" } else { "was created" };
+                visitor.show(&OutcomePage::new(visitor, self.kind, predicate, outcome))
+            }
             Err(problem) => {
                 self.form.reject(&problem);
                 visitor.render_with_status(problem.status, &self)

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use askama::Template;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::start::Hold;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::words::Words as _;
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder, TaskSurvey};
@@ -305,6 +306,9 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
         unserved,
         marks: Marks::of(&runs),
         next: match (task.next_fire_at, &task.definition.trigger) {
+            _ if let Some(hold) = service.task_service().hold(&task) => {
+                Err(if hold == Hold::Paused { "held" } else { "frozen" })
+            }
             (Some(at), _) => Ok(visitor.zone.relative(service.now(), at)),
             _ if task.state != TaskState::Active => Err(task.state.word()),
             (None, Trigger::Timer { .. }) => Err("by timer"),

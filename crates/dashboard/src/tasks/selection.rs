@@ -1,4 +1,4 @@
-//! Runs, pauses, resumes or deletes the tasks that are selected in the list.
+//! Runs, pauses, holds, resumes or deletes the tasks that are selected in the list.
 //!
 //! Each task is its own service call, so one rejection does not stop the others.
 
@@ -28,17 +28,19 @@ type Fields = Form<Vec<(String, String)>>;
 enum Action {
     Run,
     Pause,
+    Hold,
     Resume,
     Delete,
 }
 
 impl Action {
-    const ALL: [Self; 4] = [Self::Run, Self::Pause, Self::Resume, Self::Delete];
+    const ALL: [Self; 5] = [Self::Run, Self::Pause, Self::Hold, Self::Resume, Self::Delete];
 
     fn participle(self) -> &'static str {
         match self {
             Self::Run => "started",
             Self::Pause => "paused",
+            Self::Hold => "held",
             Self::Resume => "resumed",
             Self::Delete => "deleted",
         }
@@ -97,8 +99,9 @@ pub(crate) async fn operate(visitor: Visitor, form: Fields) -> Page {
     let action = match field(&form, "then") {
         "run" => Action::Run,
         "pause" => Action::Pause,
+        "hold" => Action::Hold,
         "resume" => Action::Resume,
-        _ => return Err(invalid("then", "`then` must be run, pause or resume").into()),
+        _ => return Err(invalid("then", "`then` must be run, pause, hold or resume").into()),
     };
     apply_to_all(&visitor, Selection::read(&form)?, action).await
 }
@@ -155,6 +158,7 @@ async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Prob
     let caller = &visitor.caller;
     match action {
         Action::Pause => drop(tasks.pause_task(caller, id, PauseTerms::NONE).await?),
+        Action::Hold => drop(tasks.hold_task(caller, id, PauseTerms::NONE).await?),
         Action::Resume => drop(tasks.resume_task(caller, id).await?),
         Action::Delete => tasks.delete_task(caller, id, None).await?,
         Action::Run if !can_start(visitor, &tasks.task(caller, id).await?) => {

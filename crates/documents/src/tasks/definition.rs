@@ -105,6 +105,7 @@ request_body! {
         /// The maximum delay added to each occurrence. Default: `0s`.
         jitter: Span as String = optional(read::span(Span::ZERO..=SPAN_MAX)) or Span::ZERO,
         /// Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it.
+        /// An enforced calendar restricts every start, with any trigger.
         #[schema(max_items = 16)]
         calendars: Vec<String> = optional(names::calendars) or Vec::new(),
         /// Key-value pairs for organizing and filtering tasks.

@@ -90,12 +90,6 @@ fn is_ancestor(other: &str, target: &str) -> bool {
 pub(super) fn check_compatibility(definition: &Definition, field: &Field<'_>, errors: &mut ValidationErrors) {
     let place = |name: &str| format!("{}/{name}", field.pointer);
     let caused = matches!(definition.trigger, Trigger::Event { .. } | Trigger::After { .. });
-    if caused && !definition.calendars.is_empty() {
-        errors.add(
-            place("calendars"),
-            "calendars restrict a schedule, and this trigger has none; leave them out",
-        );
-    }
     if caused && definition.jitter != Span::ZERO {
         errors.add(
             place("jitter"),

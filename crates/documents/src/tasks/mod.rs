@@ -15,6 +15,7 @@ mod hosts;
 mod http_call;
 mod inputs;
 mod kubernetes;
+mod manual_start;
 mod minimal;
 mod names;
 mod offline;
@@ -52,6 +53,9 @@ pub use self::definition::labels;
 pub use self::enums::Kind;
 pub use self::enums::State;
 pub use self::http_call::url_error;
+pub use self::manual_start::{
+    BulkRunRequest, ManualStart, RunRequest, RunRequestExtension, bulk_run_values, run_values,
+};
 pub use self::minimal::defaults;
 pub use self::minimal::minimal_steps;
 pub use self::minimal::{lift_finally, minimal_fields};
@@ -61,10 +65,7 @@ pub use self::names::check_name;
 pub use self::names::is_worker_name;
 pub use self::names::worker_name;
 pub use self::overlap_warning::SKIPPED_STEP_WARNING;
-pub use self::parameters::{
-    BulkRunRequest, RunRequest, bulk_run_values, is_required_parameter, parameter_values, run_values,
-    typed_value,
-};
+pub use self::parameters::{is_required_parameter, parameter_values, typed_value};
 pub use self::predecessors::TaskNames;
 pub use self::predecessors::predecessor_names;
 pub use self::predecessors::written_name;
@@ -80,7 +81,7 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 pub use program_limits::memory_size;
 
 /// Response fields that are ignored when a client sends them back.
-pub(crate) const READ_ONLY: [&str; 16] = [
+pub(crate) const READ_ONLY: [&str; 18] = [
     "id",
     "tenant",
     "owner",
@@ -96,6 +97,8 @@ pub(crate) const READ_ONLY: [&str; 16] = [
     "no_loan_reason",
     "pending_timers",
     "next_timer_at",
+    "hold",
+    "pause_effect",
     "warnings",
 ];
 
@@ -219,3 +222,6 @@ pub fn changed_fields(before: &Value, after: &Value) -> Vec<String> {
     changed.dedup();
     changed
 }
+
+/// How a warning about broken callers, pending timers or queued jobs begins.
+pub const BREAKING_CHANGE: &str = "breaking change: ";

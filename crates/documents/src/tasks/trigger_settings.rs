@@ -16,7 +16,6 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
     let exact = "every timer fires at its time, or as soon as possible afterwards";
     for (name, is_set, reason) in [
         ("jitter", definition.jitter != Span::ZERO, exact),
-        ("calendars", !definition.calendars.is_empty(), exact),
         ("start_at", definition.start_at.is_some(), exact),
         ("end_at", definition.end_at.is_some(), exact),
         ("max_runs", definition.max_runs.is_some(), exact),

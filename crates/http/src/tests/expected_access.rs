@@ -56,6 +56,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Nothing, "", NoReach, "join_agent"),
     (Nothing, "", NoReach, "POST:/shard-link"),
     (AgentKey, "", NoReach, "sync_agent list_agent_inputs download_agent_input"),
+    (Bearer, "calendars.manage", LabelOfExecution, "override_calendar"),
     (Bearer, "agents.read", NoReach, "list_agents get_agent"),
     (Bearer, "agents.drain", NoReach, "drain_agent undrain_agent"),
     (Bearer, "agents.manage", NoReach, "list_join_tokens revoke_join_token revoke_agent"),
@@ -125,7 +126,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Bearer, CHANGE, AnyLabel, "delete_task_by_name"),
     (Bearer, CHANGE, LabelOfTask, "update_task roll_back_task delete_task"),
     (Bearer, OPERATE, NoReach, "cancel_run retry_run acknowledge_problem acknowledge_incident"),
-    (Bearer, OPERATE, AnyLabel, "retry_dead_letters"),
+    (Bearer, OPERATE, AnyLabel, "run_task_by_name run_task_many_by_name retry_dead_letters"),
     (
         Bearer,
         OPERATE,

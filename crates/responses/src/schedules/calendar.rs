@@ -1,7 +1,8 @@
 //! Response types for calendars.
 
+use escapement_domain::schedule::calendar as domain;
 use escapement_service::CalendarView;
-use escapement_service::schedules::calendar_input::CalendarDefinition;
+use escapement_service::schedules::calendar_input::{CalendarBody, CalendarDefinition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -13,7 +14,7 @@ pub struct Calendar<Definition = CalendarDefinition> {
     #[schema(example = "de-holidays")]
     pub name: String,
     #[serde(flatten)]
-    #[schema(value_type = CalendarDefinition)]
+    #[schema(value_type = CalendarBody)]
     pub definition: Definition,
     /// The version: starts at 1 and increases with each change.
     pub version: u32,
@@ -25,6 +26,14 @@ pub struct Calendar<Definition = CalendarDefinition> {
 
 impl From<CalendarView> for Calendar {
     fn from(view: CalendarView) -> Self {
+        Self::of(&view)
+    }
+}
+
+impl<Definition: From<domain::Calendar>> Calendar<Definition> {
+    /// The response for a calendar.
+    #[must_use]
+    pub fn of(view: &CalendarView) -> Self {
         Self {
             name: view.name.to_string(),
             definition: view.calendar.as_ref().clone().into(),

@@ -57,6 +57,7 @@ pub struct Wait {
     /// `instant`, `due`, `trigger`, `suppressed`, `paused`, `finished`, `no_worker` or `owner_disabled`; for
     /// an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`. With
     /// `hosts`, also `host_unknown`, `host_offline`, `host_drained`, `host_not_allowed` or `hosts_busy`.
+    /// Both can wait for `held` or `calendar`, and a job for `delay`, `key` or `handed_back`.
     pub reason: String,
     /// A human-readable description.
     pub detail: String,

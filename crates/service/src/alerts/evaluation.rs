@@ -174,8 +174,7 @@ impl<'a> AlertService<'a> {
                     matches!(&open.rules.requirement, Requirement::Queue(name) if **name == **queue)
                 };
                 open.tenant == tenant
-                    && matches!(open.stage, Stage::Queued)
-                    && rule.queue.as_ref().is_none_or(in_queue)
+                    && (open.stage == Stage::Queued || open.options().is_returned) && !replica.queue().is_parked(open) && rule.queue.as_ref().is_none_or(in_queue)
             };
             let open = replica.executions().values().filter(fits);
             open.map(|open| (open.task, now.since(open.queued_at))).collect()

@@ -5,6 +5,7 @@
 //! which `tasks::wait_reasons` reads from the state.
 
 mod context;
+mod holds;
 mod phases;
 mod queueing;
 #[cfg(test)]

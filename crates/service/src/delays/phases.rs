@@ -4,8 +4,10 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::change::Subject;
 use escapement_domain::event::{Event, ReleaseCause};
 use escapement_domain::execution::state::Status;
+use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::rules::Rules;
 use escapement_domain::task::state::Task;
@@ -27,6 +29,10 @@ const REPORT_DELAY_MAX: Span = Span::seconds(2);
 pub(super) enum Phase {
     /// It waits for an approval, or for this earlier execution.
     Held(Option<ExecutionId>),
+    /// The delay with which it was started has not passed.
+    Delayed,
+    /// A worker has returned it without running it.
+    HandedBack,
     Queued,
     Running(String),
     /// An attempt ran until its worker was given up.
@@ -68,13 +74,20 @@ fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
             _ => {}
         }
         let phase = match event {
+            Event::TaskScheduled { binding: Some(binding), .. } if binding.extension.delay.is_some() => {
+                Phase::Delayed
+            }
+            _ if let Some(StartEvent::DelayEnded(..) | StartEvent::Yielded(..)) = event.start_event() => {
+                Phase::Held(None)
+            }
             Event::TaskScheduled { held: true, .. } => Phase::Held(None),
             Event::TaskScheduled { .. }
             | Event::TaskReleased { .. }
             | Event::TaskRequeued { .. }
             | Event::TaskReopened { .. } => Phase::Queued,
             Event::TaskStarted { attempt, holder, .. } => ran(*attempt, holder),
-            Event::TaskRetry { .. } | Event::Agent(AgentEvent::Deferred { .. }, _) => Phase::BackOff,
+            Event::TaskRetry { .. } => Phase::BackOff,
+            Event::Agent(AgentEvent::Deferred { .. }, _) => Phase::HandedBack,
             Event::TaskCompleted { .. }
             | Event::TaskFailed { .. }
             | Event::TaskTimedOut { .. }
@@ -124,7 +137,10 @@ impl Tracer<'_> {
         let (Some(mut from), end) = (row.fired_at, row.finished_at.unwrap_or(self.now)) else {
             return Ok(Vec::new());
         };
+        let options = BindingExtension::of(row.binding.as_deref());
         let may_be_held = row.bound_host().is_some()
+            || options.key.is_some()
+            || options.delay.is_some()
             || !row.id.is_step() && rules.is_none_or(|it| it.overlap != Overlap::Allow && !it.has_timers);
         let has_waited = row.started_at.unwrap_or(end).since(from) >= DELAY_MIN;
         let is_between_attempts =

@@ -18,7 +18,7 @@ use crate::tasks::wait_reasons::{gate_name, offer};
 /// The time within which the leader notes a new wait.
 const NOTED_WITHIN: Span = Span(2_500);
 /// The events that are read to find one note.
-const EVENTS_PER_NOTE: usize = 8;
+pub(super) const EVENTS_PER_NOTE: usize = 8;
 
 fn describe(note: &WaitNote) -> (&'static str, String) {
     let requirement = &note.line.requirement;
@@ -114,7 +114,7 @@ impl Tracer<'_> {
         if !names.is_empty() {
             let verb = match period.reason {
                 "overlap" => ", last for",
-                "max_concurrent" => ":",
+                "max_concurrent" | "key" => ":",
                 _ => ", held by",
             };
             period.detail = format!("{}{verb} {}", period.detail, names.join(", "));

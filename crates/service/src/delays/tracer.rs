@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::execution::state::Occurrence;
+use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::jitter_of;
+use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{Plan, item_label};
@@ -91,13 +93,13 @@ impl<'a> Tracer<'a> {
         };
         let rules = self.rules_of(row);
         let mut periods = self.before_fire(row, rules.as_deref(), fired_at)?;
-        let due = periods.first().map_or(fired_at, |first| first.from);
+        let due = row.delayed_until().or(periods.first().map(|first| first.from)).unwrap_or(fired_at);
         periods.extend(self.after_fire(row)?);
         let mut periods = condensed(periods);
         self.add_context(row, &mut periods)?;
         let start_delay = row.started_at.map(|at| at.since(due));
         let counted_from =
-            if matches!(row.occurrence, Occurrence::After { .. }) { fired_at } else { row.scheduled_at };
+            if matches!(row.occurrence, Occurrence::After { .. }) { fired_at } else { row.due_at() };
         let is_watched = !row.id.is_step() && !matches!(row.occurrence, Occurrence::Backfill { .. });
         let deadline =
             rules.and_then(|it| it.deadline.as_ref().filter(|_| is_watched).map(|it| it.plan(counted_from)));
@@ -106,6 +108,10 @@ impl<'a> Tracer<'a> {
         let start = match start_delay {
             Some(delay) if delay < DELAY_MIN => "started on time".to_owned(),
             Some(delay) => format!("started {} after its scheduled time", delay.rough()),
+            None if end < due && row.options().delay.is_some() => match row.status.is_final() {
+                true => format!("ended as {} during its delay", row.status.name()),
+                false => format!("is delayed for another {}", due.since(end).rough()),
+            },
             None if row.status.is_final() => {
                 format!("ended as {} after {}, without an attempt", row.status.name(), end.since(due).rough())
             }
@@ -195,7 +201,10 @@ impl<'a> Tracer<'a> {
                 });
                 return self.along(rows, due, fired_at, ("predecessor", "waited for the tasks before it"));
             }
-            Occurrence::Step { .. } | Occurrence::Backfill { .. } | Occurrence::Monitor { .. } => {
+            Occurrence::Step { .. }
+            | Occurrence::Backfill { .. }
+            | Occurrence::Monitor { .. }
+            | Occurrence::Called { .. } => {
                 return Ok(Vec::new());
             }
             Occurrence::Scheduled(_) if let Some(rules) = rules => {
@@ -204,11 +213,20 @@ impl<'a> Tracer<'a> {
             _ => due,
         };
         let is_lent = row.binding.as_ref().is_some_and(|binding| binding.lent.is_some());
+        let is_timer = matches!(row.occurrence, Occurrence::Timer { .. });
         let (reason, detail) = match self.pause_ended(row, fired_at)? {
             true => ("paused", "was not fired, because its task was paused"),
             false if is_lent => ("host", "waited for its host to start it"),
+            false if is_timer => {
+                ("outage", "was not fired, because the cluster was down or behind, or a limit deferred it")
+            }
             false => ("outage", "was not fired, because the cluster was down, had no leader, or was behind"),
         };
+        if is_timer {
+            return self.with_holds(row, rules, due..fired_at, &|_, from, to| {
+                Ok(vec![Period::new(reason, detail, from, to)])
+            });
+        }
         Ok(vec![
             Period::new("jitter", "waited for its jitter", due, jitter),
             Period::new(reason, detail, jitter, fired_at),
@@ -219,16 +237,32 @@ impl<'a> Tracer<'a> {
         let (rules, mut periods) = (self.rules_of(row), Vec::new());
         let is_approval =
             rules.as_ref().is_some_and(|it| matches!(it.requirement, Requirement::Approval { .. }));
+        let waits_for_key = BindingExtension::of(row.binding.as_deref()).key.is_some()
+            && rules.as_ref().is_some_and(|it| it.overlap == Overlap::Allow);
+
+        let mut has_begun = false;
         for (from, to, phase) in self.phases(row, rules.as_deref())? {
+            has_begun =
+                matches!(phase, Phase::BackOff | Phase::Lost(_)) || has_begun && phase != Phase::Ended;
             let period = |reason, detail: &str| vec![Period::new(reason, detail, from, to)];
             periods.extend(match phase {
                 _ if is_approval => period("approval", "waited for an approval"),
                 Phase::Held(earlier) => {
-                    let period =
-                        Period::new("overlap", "waited for earlier executions of its task", from, to);
-                    vec![self.held_by(period, earlier.as_slice())?]
+                    self.with_holds(row, rules.as_deref(), from..to, &|tracer, from, to| {
+                        let period = if waits_for_key {
+                            Period::new("key", "waited for the earlier job with its key", from, to)
+                        } else {
+                            Period::new("overlap", "waited for earlier executions of its task", from, to)
+                        };
+                        Ok(vec![tracer.held_by(period, earlier.as_slice())?])
+                    })?
                 }
-                Phase::Queued => self.queueing(row, rules.as_deref(), from, to)?,
+                Phase::Queued if has_begun => self.queueing(row, rules.as_deref(), from, to)?,
+                Phase::Queued => self.with_holds(row, rules.as_deref(), from..to, &|tracer, from, to| {
+                    tracer.queueing(row, rules.as_deref(), from, to)
+                })?,
+                Phase::Delayed => period("delay", "waited for the delay with which it was started"),
+                Phase::HandedBack => period("back_off", "was handed back, and waited to be offered again"),
                 Phase::Running(_) if row.workflow.is_some() => match self.rows_of_run(row.id)? {
                     Some(mut rows) => {
                         rows.retain(

@@ -7,6 +7,7 @@ pub mod dead_letters;
 pub mod ending;
 pub mod follow;
 mod lookup;
+pub mod overrides;
 mod ping_output;
 pub(crate) mod recent;
 pub(crate) mod restricted_output;

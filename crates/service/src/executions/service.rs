@@ -13,6 +13,7 @@ use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::Rejection;
+use escapement_domain::start::Way;
 use escapement_security::Permission;
 
 use super::ExecutionService;
@@ -338,6 +339,14 @@ impl<'a> ExecutionService<'a> {
         let as_of = self.await_history(crate::Consistency::Linearizable).await?;
         let row = self.find_readable_execution(caller, id)?;
         self.may_control(caller, &row)?;
+        // Forcing a step of a workflow ignores its condition, for whatever reason it was skipped.
+        let overrides_condition =
+            is_forced && row.skip_reason().is_some_and(|reason| id.is_step() || reason.is_condition());
+        if overrides_condition && self.may_operate(caller, row.task).is_err() {
+            let reason = "a runner cannot force a skipped step: retry the run, or ask an operator".into();
+            return Err(ServiceError::Forbidden { reason });
+        }
+
         if id.is_step() {
             if !is_forced && row.skip_reason().is_some_and(SkipReason::is_condition) {
                 return Err(ServiceError::Rejected(Rejection::ConditionNotMet { since: Since }));
@@ -358,7 +367,13 @@ impl<'a> ExecutionService<'a> {
             ..reopening(&row, as_of)?
         };
         let committed = self
-            .execute(caller, Intent::OfTask(reopening.task, Request::RetryExecution(Box::new(reopening))))
+            .execute(
+                caller,
+                Intent::OfTask(
+                    reopening.task,
+                    self.with_override(Request::RetryExecution(Box::new(reopening))),
+                ),
+            )
             .await?;
         self.task_service().recorded_execution(caller, committed.index, id).await
     }
@@ -421,10 +436,9 @@ impl<'a> ExecutionService<'a> {
         if caller.may_operate_task(task.as_ref()).is_ok() {
             return Ok(());
         }
-        caller.may_start_task(task.as_ref())?;
-        let requester =
-            self.find_execution(caller, row.run()).ok().and_then(|first| first.requested_by.clone());
-        if requester.is_some_and(|requester| *requester == caller.principal.subject) {
+        caller.may_start(Way::Retry, task.as_ref())?;
+        let first = self.find_execution(caller, row.run());
+        if first.is_ok_and(|first| first.requesters().contains(&*caller.principal.subject)) {
             return Ok(());
         }
         Err(ServiceError::Forbidden {

@@ -8,37 +8,101 @@ use std::str::FromStr;
 use escapement_documents::tasks::{check_name, description};
 use escapement_domain::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use escapement_domain::schedule::calendar as domain;
-use escapement_domain::schedule::calendar::{Calendar, Days, Window};
+use escapement_domain::schedule::calendar::{Calendar, DatedWindow, Days, Window};
 use escapement_formats::json::{
     Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, shown,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use crate::released_bodies::CalendarDefinition;
+use escapement_domain::extension::CalendarExtension;
+
 /// The wire names of calendar modes.
 pub const CALENDAR_MODES: [(&str, domain::CalendarMode); 2] =
     [("exclude", domain::CalendarMode::Exclude), ("only", domain::CalendarMode::Only)];
+/// Enough for a dated window with the longest name of a zone.
+const ELEMENT_BYTES_MAX: usize = 80;
 /// Response fields that are ignored when a client sends them back.
-const READ_ONLY: [&str; 4] = ["name", "version", "updated_at", "tasks"];
+const READ_ONLY: [&str; 6] = ["name", "version", "updated_at", "tasks", "state", "warnings"];
 
 request_body! {
     /// The definition of a calendar.
     #[derive(Debug, ToSchema)]
-    pub struct CalendarDefinition("a calendar") for Calendar ignoring READ_ONLY {
+    #[schema(as = CalendarDefinition)]
+    #[non_exhaustive]
+    pub struct CalendarBody("a calendar") ignoring READ_ONLY {
         /// A human-readable description.
         #[schema(max_length = 4096)]
         description: String = optional(description) or String::new(),
         /// Whether tasks are excluded from the covered times or restricted to them. Default: `exclude`.
         mode: domain::CalendarMode as CalendarMode = optional(mode) or domain::CalendarMode::default(),
         /// The IANA time zone of the days, and of windows without their own. If null, each task's own time
-        /// zone applies.
+        /// zone applies, or UTC if the calendar is enforced.
         timezone: Option<String> = optional(timezone),
         /// Days and inclusive ranges of days. Without a year, they recur every year.
         #[schema(max_items = 5000, example = json!(["2026-12-25", "2026-12-24/2027-01-01", "12-25"]))]
         days: Vec<Days> as Vec<String> = optional(days) or Vec::new(),
-        /// Weekly or daily windows, with an exclusive end. A window may have its own time zone.
-        #[schema(max_items = 200, example = json!(["Sat 22:00-Sun 04:00 Europe/Paris", "22:00-04:00"]))]
-        windows: Vec<Window> as Vec<String> = optional(windows) or Vec::new(),
+        /// Weekly, daily or dated windows, with an exclusive end. A window may have its own time zone.
+        #[schema(max_items = 200, example = json!(["Sat 22:00-Sun 04:00 Europe/Paris", "22:00-04:00", "2027-11-25T18:00/2027-11-30T06:00"]))]
+        windows: Vec<AnyWindow> as Vec<String> = optional(windows) or Vec::new(),
+        /// Whether it applies to every start, and not only to schedules: at forbidden times, manual starts and retries
+        /// are refused, and other work waits. Default: false.
+        enforce: bool = optional(Field::boolean) or false,
+    }
+}
+
+impl From<Calendar> for CalendarBody {
+    fn from(calendar: Calendar) -> Self {
+        let Calendar { description, mode, timezone, days, windows, extension } = calendar;
+        let dated = extension.dated_windows.into_iter().map(AnyWindow::Dated);
+        let windows = windows.into_iter().map(AnyWindow::Recurring).chain(dated).collect();
+        Self { description, mode, timezone, days, windows, enforce: extension.is_enforced }
+    }
+}
+
+impl From<CalendarBody> for Calendar {
+    fn from(body: CalendarBody) -> Self {
+        let CalendarBody { description, mode, timezone, days, windows: all_windows, enforce } = body;
+        let mut extension = CalendarExtension::default();
+        extension.is_enforced = enforce;
+
+        let mut windows = Vec::new();
+        for window in all_windows {
+            match window {
+                AnyWindow::Recurring(window) => windows.push(window),
+                AnyWindow::Dated(window) => extension.dated_windows.push(window),
+            }
+        }
+        Self { description, mode, timezone, days, windows, extension }
+    }
+}
+
+/// An element of `windows`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum AnyWindow {
+    /// A weekly or daily window.
+    Recurring(Window),
+    /// A window between two dates.
+    Dated(DatedWindow),
+}
+
+impl FromStr for AnyWindow {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let begins_with_year = text.trim_start().bytes().take_while(u8::is_ascii_digit).count() == 4;
+        if begins_with_year { text.parse().map(Self::Dated) } else { text.parse().map(Self::Recurring) }
+    }
+}
+
+impl Encode<AnyWindow> for String {
+    fn encode(window: &AnyWindow) -> impl Serialize {
+        match window {
+            AnyWindow::Recurring(window) => window.to_string(),
+            AnyWindow::Dated(window) => window.to_string(),
+        }
     }
 }
 
@@ -74,7 +138,7 @@ pub fn calendar_name(name: &str) -> Result<(), ValidationError> {
 /// # Errors
 /// All validation errors, at least one.
 pub fn calendar(node: Node<'_>) -> Result<Calendar, Vec<ValidationError>> {
-    let calendar = Calendar::from(read::document(node, CalendarDefinition::read)?);
+    let calendar = Calendar::from(read::document(node, CalendarBody::read)?);
     let Err(error) = calendar.check() else { return Ok(calendar) };
     let mut errors = ValidationErrors::default();
     error.faults.into_iter().for_each(|invalid| errors.add(invalid.pointer, invalid.detail));
@@ -95,9 +159,13 @@ fn days(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Days>> {
     each(field, errors, |_| None)
 }
 
-fn windows(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Window>> {
+fn windows(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<AnyWindow>> {
     check_length(field, CALENDAR_WINDOWS_MAX, "windows", errors)?;
-    each(field, errors, |window: &Window| window.timezone.as_deref().and_then(zone_error))
+    each(field, errors, |window| {
+        let (AnyWindow::Recurring(Window { timezone, .. }) | AnyWindow::Dated(DatedWindow { timezone, .. })) =
+            window;
+        timezone.as_deref().and_then(zone_error)
+    })
 }
 
 /// Checks the length of a list before its elements are read: each misspelt zone is compared with every known
@@ -118,7 +186,11 @@ fn each<T: FromStr<Err = String>>(
 ) -> Option<Vec<T>> {
     let elements = field.elements(errors)?;
     let read = |element: Field<'_>| {
-        let found = shown(&element.string(errors)?).parse::<T>();
+        // An error quotes the text, so it is made from a short and printable copy.
+        let text = element.string(errors)?;
+        let is_plain =
+            text.len() <= ELEMENT_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        let found = if is_plain { text } else { shown(&text) }.parse::<T>();
         let found = found.and_then(|found| error(&found).map_or(Ok(found), Err));
         found.map_err(|detail| errors.add(&element.pointer, detail)).ok()
     };
@@ -130,7 +202,14 @@ fn zone_error(name: &str) -> Option<String> {
     let window = Window { weekly: false, from: 0, to: 1, timezone: Some(name.to_owned()) };
     let description = String::new();
     let mode = domain::CalendarMode::default();
-    let calendar = Calendar { description, mode, timezone: None, days: Vec::new(), windows: vec![window] };
+    let calendar = Calendar {
+        description,
+        mode,
+        timezone: None,
+        days: Vec::new(),
+        windows: vec![window],
+        extension: CalendarExtension::default(),
+    };
     calendar.check().err()?.faults.into_iter().next().map(|error| error.detail)
 }
 

@@ -1,14 +1,19 @@
 //! Operations on a tenant's calendars.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::command::Request;
+use escapement_domain::extension::CalendarExtension;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::calendars::StoredCalendar;
 use escapement_domain::response::Accepted;
 use escapement_domain::schedule::calendar::Calendar;
+use escapement_domain::start::CalendarState;
+use escapement_domain::task::rules::Timing;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
@@ -16,6 +21,9 @@ use super::ScheduleService;
 use super::calendar_input::calendar_name;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+
+/// The hosts that one warning names.
+const NAMED_HOSTS_MAX: usize = 100;
 
 /// A snapshot of a calendar.
 #[derive(Clone, Debug)]
@@ -55,6 +63,10 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<(CalendarView, bool), ServiceError> {
         caller.may(Permission::ManageCalendars)?;
         calendar_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
+        if calendar.extension != CalendarExtension::default() {
+            self.require(Capability::StartRules, "enforced calendars and dated windows").await?;
+        }
+
         let before = self.find_calendar_consistently(caller, name).await?;
         let committed = self
             .execute(caller, Intent::Shared(Request::PutCalendar { name: name.into(), calendar }))
@@ -62,6 +74,69 @@ impl<'a> ScheduleService<'a> {
         let new = before.is_none() && committed.accepted == Accepted::Calendar { version: 1 };
         let view = self.find_calendar(caller.tenant(), name).ok_or_else(|| no_such(name))?;
         Ok((view, new))
+    }
+
+    /// Whether a calendar allows work now, if it is enforced.
+    #[must_use]
+    pub fn calendar_state(self, caller: &Caller, view: &CalendarView) -> Option<CalendarState> {
+        let now = self.now();
+        let known = self
+            .deps
+            .machine
+            .read(|replica| replica.calendar_state(replica.tenant_number(caller.tenant())?, &view.name))?;
+        // This node may not have applied the leader's next plan yet.
+        Some(if known.until > now { known } else { view.calendar.state_at(now) })
+    }
+
+    /// Warnings about a calendar that was just saved.
+    #[must_use]
+    pub fn calendar_warnings(self, caller: &Caller, view: &CalendarView) -> Vec<String> {
+        let calendar = &view.calendar;
+        let mut warnings = Vec::new();
+        let needs_zone = !calendar.days.is_empty() || calendar.window_zones().any(|zone| zone.is_none());
+        if calendar.is_enforced() && calendar.timezone.is_none() && needs_zone {
+            warnings.push(
+                "without `timezone`, an enforced calendar is in UTC, whatever the time zones of its tasks"
+                    .into(),
+            );
+        }
+
+        let mut unscheduled = 0;
+        let mut borrowers = BTreeMap::new();
+        self.deps.machine.read(|replica| {
+            let tasks =
+                replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.tasks_of(it, None));
+            let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
+            for task in users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX)) {
+                unscheduled += usize::from(task.rules.timing == Timing::Unscheduled);
+                if let Some((host, loan)) =
+                    replica.loan_of(task).filter(|(_, loan)| loan.recalled_at.is_some())
+                {
+                    let is_online =
+                        replica.agents().get(&(task.tenant, host.clone())).is_some_and(|it| it.is_online);
+                    let until = borrowers.entry((is_online, host.clone())).or_insert(loan.until);
+                    *until = loan.until.max(*until);
+                }
+            }
+        });
+        if unscheduled > 0 && !calendar.is_enforced() {
+            warnings.push(format!("without `enforce: true`, it has no effect on tasks without a schedule ({unscheduled} of its tasks)"));
+        }
+
+        // A host that counts as online may have lost its connection a moment ago, so all are named, the offline ones first.
+        let mut hosts =
+            Vec::from_iter(borrowers.iter().take(NAMED_HOSTS_MAX).map(|((is_online, host), until)| {
+                format!("`{host}` ({}until {until} at the latest)", if *is_online { "" } else { "offline, " })
+            }));
+        hosts.extend(
+            (borrowers.len() > NAMED_HOSTS_MAX)
+                .then(|| format!("and {} more", borrowers.len() - NAMED_HOSTS_MAX)),
+        );
+        if !hosts.is_empty() {
+            let rule = "these hosts keep their old schedules until they return their loans, which a connected host does at once";
+            warnings.push(format!("{rule}: {}", hosts.join(", ")));
+        }
+        warnings
     }
 
     /// Returns a calendar.

@@ -10,13 +10,20 @@ use escapement_formats::json::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use crate::released_bodies::{Pause, pause_terms};
+
 /// Maximum length of a pause reason, in bytes.
-const REASON_BYTES_MAX: usize = 1_024;
+pub(crate) const REASON_BYTES_MAX: usize = 1_024;
 
 request_body! {
     /// For how long a task is paused, and why.
     #[derive(Debug, ToSchema)]
-    pub struct Pause("a pause", now: Timestamp) {
+    #[schema(as = Pause)]
+    #[non_exhaustive]
+    pub struct PauseBody("a pause", now: Timestamp) {
+        /// Whether queued and newly started executions also wait until the task is resumed. Those that have begun go on.
+        /// Default: false, which does not lift an earlier hold.
+        hold: bool = optional(Field::boolean) or false,
         /// When the task resumes automatically. If omitted, it stays paused until resumed manually.
         until: Option<Timestamp> as Option<String> =
             optional(|field, errors| future_instant(field, now, errors)),
@@ -72,19 +79,23 @@ request_body! {
     check |_, errors| check_range(from, to, now, errors)
 }
 
-/// Parses the end and reason of a pause; `now` is the time of the request.
+/// Parses the terms of a pause, and whether it is a hold; `now` is the time of the request.
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn pause_terms(node: Node<'_>, now: Timestamp) -> Result<PauseTerms, Vec<ValidationError>> {
+pub fn pause_request(node: Node<'_>, now: Timestamp) -> Result<(PauseTerms, bool), Vec<ValidationError>> {
     if node.shape() == Shape::Null {
-        return Ok(PauseTerms::NONE);
+        return Ok((PauseTerms::NONE, false));
     }
-    let body = read::document(node, |field, errors| Pause::read(field, now, errors))?;
-    Ok(PauseTerms { until: body.until, reason: body.reason.map(Into::into) })
+    let body = read::document(node, |field, errors| PauseBody::read(field, now, errors))?;
+    Ok((PauseTerms { until: body.until, reason: body.reason.map(Into::into) }, body.hold))
 }
 
-fn future_instant(field: &Field<'_>, now: Timestamp, errors: &mut ValidationErrors) -> Option<Timestamp> {
+pub(crate) fn future_instant(
+    field: &Field<'_>,
+    now: Timestamp,
+    errors: &mut ValidationErrors,
+) -> Option<Timestamp> {
     let until = field.instant(errors)?;
     if until <= now {
         errors.add(&field.pointer, format!("expected a time in the future; {until} has passed"));

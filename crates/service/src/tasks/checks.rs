@@ -16,6 +16,7 @@ use escapement_security::Permission;
 use super::TaskService;
 use super::redaction::restore;
 use super::short_form::point_into;
+use crate::access::steps::StepUse;
 use crate::access::task_rights::OwnedTask;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -88,6 +89,7 @@ impl<'a> TaskService<'a> {
         };
         self.check_references((&caller, original), &checked.definition, node, pointer, names)?;
         self.check_offline(&caller, &checked.definition, pointer)?;
+        self.start_service().record_authors(original, &mut checked.definition);
         if let Err(mut errors) = self.authorize_new(&caller, &mut checked.definition, pointer) {
             point_into(node, pointer, &mut errors);
             return Err(errors);
@@ -204,8 +206,10 @@ impl<'a> TaskService<'a> {
         let caller = &*acting.map_err(|_| invalid(ungranted_labels(caller, pointer)))?;
         self.check_references((caller, original), &checked.definition, node, pointer, names)
             .map_err(invalid)?;
+        self.keep_holds(original, task, &mut checked, pointer).map_err(invalid)?;
         let present = task.definition.open_definition()?;
         restore(&mut checked.definition.action, &present.action);
+        self.start_service().update_authors(original, &task.owner, &present, &mut checked.definition);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
             |mut errors| {
                 point_into(node, pointer, &mut errors);
@@ -218,6 +222,22 @@ impl<'a> TaskService<'a> {
                 .map_err(|faults| ServiceError::Invalid { faults })?;
         }
         Ok(checked)
+    }
+
+    /// The checks that a replacement waives for an unchanged definition. They apply to a deleted task that is restored.
+    pub(crate) fn check_restoration(
+        self,
+        caller: &Caller,
+        owner: &str,
+        definition: &Definition,
+        pointer: &str,
+    ) -> Result<(), ServiceError> {
+        let caller = caller
+            .acting_on(&[OwnedTask::written(owner, definition)], |principal| principal.may_change(owner))?;
+        let mut faults =
+            self.access_service().refused_steps(&caller, StepUse::Save, owner, definition, pointer);
+        faults.extend(self.check_offline(&caller, definition, pointer).err().unwrap_or_default());
+        if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
     }
 }
 

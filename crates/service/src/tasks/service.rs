@@ -90,6 +90,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<TaskView, ServiceError> {
         caller.may_change_task(&self.require_task(caller, id).await?)?;
         let named = TaskReferences::by(&task.definition);
+        let breakage = self.breakage(caller, id, &task.definition).await;
         let definition = Box::new(task.definition);
         let update = Intent::UpdateTask { task: id, expected_version, definition };
         self.execute(caller, update).await.map_err(|error| named.refused(error))?;
@@ -108,7 +109,9 @@ impl<'a> TaskService<'a> {
             }
             _ => {}
         }
-        self.view_with_warnings(caller, id)
+        let mut view = self.view_with_warnings(caller, id)?;
+        view.warnings.extend(breakage);
+        Ok(view)
     }
 
     /// Deletes a task; its open executions are cancelled.
@@ -152,7 +155,12 @@ impl<'a> TaskService<'a> {
             self.require(Capability::PauseTerms, "pauses with an end or a reason").await?;
         }
         self.operate(caller, id, Intent::OfTask(id, Request::PauseTask { task: id, terms })).await?;
-        self.view(caller, id)
+        self.paused_view(caller, id)
+    }
+
+    /// The view of a task that was just paused. It warns of a host that the pause has not reached.
+    pub(super) fn paused_view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
+        Ok(TaskView { warnings: Vec::from_iter(self.recall_warning(caller, id)), ..self.view(caller, id)? })
     }
 
     /// Resumes a paused task.

@@ -6,6 +6,7 @@ use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::replica::placement::{ConcurrencyLimit, WaitsFor};
 use escapement_domain::schedule::jitter_of;
+use escapement_domain::start::Hold;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::rules::{Requirement, Timing};
 use escapement_domain::task::state::{Phase, Task};
@@ -39,6 +40,13 @@ impl Wait {
 /// Lists what a task and its open executions are waiting for; `next` is its next fire time.
 pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now: Timestamp) -> Vec<Wait> {
     let mut waits = vec![of_phase(task, next, now)];
+    if let Some((name, until)) = replica.closed_calendar(task) {
+        let detail = format!("{}: manual starts are refused, and other work waits", frozen(name, until));
+        waits.insert(0, Wait::of_task("calendar", detail));
+    }
+    if replica.is_held(task) {
+        waits.insert(0, Wait::of_task("held", "held: no execution begins until the task is resumed"));
+    }
     if replica.security().is_disabled(task.tenant, &task.owner) {
         let detail = format!("its owner `{}` is disabled or revoked: no attempt starts", task.owner);
         waits.insert(0, Wait::of_task("owner_disabled", detail));
@@ -147,6 +155,7 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
     };
     let step = open.binding.as_ref().and_then(|binding| binding.step.as_deref());
     let (reason, detail) = match &open.stage {
+        _ if let Some(wait) = before_queue(open, replica) => wait,
         Stage::Held if step.is_some() && open.host().is_none() => {
             ("approval", WAITING_FOR_APPROVAL.to_owned())
         }
@@ -182,8 +191,48 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
     Wait { reason, detail: format!("execution {}{step}: {detail}", open.id), execution: Some(open.id) }
 }
 
+fn frozen(calendar: &str, until: Timestamp) -> String {
+    format!("frozen by the calendar `{calendar}` until at least {until}")
+}
+
+fn parked(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+    Some(match replica.hold_on(open)? {
+        Hold::Calendar(name, until) => ("calendar", frozen(&name, until)),
+        _ => ("held", "held until its task is resumed".into()),
+    })
+}
+
+/// The waits that the stage does not show: for a hold, a calendar, a delay or a key, and after a worker handed it back.
+fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+    let options = open.options();
+    match open.stage {
+        _ if let Some(wait) = parked(open, replica) => Some(wait),
+        Stage::RunningSteps { .. } => {
+            let callee = open.callee()?;
+            let (reason, detail) = parked(replica.execution(callee)?, replica)?;
+            Some((reason, format!("waiting for the execution that it called, {callee}, which is {detail}")))
+        }
+        Stage::Retrying { until } if options.is_returned => {
+            Some(("handed_back", format!("a worker handed it back; it is offered again at {until}")))
+        }
+        Stage::Held if let Some(delay) = options.delay => {
+            Some(("delay", format!("delayed until {}", open.queued_at.plus(delay))))
+        }
+        Stage::Held => {
+            let key = options.key.as_ref()?;
+            let task = replica.task(open.tenant, open.task)?;
+            let earlier = replica.with_key(task, key).find(|other| other.stage != Stage::Held)?;
+            Some(("key", format!("waiting for {} to end, which has the same key `{key}`", earlier.id)))
+        }
+        _ => None,
+    }
+}
+
 /// Returns why a queued execution is waiting, as a code and an explanation.
 pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, String) {
+    if let Some(wait) = parked(open, replica) {
+        return wait;
+    }
     if replica.queue().is_suspended(open.tenant) {
         return ("tenant_paused", "waiting for its imported tenant to be resumed (`tenant resume`)".into());
     }
@@ -255,6 +304,7 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
 /// Explains what an open execution is waiting for; `None` if it is running.
 pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String> {
     match open.stage {
+        _ if let Some((_, detail)) = before_queue(open, replica) => Some(detail),
         Stage::Running(_) | Stage::RunningSteps { .. } => None,
         Stage::Held if open.id.is_step() && open.host().is_none() => Some(WAITING_FOR_APPROVAL.into()),
         Stage::Held => Some("waiting for an earlier execution of its task to end".into()),

@@ -13,6 +13,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::{StepOutcome, tasks_document};
 use escapement_domain::response::Rejection;
+use escapement_domain::start::Way;
 use escapement_domain::task::rules::After;
 use escapement_domain::task::trigger::AfterCondition;
 use escapement_domain::timestamp::Timestamp;
@@ -154,7 +155,9 @@ impl<'a> WorkflowService<'a> {
                 step.ended.workflow = self.recalled_workflow(caller, row, None).await?;
             }
         }
-        let committed = self.execute(caller, Intent::Shared(Request::RetryRun(Box::new(recalled)))).await?;
+        let committed = self
+            .execute(caller, Intent::Shared(self.with_override(Request::RetryRun(Box::new(recalled)))))
+            .await?;
         let first = self.task_service().recorded_execution(caller, committed.index, id).await?;
         self.run_view(caller, first).await
     }
@@ -190,15 +193,12 @@ impl<'a> WorkflowService<'a> {
                         || self.execution_service().may_control(caller, row).is_ok()
                 }
                 None => caller
-                    .may_start_task(self.task_service().find_task(caller.tenant(), task).as_ref())
+                    .may_start(Way::Retry, self.task_service().find_task(caller.tenant(), task).as_ref())
                     .is_ok(),
             };
             if !is_allowed {
-                let is_visible = self.access_service().require_readable(caller, task).is_ok();
-                let name = self
-                    .task_name(caller.tenant(), task)
-                    .filter(|_| is_visible)
-                    .unwrap_or_else(|| task.to_string());
+                let name =
+                    self.access_service().visible_name(caller, task).unwrap_or_else(|| task.to_string());
                 let reason = format!(
                     "the run includes the task `{name}`, which you may not operate: ask an operator, or use `escapement \
                      execution cancel` or `execution retry` on the executions of your own tasks"
@@ -355,7 +355,8 @@ impl<'a> WorkflowService<'a> {
         })
     }
 
-    /// The current name of a tenant's task, unless it was deleted.
+    /// The current name of a tenant's task, unless it was deleted. It checks no scope: for a task that the caller has
+    /// not read, use `AccessService::visible_name`.
     #[must_use]
     pub fn task_name(self, tenant: &str, task: TaskId) -> Option<String> {
         Some(self.task_service().find_task(tenant, task)?.definition.header().ok()?.name.to_owned())

@@ -12,6 +12,7 @@ use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::Rejection;
+use escapement_domain::start::{REASON_BYTES_MAX, Way};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{KeptStep, Plan, RecalledWorkflow, RetryFrom};
 use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
@@ -26,17 +27,24 @@ use crate::error::ServiceError;
 use crate::executions::service::reopening;
 use crate::read_models::ExecutionRow;
 
+pub use crate::released_bodies::RunRetry;
+
 /// Bytes of a command that a retry may take. The rest is for the client's identity and idempotency key.
 const RETRY_BYTES_MAX: usize = COMMAND_BYTES_MAX - 4 * 1024;
 
 request_body! {
     /// Where a run of a workflow continues.
-    #[derive(Debug, ToSchema)]
-    pub struct RunRetry("a retry of a run") {
+    #[derive(Debug, Default, ToSchema)]
+    #[schema(as = RunRetry)]
+    #[non_exhaustive]
+    pub struct RunRetryBody("a retry of a run") {
         /// The step to repeat, with all that follow it. Without it, the run continues from what failed.
         from: Option<String> = optional(read::line(NAME_BYTES_MAX)),
         /// Whether each step and matrix item that failed repeats only its failed test cases. Default: false.
         failed_cases: Option<bool> = optional(Field::boolean),
+        /// The reason for running despite enforced calendars. It requires the role `admin`, and is recorded.
+        #[schema(max_length = 1024)]
+        override_calendar: Option<String> = optional(read::line(REASON_BYTES_MAX)),
     }
 }
 
@@ -166,7 +174,7 @@ impl<'a> WorkflowService<'a> {
             }
             Err(refusal) => return Err(refusal),
         };
-        let intent = Intent::OfTask(run.task, Request::RetryExecution(Box::new(request)));
+        let intent = Intent::OfTask(run.task, self.with_override(Request::RetryExecution(Box::new(request))));
         match (self.execute(caller, intent).await, refusal) {
             (Err(ServiceError::Rejected(Rejection::WrongStatus { .. })), Some(refusal)) => Err(refusal),
             (committed, _) => self.task_service().recorded_execution(caller, committed?.index, run.id).await,
@@ -204,7 +212,7 @@ impl<'a> WorkflowService<'a> {
         let Some(task) = self.task_service().find_task(caller.tenant(), run.task) else { return Ok(()) };
         let definition = definition.open_definition()?;
         let refused = self.access_service().refused_steps(caller, StepUse::Run, &task.owner, &definition, "");
-        let ungranted = caller.may_start_task(OwnedTask::written(&task.owner, &definition)).err();
+        let ungranted = caller.may_start(Way::Retry, OwnedTask::written(&task.owner, &definition)).err();
         let detail = refused.first().map(|error| format!("{}: {}", error.pointer, error.detail));
         let Some(detail) = detail.or(ungranted.map(|_| "your grants do not cover its labels".into())) else {
             return Ok(());

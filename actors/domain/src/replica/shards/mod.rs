@@ -259,7 +259,10 @@ impl Replica {
     }
 
     /// Rejects a name under which no command may be applied here.
-    pub(super) fn check_resident(&self, tenant: &str) -> Result<(), Rejection> {
+    ///
+    /// # Errors
+    /// [`ShardRejection::NotHere`].
+    pub fn check_resident(&self, tenant: &str) -> Result<(), Rejection> {
         let is_active = matches!(self.place(tenant), Place::Here | Place::Copying(_) | Place::Arrived(_));
         let is_copy = self.supports(Capability::Shards) && original_of(tenant).is_some();
         if is_active && !is_copy { Ok(()) } else { Err(ShardRejection::NotHere.into()) }

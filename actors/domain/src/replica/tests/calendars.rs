@@ -1,6 +1,7 @@
 //! An instant that a calendar forbids is always skipped with that reason, and never counted as missed.
 
 use super::*;
+use crate::extension::CalendarExtension;
 use crate::schedule::calendar::{Calendar, CalendarMode};
 use crate::task::definition::MisfirePolicy;
 
@@ -13,6 +14,7 @@ fn calendar(days: &[&str]) -> Calendar {
         timezone: None,
         days: days.iter().map(|days| days.parse().expect("days")).collect(),
         windows: Vec::new(),
+        extension: CalendarExtension::default(),
     }
 }
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::alert::AlertRequest;
 use crate::codec::Since;
 use crate::command::Idempotency;
+use crate::extension::CalendarExtension;
 use crate::legal_hold::{LegalHold, LegalHoldRequest};
 use crate::limits::{CREATES_PER_COMMAND_MAX, TENANT_TASKS_PER_COMMAND_MAX};
 use crate::notification::NotificationRequest;
@@ -42,7 +43,14 @@ pub(super) fn calendar() -> Calendar {
     let description = PLANTED.into();
     let mode = CalendarMode::Exclude;
     let timezone = None;
-    Calendar { description, mode, timezone, days: Vec::new(), windows: Vec::new() }
+    Calendar {
+        description,
+        mode,
+        timezone,
+        days: Vec::new(),
+        windows: Vec::new(),
+        extension: CalendarExtension::default(),
+    }
 }
 
 pub(super) fn snapshot(replica: &Replica) -> Vec<u8> {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::command::Idempotency;
+use crate::extension::CalendarExtension;
 use crate::limits::{COMMAND_WINDOW, CREATES_PER_COMMAND_MAX, WINDOW_TICK};
 use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::{Calendar, CalendarMode};
@@ -164,6 +165,7 @@ fn resources_of_a_committed_bulk_stay_until_it_is_created() {
         timezone: None,
         days: Vec::new(),
         windows: Vec::new(),
+        extension: CalendarExtension::default(),
     };
     world.client(Request::PutGate { gate: gate.clone(), capacity: 4 }).expect("put");
     world.client(Request::PutCalendar { name: "quiet".into(), calendar }).expect("put");

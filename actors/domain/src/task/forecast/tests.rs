@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::extension::CalendarExtension;
 use crate::identifier::TenantId;
 use crate::schedule::calendar::CalendarMode;
 use crate::sparse_box::SparseBox;
@@ -66,6 +67,7 @@ fn named(definition: &Definition) -> Vec<Arc<Calendar>> {
         timezone: None,
         days: Vec::new(),
         windows: vec!["Sat 00:00-Mon 00:00".parse().expect("a window")],
+        extension: CalendarExtension::default(),
     };
     definition.calendars.iter().map(|_| Arc::new(weekends.clone())).collect()
 }

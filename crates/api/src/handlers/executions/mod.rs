@@ -12,12 +12,15 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use escapement_domain::execution::state::Status as DomainStatus;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
+use escapement_formats::json::{Shape, read};
 use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;
 use escapement_responses::causes::FailureCause;
 use escapement_responses::delays::DelayExplanation;
+use escapement_responses::execution_extension::ExtendedExecution;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
 use escapement_service::executions::ending::WAIT_MAX;
+use escapement_service::executions::overrides::{CalendarOverride, ExecutionRetry};
 use escapement_service::executions::service::{LogQuery, OpenExecutionState};
 use escapement_service::limits::gate_input::{ExecutionChange, priority};
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow, OutputCursor};
@@ -25,6 +28,7 @@ use escapement_service::{Caller, Consistency};
 
 use crate::cursor::Listing;
 use crate::middleware::entry::Shared;
+use crate::middleware::revocation::Credential;
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey, Paging, ReadConsistency, WaitForEnd};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Parameters};
@@ -179,7 +183,7 @@ pub(crate) fn wait_left(call: &Call, wait: Span) -> Span {
     Span(wait.0.saturating_sub(u64::try_from(call.waited().as_millis()).unwrap_or(u64::MAX)))
 }
 
-/// A caller whose credential was revoked or has expired meanwhile gets only what it could read at first.
+/// A caller who loses their credential or a grant meanwhile gets only what it could read at first.
 pub(crate) async fn await_end(
     call: &Call,
     caller: &Caller,
@@ -190,8 +194,8 @@ pub(crate) async fn await_end(
         return row;
     }
     // A start has taken effect by now, so an error here must not make the client repeat it.
-    let ended = call.service.execution_service().await_end(caller, row.clone(), wait_left(call, wait)).await;
-    ended.ok().filter(|_| call.check_credential().is_ok()).unwrap_or(row)
+    let ended = call.service.execution_service().await_end(caller, row.clone(), wait_left(call, wait));
+    Credential::while_valid(&call.request, ended).await.and_then(Result::ok).unwrap_or(row)
 }
 
 /// Changes the priority of a queued execution.
@@ -215,9 +219,9 @@ pub(crate) async fn change(call: Call, body: Content) -> HandlerResult {
 }
 
 /// Converts an execution, adding what it is currently waiting for.
-pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> Execution {
+pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> ExtendedExecution {
     let (task_name, open) = live_details(call, caller, row);
-    Execution::of(row, caller.tenant(), task_name, open)
+    Execution::of(row, caller.tenant(), task_name, open).extended(row)
 }
 
 /// The task's name and the execution's queue state, from the replicated state.
@@ -316,9 +320,10 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 #[utoipa::path(
     post, path = "/api/executions/{id}/retry", operation_id = "retry_execution", tag = "executions",
     params(ExecutionInPath, ("force" = Option<bool>, Query, description = "Runs a step that was skipped by its condition. The audit log records who forced it"), WaitForEnd, IdempotencyKey),
+    request_body = Option<ExecutionRetry>,
     responses(
         (status = 202, description = "The execution is queued again", body = Execution),
-        (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition"),
+        (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition, or an enforced calendar forbids it"),
     )
 )]
 pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
@@ -326,15 +331,41 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let is_forced = parameters.flag("force");
     let wait = read_wait(&mut parameters);
     parameters.finish()?;
-    call.no_content(&body)?;
-    let caller = call.writer(None)?;
-    let row =
-        call.service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
+    let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
+    let retry =
+        node.map(|node| read::document(node, ExecutionRetry::read)).transpose().map_err(Problem::invalid)?;
+    let reason = retry.and_then(|it| it.override_calendar);
+    let caller = call.writer(node.filter(|_| reason.is_some()))?;
+
+    let service = call.service.overriding_calendars(&caller, reason.as_deref()).await?;
+    let row = service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
     let row = await_end(&call, &caller, row, wait).await;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))
         .json(execution_response(&call, &caller, &row)))
+}
+
+/// Lets a waiting execution, and the tasks that it calls, run despite enforced calendars. It does not lift a hold.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/override-calendar", operation_id = "override_calendar", tag = "executions",
+    params(ExecutionInPath, IdempotencyKey),
+    request_body = CalendarOverride,
+    responses(
+        (status = 200, description = "The execution", body = Execution),
+        (status = 404, description = "Not found"),
+        (status = 409, description = "The execution has begun or ended, or is a step"),
+    )
+)]
+pub(crate) async fn override_calendar(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let reason = read::document(node, CalendarOverride::read).map_err(Problem::invalid)?.reason;
+    let caller = call.writer(Some(node))?;
+
+    let row =
+        call.service.execution_service().override_calendars(&caller, call.execution()?, &reason).await?;
+    Ok(HttpResponse::Ok().json(execution_response(&call, &caller, &row)))
 }
 
 /// Counts executions.

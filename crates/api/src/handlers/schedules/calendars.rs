@@ -2,8 +2,10 @@
 
 use actix_web::HttpResponse;
 use escapement_responses::List;
+use escapement_responses::holds::CalendarWithState;
 use escapement_responses::schedules::calendar::Calendar;
-use escapement_service::schedules::calendar_input::{CalendarDefinition, calendar};
+use escapement_service::schedules::calendar_input::{CalendarBody, calendar};
+use escapement_service::{CalendarView, Caller};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
@@ -13,6 +15,10 @@ use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
 
+fn response(call: &Call, caller: &Caller, view: &CalendarView) -> CalendarWithState<Calendar<CalendarBody>> {
+    CalendarWithState::new(call.service.schedule_service().calendar_state(caller, view), Calendar::of(view))
+}
+
 /// Creates or replaces a calendar. Tasks that reference it are rescheduled immediately.
 #[utoipa::path(
     put, path = "/api/calendars/{name}", operation_id = "put_calendar", tag = "calendars",
@@ -20,7 +26,7 @@ type HandlerResult = Result<HttpResponse, Problem>;
         ("name" = String, Path, description = "The name: 1 to 128 letters, digits, `-`, `_` and `.`"),
         IdempotencyKey,
     ),
-    request_body = CalendarDefinition,
+    request_body = CalendarBody,
     responses(
         (status = 200, description = "The updated calendar", body = Calendar),
         (status = 201, description = "The new calendar", body = Calendar, headers(("Location" = String))),
@@ -36,7 +42,9 @@ pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
     let (view, new) =
         call.service.schedule_service().put_calendar(&caller, call.segment("name"), calendar).await?;
     let location = format!("/api/calendars/{}", view.name);
-    Ok(put_response(new, location).json(Calendar::from(view)))
+    let mut saved = response(&call, &caller, &view);
+    saved.warnings = call.service.schedule_service().calendar_warnings(&caller, &view);
+    Ok(put_response(new, location).json(saved))
 }
 
 /// Lists calendars by name.
@@ -52,7 +60,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     parameters.finish()?;
     let found = call.service.schedule_service().calendars(&caller, page.after(), page.limit()).await?;
     Ok(HttpResponse::Ok().json(List {
-        items: found.items.into_iter().map(Calendar::from).collect::<Vec<_>>(),
+        items: found.items.iter().map(|view| response(&call, &caller, view)).collect::<Vec<_>>(),
         next_cursor: found.next.map(|next| page.cursor(&next)),
     }))
 }
@@ -71,7 +79,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let view = call.service.schedule_service().calendar(&caller, call.segment("name")).await?;
-    Ok(HttpResponse::Ok().json(Calendar::from(view)))
+    Ok(HttpResponse::Ok().json(response(&call, &caller, &view)))
 }
 
 /// Deletes a calendar that no task references.

@@ -1,15 +1,28 @@
 //! Handlers that address tasks by name.
 
 use actix_web::HttpResponse;
-use escapement_documents::tasks::TaskDefinition;
+use escapement_documents::tasks::{BulkRunRequest, RunRequest, TaskDefinition};
+use escapement_domain::identifier::TaskId;
 use escapement_formats::json::{self, Node, Shape};
+use escapement_responses::executions::Execution;
 use escapement_responses::tasks::task::{Task, TaskPlan};
+use escapement_responses::workers::StartedExecutions;
+use escapement_service::Caller;
 use serde_json::Value;
 
 use super::{HandlerResult, expected_version, task_response};
-use crate::openapi::parameters::ReadConsistency;
+use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, WaitForEnd};
+use crate::problem::Problem;
 use crate::put_response;
 use crate::request::{Call, Content};
+
+/// The task that the path names, by its id or by its name.
+pub(crate) async fn task_of(call: &Call, caller: &Caller) -> Result<TaskId, Problem> {
+    if call.segment("name").is_empty() {
+        return call.task();
+    }
+    Ok(call.service.task_service().task_named(caller, &call.text_segment("name")).await?)
+}
 
 /// Returns a task by name.
 #[utoipa::path(
@@ -27,7 +40,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     parameters.finish()?;
     let id = call.service.task_service().task_named(&caller, &call.text_segment("name")).await?;
     let task = call.service.task_service().task(&caller, id).await?;
-    Ok(task_response(HttpResponse::Ok(), task))
+    Ok(task_response(&call, HttpResponse::Ok(), task))
 }
 
 /// Creates or replaces a task by name. The request is idempotent, and an unchanged task is left alone. `name`
@@ -62,7 +75,7 @@ pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
         }
     };
     let (is_new, task) = call.service.task_service().put_task_named(&caller, &name, expected, node).await?;
-    Ok(task_response(put_response(is_new, format!("/api/scheduled-tasks/{}", task.id)), task))
+    Ok(task_response(&call, put_response(is_new, format!("/api/scheduled-tasks/{}", task.id)), task))
 }
 
 /// Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing.
@@ -85,6 +98,38 @@ pub(crate) async fn plan(call: Call, body: Content) -> HandlerResult {
     let node = named.as_ref().map_or(Ok(node), |text| json::parse(text.as_bytes()))?;
     let plan = call.service.task_service().plan_task_named(&caller, &name, node).await?;
     Ok(HttpResponse::Ok().json(TaskPlan::from(plan)))
+}
+
+/// Runs a task by name. Its overlap policy applies.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/by-name/{name}/run", operation_id = "run_task_by_name", tag = "tasks",
+    params(("name" = String, Path, description = "The task's name; encode `/` as `%2F`"), WaitForEnd, IdempotencyKey),
+    request_body(content = Option<RunRequest>, description = "Values for the task's parameters, and options"),
+    responses(
+        (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
+        (status = 404, description = "Task not found"),
+        (status = 409, description = "Several tasks have this name, a key waits with other values, or a calendar forbids the start"),
+        (status = 422, description = "Validation failed, or the task has too many open executions"),
+    )
+)]
+pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
+    super::run(call, body).await
+}
+
+/// Starts up to 1,000 jobs of a task with `overlap: allow` by its name: all or none.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/by-name/{name}/runs", operation_id = "run_task_many_by_name", tag = "tasks",
+    params(("name" = String, Path, description = "The task's name; encode `/` as `%2F`"), IdempotencyKey),
+    request_body = BulkRunRequest,
+    responses(
+        (status = 202, description = "The executions", body = StartedExecutions),
+        (status = 404, description = "Task not found"),
+        (status = 409, description = "Several tasks have this name, a key waits with other values, or a calendar forbids the start"),
+        (status = 422, description = "Validation failed, or the task has too many open executions"),
+    )
+)]
+pub(crate) async fn run_many(call: Call, body: Content) -> HandlerResult {
+    super::run_many(call, body).await
 }
 
 /// Deletes a task by name and cancels its unfinished executions.

@@ -18,9 +18,11 @@ use escapement_domain::words::Words as _;
 use escapement_responses::List;
 use escapement_responses::audit::event::Event;
 use escapement_responses::executions::Execution;
+use escapement_responses::holds::TaskWithHold;
 use escapement_responses::schedules::explanation::{Explanation, Fires};
 use escapement_responses::tasks::task::{Task, UpcomingFire};
-use escapement_service::schedules::occurrence_input::{Pause, pause_terms};
+use escapement_responses::workers::StartedExecutions;
+use escapement_service::schedules::occurrence_input::{PauseBody, pause_request};
 use escapement_service::tasks::redaction::conceal_json;
 use escapement_service::{TaskFilter, TaskState, TaskView};
 
@@ -31,7 +33,6 @@ use crate::openapi::parameters::WaitForEnd;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
 use crate::request::{Call, Content};
-use escapement_responses::workers::StartedExecutions;
 
 /// The default number of fires that `next` returns.
 const COUNT_DEFAULT: u64 = 5;
@@ -42,10 +43,25 @@ const TASK_BYTES: usize = 1_536;
 
 pub(crate) type HandlerResult = Result<HttpResponse, Problem>;
 
-pub(crate) fn task_response(mut response: actix_web::HttpResponseBuilder, task: TaskView) -> HttpResponse {
-    response.insert_header((ETAG, format!("\"{}\"", task.version))).content_type(ContentType::json());
+fn with_hold(call: &Call, task: TaskView) -> TaskWithHold<Task> {
+    TaskWithHold::new(call.service.task_service().hold(&task), task.into())
+}
+
+pub(crate) fn task_response(
+    call: &Call,
+    response: actix_web::HttpResponseBuilder,
+    task: TaskView,
+) -> HttpResponse {
+    respond_with_task(response, &with_hold(call, task))
+}
+
+fn respond_with_task(
+    mut response: actix_web::HttpResponseBuilder,
+    shown: &TaskWithHold<Task>,
+) -> HttpResponse {
+    response.insert_header((ETAG, format!("\"{}\"", shown.task.version))).content_type(ContentType::json());
     let mut body = Vec::with_capacity(TASK_BYTES);
-    match serde_json::to_writer(&mut body, &Task::from(task)) {
+    match serde_json::to_writer(&mut body, shown) {
         Ok(()) => response.body(body),
         Err(error) => HttpResponse::from_error(JsonPayloadError::Serialize(error)),
     }
@@ -71,7 +87,7 @@ pub(crate) async fn create(call: Call, body: Content) -> HandlerResult {
     let task = call.service.task_service().create_written(&caller, node).await?;
     let mut response = HttpResponse::Created();
     response.insert_header((LOCATION, format!("/api/scheduled-tasks/{}", task.id)));
-    Ok(task_response(response, task))
+    Ok(task_response(&call, response, task))
 }
 
 /// Lists tasks in the order of their creation.
@@ -109,7 +125,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     parameters.finish()?;
     let page = call.service.task_service().tasks(&caller, &filter, after, limit).await?;
     Ok(HttpResponse::Ok().json(List {
-        items: page.items.into_iter().map(Task::from).collect::<Vec<_>>(),
+        items: page.items.into_iter().map(|task| with_hold(&call, task)).collect::<Vec<_>>(),
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
     }))
 }
@@ -146,11 +162,11 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let task = call.service.task_service().task(&caller, call.task()?).await?;
-    Ok(task_response(HttpResponse::Ok(), task))
+    Ok(task_response(&call, HttpResponse::Ok(), task))
 }
 
 /// Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is
-/// unchanged.
+/// unchanged. It does not resume a task that is held.
 #[utoipa::path(
     put, path = "/api/scheduled-tasks/{id}", operation_id = "update_task", tag = "tasks",
     params(
@@ -174,7 +190,7 @@ pub(crate) async fn update(call: Call, body: Content) -> HandlerResult {
     let expected = expected_version(&call, &caller, id).await?;
     let task = call.service.task_service().update_task(&caller, id, expected, checked).await;
     let task = task.map_err(|error| error.pointing_into(node))?;
-    Ok(task_response(HttpResponse::Ok(), task))
+    Ok(task_response(&call, HttpResponse::Ok(), task))
 }
 
 /// Deletes a task and cancels its unfinished executions.
@@ -221,10 +237,11 @@ pub(crate) async fn expected_version(
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/run", operation_id = "run_task", tag = "tasks",
     params(TaskInPath, WaitForEnd, IdempotencyKey),
-    request_body(content = Option<RunRequest>, description = "Values for the task's parameters"),
+    request_body(content = Option<RunRequest>, description = "Values for the task's parameters, and options"),
     responses(
         (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
         (status = 404, description = "Task not found"),
+        (status = 409, description = "A key waits with other values, or a calendar forbids the start"),
         (status = 422, description = "A value is missing, unknown or invalid, or the task has too many open executions"),
     )
 )]
@@ -234,13 +251,15 @@ pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
     parameters.finish()?;
     let node = call.content(&body)?;
     // No body, `null` and `{}` are the same request to an idempotency key.
-    let caller = call.writer(node.filter(|node| node.field("parameters").is_some()))?;
-    let row = call.service.task_service().run_task_with(&caller, call.task()?, node).await?;
-    let row = await_end(&call, &caller, row, wait).await;
+    let caller = call.writer(node.filter(|node| node.text().contains(':')))?;
+    let task = by_name::task_of(&call, &caller).await?;
+
+    let started = call.service.task_service().start_job(&caller, task, node).await?;
+    let row = await_end(&call, &caller, started.first, wait).await;
     let location = format!("/api/executions/{}", row.id);
-    Ok(HttpResponse::Accepted()
-        .insert_header((LOCATION, location))
-        .json(execution_response(&call, &caller, &row)))
+    let mut response = execution_response(&call, &caller, &row);
+    response.extension.joined = started.joined.first().copied();
+    Ok(HttpResponse::Accepted().insert_header((LOCATION, location)).json(response))
 }
 
 /// Starts up to 1,000 jobs of a task with `overlap: allow`: all or none.
@@ -251,6 +270,7 @@ pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
     responses(
         (status = 202, description = "The executions", body = StartedExecutions),
         (status = 404, description = "Task not found"),
+        (status = 409, description = "A key waits with other values, or a calendar forbids the start"),
         (status = 422, description = "A value is invalid, the task does not allow overlap, or it has too many open executions"),
     )
 )]
@@ -258,15 +278,19 @@ pub(crate) async fn run_many(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
-    let ids = call.service.task_service().run_task_many(&caller, call.task()?, node).await?;
-    Ok(HttpResponse::Accepted().json(StartedExecutions::of(&ids)))
+    let task = by_name::task_of(&call, &caller).await?;
+
+    let started = call.service.task_service().start_jobs(&caller, task, node).await?;
+    let mut response = StartedExecutions::of(&started.ids);
+    response.joined = started.joined;
+    Ok(HttpResponse::Accepted().json(response))
 }
 
 /// Pauses a task until it is resumed, or until the given time.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/pause", operation_id = "pause_task", tag = "tasks",
     params(TaskInPath),
-    request_body(content = Option<Pause>, description = "The end time and the reason"),
+    request_body(content = Option<PauseBody>, description = "The end time, the reason, and whether to hold its executions"),
     responses(
         (status = 200, description = "The task", body = Task),
         (status = 409, description = "The task is finished"),
@@ -276,13 +300,21 @@ pub(crate) async fn run_many(call: Call, body: Content) -> HandlerResult {
 pub(crate) async fn pause(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.content(&body)?;
-    let terms = node.map_or(Ok(PauseTerms::NONE), |node| pause_terms(node, call.service.now()));
-    let terms = terms.map_err(Problem::invalid)?;
+    let terms = node.map_or(Ok((PauseTerms::NONE, false)), |node| pause_request(node, call.service.now()));
+    let (terms, holds) = terms.map_err(Problem::invalid)?;
     let caller = call.writer(node)?;
-    Ok(task_response(
-        HttpResponse::Ok(),
-        call.service.task_service().pause_task(&caller, call.task()?, terms).await?,
-    ))
+
+    let tasks = call.service.task_service();
+    let id = call.task()?;
+    let task = if holds {
+        tasks.hold_task(&caller, id, terms).await?
+    } else {
+        tasks.pause_task(&caller, id, terms).await?
+    };
+    let effect = tasks.pause_effect(&task, usize::MAX);
+    let mut paused = with_hold(&call, task);
+    paused.pause_effect = effect;
+    Ok(respond_with_task(HttpResponse::Ok(), &paused))
 }
 
 /// Resumes a paused task. Its misfire policy handles the missed occurrences.
@@ -299,6 +331,7 @@ pub(crate) async fn resume(call: Call, body: Content) -> HandlerResult {
     call.no_content(&body)?;
     let caller = call.writer(None)?;
     Ok(task_response(
+        &call,
         HttpResponse::Ok(),
         call.service.task_service().resume_task(&caller, call.task()?).await?,
     ))

@@ -79,7 +79,7 @@ pub(crate) async fn roll_back(call: Call, body: Content) -> HandlerResult {
     let tasks = call.service.task_service();
     let checked = tasks.check_replacement(&caller, id, json::parse(text.as_bytes())?).await?;
     let expected = expected_version(&call, &caller, id).await?;
-    Ok(task_response(HttpResponse::Ok(), tasks.update_task(&caller, id, expected, checked).await?))
+    Ok(task_response(&call, HttpResponse::Ok(), tasks.update_task(&caller, id, expected, checked).await?))
 }
 
 /// One version of the task that the path names.

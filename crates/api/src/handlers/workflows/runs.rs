@@ -10,7 +10,7 @@ use escapement_responses::executions::Status;
 use escapement_responses::workflows::run::Run;
 use escapement_responses::workflows::steps::{MatrixItem, items_of};
 use escapement_service::Caller;
-use escapement_service::workflows::step_retries::RunRetry;
+use escapement_service::workflows::step_retries::RunRetryBody;
 use escapement_service::workflows::steps::WholeRun;
 
 use crate::cursor::Listing;
@@ -102,7 +102,7 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 #[utoipa::path(
     post, path = "/api/runs/{id}/retry", operation_id = "retry_run", tag = "runs",
     params(("id" = String, Path, description = "The run's id")),
-    request_body = Option<RunRetry>,
+    request_body = Option<RunRetryBody>,
     responses(
         (status = 202, description = "The run continues", body = Run),
         (status = 404, description = "Not found"),
@@ -114,11 +114,15 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
     let retry =
-        node.map(|node| read::document(node, RunRetry::read)).transpose().map_err(Problem::invalid)?;
-    let (from, failed_cases) = retry.map_or((None, false), |it| (it.from, it.failed_cases == Some(true)));
+        node.map(|node| read::document(node, RunRetryBody::read)).transpose().map_err(Problem::invalid)?;
+    let RunRetryBody { from, failed_cases, override_calendar, .. } = retry.unwrap_or_default();
+    let failed_cases = failed_cases == Some(true);
     // An empty body and `{}` are the same request for an idempotency key.
-    let caller = call.writer(node.filter(|_| from.is_some() || failed_cases))?;
-    let run = match (call.service.workflow_service(), call.run()?) {
+    let caller =
+        call.writer(node.filter(|_| from.is_some() || failed_cases || override_calendar.is_some()))?;
+
+    let service = call.service.overriding_calendars(&caller, override_calendar.as_deref()).await?;
+    let run = match (service.workflow_service(), call.run()?) {
         (workflows, id) if failed_cases => workflows.retry_failed_cases(&caller, id, from.as_deref()).await?,
         (workflows, id) => workflows.retry_whole_run(&caller, id, from.as_deref()).await?,
     };

@@ -17,7 +17,7 @@ use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::SKIPPED_STEP_WARNING;
+use escapement_documents::tasks::{BREAKING_CHANGE, SKIPPED_STEP_WARNING};
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::OpenEnum;
@@ -113,8 +113,10 @@ pub(crate) struct Plan {
 pub(crate) struct PlannedChange {
     pub(crate) manifest: Manifest,
     pub(crate) change: Change,
-    /// Whether the task is paused in the cluster and stays so, because its definition has no `state`.
+    /// Whether the task is paused in the cluster and stays so, because it is held or its definition has no `state`.
     pub(crate) keeps_pause: bool,
+    /// Warnings about what it would break if it were applied alone.
+    breaks: Vec<String>,
 }
 
 pub(crate) enum Change {
@@ -214,18 +216,21 @@ async fn apply_all(
     let writes = settings.writes().count();
     let differences = changes.len() + deleted_tasks.len() + writes + settings.deletions.len();
     let mut obstacle = None;
+    let mut breaks: Vec<String> = tasks.iter().flat_map(|step| &step.breaks).cloned().collect();
     // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
     if options.dry_run || writes > 0 {
         let tasks = changes.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
-        obstacle = apply_atomically(tasks, &changes, deleted_tasks, Stage::DryRun, client).await?;
+        obstacle =
+            apply_atomically(tasks, &changes, deleted_tasks, Stage::DryRun, &mut breaks, client).await?;
     }
     if !options.dry_run {
         settings.write(client).await?;
         let tasks = changes.iter().map(|manifest| manifest.task.clone()).collect();
         let stage = if writes > 0 { Stage::AfterSettings } else { Stage::First };
-        obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, client).await?;
+        obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, &mut breaks, client).await?;
     }
     print_changes(&plan, options.dry_run, screen)?;
+    breaks.iter().for_each(|warning| note(&format!("warning: {}", visible(warning))));
     note_kept_pauses(tasks);
     warn_of_blind_approvals(&plan);
     if options.dry_run {
@@ -323,12 +328,14 @@ enum Stage {
 }
 
 /// Applies all changes atomically, or validates them in a dry run. Returns the reason if the node cannot
-/// apply them atomically. `tasks` has the definition to send for each change.
+/// apply them atomically. `tasks` has the definition to send for each change. `breaks` is replaced by the
+/// warnings about what the changes break together.
 async fn apply_atomically(
     tasks: Vec<Value>,
     changes: &[&Manifest],
     to_prune: &[(String, String)],
     stage: Stage,
+    breaks: &mut Vec<String>,
     client: &Client,
 ) -> Result<Option<&'static str>, Failure> {
     if changes.is_empty() && to_prune.is_empty() {
@@ -342,7 +349,12 @@ async fn apply_atomically(
     }
     let request = Request::post(["api", "scheduled-tasks", "apply"]).query("dry_run", is_dry.then_some(true));
     let problem = match client.execute(&request.with_fresh_key()?.timeout(APPLY_TIMEOUT).body(body)).await {
-        Ok(_) => return Ok(None),
+        Ok(response) => {
+            *breaks =
+                serde_json::from_value(response.parse::<Value>()?["warnings"].take()).unwrap_or_default();
+            breaks.retain(|warning| warning.contains(BREAKING_CHANGE));
+            return Ok(None);
+        }
         Err(Failure::Refused(problem)) if problem.status < 500 => problem,
         Err(failure) => return Err(failure),
     };
@@ -470,12 +482,12 @@ async fn plan(
                 let drops_starts =
                     follows_new && task["trigger"]["type"] == "after" && planned.task["overlap"] == "skip";
                 planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
-                planned
-                    .warnings
-                    .iter()
-                    .filter(|warning| !settings.resolves(task, warning))
-                    .for_each(|warning| note(&format!("warning: {source}: {}", visible(warning))));
-                let keeps_pause = task["state"].is_null() && planned.task["state"] == "paused";
+                let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
+                let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
+                for warning in planned.warnings.iter().filter(|warning| !settings.resolves(task, warning)) {
+                    note(&format!("warning: {source}: {}", visible(warning)));
+                }
+                let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
                 let change = match planned.change {
                     OpenEnum::Known(task::Change::Create) => Change::Create,
                     OpenEnum::Known(task::Change::None) if !follows_new => Change::None,
@@ -486,7 +498,7 @@ async fn plan(
                     }
                     _ => Change::Replace(differences(known.client, name, &planned.task).await?),
                 };
-                steps.push(PlannedChange { manifest, change, keeps_pause });
+                steps.push(PlannedChange { manifest, change, keeps_pause, breaks });
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {
                 is_forbidden |= problem.status == 403;

@@ -95,13 +95,17 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
 
 /// Names the tasks that stay paused although their files do not say so.
 pub(crate) fn note_kept_pauses(tasks: &[PlannedChange]) {
-    let paused = tasks.iter().filter(|step| step.keeps_pause);
-    let names: Vec<&str> = paused.map(|step| &*step.manifest.name).collect();
-    if !names.is_empty() {
-        note(&visible(&format!(
-            "note: a paused task stays paused unless its file has `state: active`: {}",
-            names.join(", ")
-        )));
+    for (says_active, rule) in [
+        (false, "a paused task stays paused unless its file has `state: active`"),
+        (true, "a held task stays held until `task resume`, despite `state: active`"),
+    ] {
+        let paused = tasks
+            .iter()
+            .filter(|step| step.keeps_pause && (step.manifest.task["state"] == "active") == says_active);
+        let names: Vec<&str> = paused.map(|step| &*step.manifest.name).collect();
+        if !names.is_empty() {
+            note(&visible(&format!("note: {rule}: {}", names.join(", "))));
+        }
     }
 }
 

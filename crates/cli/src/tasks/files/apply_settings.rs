@@ -185,7 +185,11 @@ impl SettingsPlan {
         };
         let mut task = task.clone();
         if let Some(Value::Array(names)) = task.get_mut("calendars") {
-            names.retain(|name| !name.as_str().is_some_and(|name| is_pending(SettingKind::Calendar, name)));
+            // Removing a calendar that exists could need an administrator.
+            let created = self.steps.iter().filter(|(it, change)| {
+                it.id.kind == SettingKind::Calendar && matches!(change, SettingChange::Create)
+            });
+            names.retain(|name| created.clone().all(|(it, _)| *name != it.id.name));
         }
         let remove_pools = |owner: &mut Value| {
             if let Some(Value::Object(shares)) = owner.get_mut("resources") {
@@ -203,13 +207,14 @@ impl SettingsPlan {
         task
     }
 
-    /// Whether a warning about a task concerns a notification that is about to be created.
+    /// Whether a warning about a task concerns a notification or a calendar that is about to be written.
     pub(crate) fn resolves(&self, task: &Value, warning: &str) -> bool {
-        let pointer =
-            warning.split_once(':').map(|(pointer, _)| pointer).filter(|at| at.starts_with("/notify/"));
-        let name = pointer.and_then(|pointer| task.pointer(pointer)?.as_str());
-        name.is_some_and(|name| {
-            self.writes().any(|setting| setting.id == SettingId::new(SettingKind::Notification, name))
+        let Some((pointer, _)) = warning.split_once(':') else { return false };
+        let name = task.pointer(pointer).and_then(Value::as_str);
+        self.writes().filter(|setting| name == Some(&*setting.id.name)).any(|setting| match setting.id.kind {
+            SettingKind::Notification => pointer.starts_with("/notify/"),
+            SettingKind::Calendar => pointer.starts_with("/calendars/") && setting.body["enforce"] == true,
+            _ => false,
         })
     }
 

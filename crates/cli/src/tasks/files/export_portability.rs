@@ -161,6 +161,7 @@ pub(crate) fn caveats(stored: &Value) -> impl Iterator<Item = &'static str> {
     let is_counting = !stored["max_runs"].is_null() && stored["state"] != "finished";
     [
         (is_spread, "`H` depends on the task's id, so it selects other times in another cluster"),
+        (stored["hold"]["reason"] == "held", "a hold is exported as a plain pause"),
         (is_counting, "`max_runs` counts from zero in another cluster"),
         (
             !stored["paused_until"].is_null(),

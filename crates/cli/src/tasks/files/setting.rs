@@ -18,7 +18,7 @@ use escapement_service::changes::{alert_json, notification_json};
 use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
 use escapement_service::notifications::input::{notification, notification_name};
-use escapement_service::schedules::calendar_input::{CalendarDefinition, calendar, calendar_name};
+use escapement_service::schedules::calendar_input::{CalendarBody, calendar, calendar_name};
 use serde_json::{Map, Value, json};
 
 use super::setting_credentials::hide_queries;
@@ -190,6 +190,11 @@ impl Setting {
         fields.retain(|name, value| {
             !(STATE_FIELDS.contains(&name.as_str()) || name == "tasks" && value.is_number())
         });
+        if self.id.kind == SettingKind::Calendar {
+            fields.remove("state");
+            // An older node does not return it.
+            fields.entry("enforce").or_insert(false.into());
+        }
         if let Some(Value::Array(events)) = fields.get_mut("events") {
             events.sort_by_key(ToString::to_string);
         }
@@ -205,7 +210,7 @@ impl Setting {
         let defaults = match self.id.kind {
             // A calendar without days and windows is not valid.
             SettingKind::Calendar => {
-                json!({ "description": "", "mode": "exclude", "days": [], "windows": [] })
+                json!({ "description": "", "mode": "exclude", "days": [], "windows": [], "enforce": false })
             }
             kind => normalize(kind, &smallest.into()).unwrap_or_default(),
         };
@@ -231,7 +236,7 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
     let node = json::parse(text.as_bytes())
         .map_err(|error| vec![ValidationError { pointer: String::new(), detail: error.to_string() }])?;
     Ok(match kind {
-        SettingKind::Calendar => json!(CalendarDefinition::from(calendar(node)?)),
+        SettingKind::Calendar => json!(CalendarBody::from(calendar(node)?)),
         SettingKind::Pool => json!({ "capacity": gate_input::capacity(node, "capacity", "a pool")? }),
         SettingKind::Limit => {
             json!(json::read::document(node, gate_input::LimitCapacity::read)?)

@@ -5,9 +5,13 @@
 
 mod bad_calls;
 mod bad_input;
+mod breakage;
+mod calls;
 mod chains;
 mod changes;
 mod filters;
+mod holds;
+mod job_options;
 mod leases;
 mod limits;
 mod misfires;
@@ -16,10 +20,12 @@ mod occurrences;
 mod overlap;
 mod rights;
 mod schedules;
+mod scopes;
 mod tasks;
 mod tenants;
 mod timers;
 mod triggers;
+mod undo;
 mod workflows;
 
 use std::rc::Rc;

@@ -1,0 +1,140 @@
+//! Holds and enforced calendars of tasks: setting and showing them, and the checks of a definition against them.
+
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_documents::tasks::{RequestedState, ValidatedTask};
+use escapement_domain::capability::Capability;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::replica::Replica;
+use escapement_domain::start::{Hold, StartRequest};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::state::{PauseTerms, Task};
+use escapement_formats::json::ValidationError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::TaskService;
+use super::view::TaskView;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+/// What a pause does to the open executions of its task.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct PauseEffect {
+    /// How many wait until the task is resumed.
+    pub held: usize,
+    /// How many still run: under a hold those that have begun, and otherwise all.
+    pub continuing: usize,
+}
+
+impl PauseEffect {
+    /// As a sentence; `None` for a plain pause of a task without open executions.
+    #[must_use]
+    pub fn sentence(self, is_held: bool) -> Option<String> {
+        let jobs = |count| if count == 1 { "1 job".to_owned() } else { format!("{count} jobs") };
+        if is_held {
+            return Some(format!(
+                "holding {}; {} already started and will still run",
+                jobs(self.held),
+                self.continuing
+            ));
+        }
+        (self.continuing > 0).then(|| format!("{} will still run", jobs(self.continuing)))
+    }
+}
+
+/// What keeps the executions of a task from beginning.
+fn hold_of(task: &Task, replica: &Replica) -> Option<Hold> {
+    let frozen = || replica.closed_calendar(task).map(|(name, until)| Hold::Calendar(name.clone(), until));
+    replica.is_held(task).then_some(Hold::Paused).or_else(frozen)
+}
+
+impl<'a> TaskService<'a> {
+    /// Pauses a task, and keeps its executions from beginning until it is resumed.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn hold_task(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        terms: PauseTerms,
+    ) -> Result<TaskView, ServiceError> {
+        self.require(Capability::StartRules, "holds").await?;
+        self.operate(caller, id, Intent::OfTask(id, StartRequest::Hold(id, terms).into())).await?;
+        self.paused_view(caller, id)
+    }
+
+    /// What keeps the executions of a task from beginning.
+    #[must_use]
+    pub fn hold(self, view: &TaskView) -> Option<Hold> {
+        // A page of tasks should not take the lock for each.
+        if view.paused.is_none() && view.definition.calendars.is_empty() {
+            return None;
+        }
+        self.deps
+            .machine
+            .read(|replica| hold_of(replica.task(replica.tenant_number(&view.tenant)?, view.id)?, replica))
+    }
+
+    /// The effect of a task's pause; `None` if it has none, or if more than `visits_max` executions would have to be read.
+    #[must_use]
+    pub fn pause_effect(self, view: &TaskView, visits_max: usize) -> Option<PauseEffect> {
+        view.paused?;
+        self.deps.machine.read(|replica| {
+            let task = replica.task(replica.tenant_number(&view.tenant)?, view.id)?;
+            let count = replica.open_count(task);
+            if !replica.is_held(task) {
+                return Some(PauseEffect { held: 0, continuing: count });
+            }
+
+            let open = replica.open_executions_of(task).filter_map(|id| replica.execution(*id));
+            let continuing = (count <= visits_max).then(|| open.filter(|open| open.has_begun()).count())?;
+            Some(PauseEffect { held: count - continuing, continuing })
+        })
+    }
+
+    /// Keeps a replacement from lifting a hold, and from dropping a closed calendar that the caller may not override.
+    pub(super) fn keep_holds(
+        self,
+        caller: &Caller,
+        task: &Task,
+        replacement: &mut ValidatedTask,
+        pointer: &str,
+    ) -> Result<(), Vec<ValidationError>> {
+        self.deps.machine.read(|replica| {
+            replacement.state.take_if(|state| *state == RequestedState::Active && replica.is_held(task));
+
+            let is_kept = |name: &str| replacement.definition.calendars.iter().any(|kept| kept == name);
+            let is_closed = |name: &Arc<str>| {
+                replica.calendar_state(task.tenant, name).is_some_and(|state| !state.is_open)
+            };
+            match task.rules.calendars.iter().find(|name| !is_kept(name) && is_closed(name)) {
+                Some(name) if caller.may_override_calendars().is_err() => Err(vec![ValidationError {
+                    pointer: format!("{pointer}/calendars"),
+                    detail: format!("only an administrator can remove `{name}` while it forbids this task"),
+                }]),
+                _ => Ok(()),
+            }
+        })
+    }
+
+    /// Names the calendars that have no effect on a task.
+    pub(crate) fn calendar_warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
+        if definition.calendars.is_empty() || Rules::of(definition).timing != Timing::Unscheduled {
+            return Vec::new();
+        }
+        let warning = |(place, name): (usize, &String)| {
+            let view = self.schedule_service().find_calendar(caller.tenant(), name)?;
+            (!view.calendar.is_enforced()).then(|| {
+                format!("/calendars/{place}: `{name}` has no effect on a task without a schedule; give the calendar `enforce: true`")
+            })
+        };
+        definition.calendars.iter().enumerate().filter_map(warning).collect()
+    }
+}
