@@ -320,3 +320,25 @@ fn what_a_task_of_the_same_name_has_run_is_not_suppressed() {
     });
     assert!(!undone.body.contains(&ran), "{}", undone.body);
 }
+
+#[test]
+fn apply_warns_of_a_broken_caller_unless_it_corrects_it_too() {
+    let development = Development::start();
+    let api = development.api();
+    let label = |parameters: &str| {
+        format!(
+            "tasks:\n- {{name: label, trigger: {{type: manual}}, parameters: {{{parameters}}}, action: {{type: queue, queue: q}}}}\n"
+        )
+    };
+    let parcel = |values: &str| {
+        format!(
+            "- {{name: parcel, trigger: {{type: manual}}, steps: {{stick: {{call: {{task: label, parameters: {{{values}}}}}}}}}}}\n"
+        )
+    };
+    apply(&api, &(label("colour: {type: string}") + &parcel("colour: green")), &[], 0);
+
+    assert!(!apply(&api, &(label("") + &parcel("")), &[], 0).contains("breaking change"));
+    let undone = cli(&api, &["undo", &last_change(&api), "--only", "task/label"], 0);
+    assert_has(&undone, &["breaking change", "`parcel`"]);
+    assert_has(&apply(&api, &label("size: {type: integer}"), &[], 0), &["breaking change", "`parcel`"]);
+}

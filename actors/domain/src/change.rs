@@ -3,11 +3,13 @@
 //! A change records the earlier value before the new one. It can therefore be undone even if the event that had set the
 //! earlier value has been pruned.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::alert::AlertEvent;
+use crate::codec::Since;
 use crate::event::{Event, PauseCause, PlacementEvent};
 use crate::grant::Grant;
 use crate::hook::{Hook, HookCredentials, HookEvent};
@@ -20,7 +22,7 @@ use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::Calendar;
 use crate::security::SecurityEvent;
 use crate::task::sealed::Sealed;
-use crate::task::state::Stream;
+use crate::task::state::{Override, PauseTerms, Stream};
 use crate::test_history::TestHistoryHead;
 use crate::timestamp::Timestamp;
 
@@ -83,6 +85,9 @@ pub struct SavedTask {
     pub timers: u64,
     /// What continues if it is restored.
     pub lineage: Lineage,
+    /// The executions that its deletion has cancelled. Older formats do not record it.
+    #[serde(with = "Since::<24>")]
+    pub cancelled: Option<u64>,
 }
 
 /// What a restored task takes over from the deleted one.
@@ -105,6 +110,15 @@ pub struct Lineage {
     pub tests: Option<Box<TestHistoryHead>>,
     /// The generation and the digests of its ping keys.
     pub ping_keys: Option<(u32, Vec<KeyDigest>)>,
+    /// The terms of its pause.
+    #[serde(with = "Since::<24>")]
+    pub pause: PauseTerms,
+    /// Whether its pause is a hold.
+    #[serde(with = "Since::<24>")]
+    pub is_held: bool,
+    /// Its skipped and moved occurrences. Older formats do not record them.
+    #[serde(with = "Since::<24>")]
+    pub overrides: Option<BTreeMap<Timestamp, Override>>,
 }
 
 /// An event about a change.
@@ -136,6 +150,7 @@ impl Subject {
                 definition: definition.clone(),
                 is_paused,
                 timers: 0,
+                cancelled: None,
                 lineage,
             })))
         };

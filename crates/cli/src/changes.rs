@@ -154,6 +154,11 @@ impl ChangesCommand {
     }
 }
 
+fn print_remarks(undo: &Undo) {
+    undo.warnings.iter().for_each(|text| note(&format!("warning: {}", visible(text))));
+    undo.notes.iter().for_each(|text| note(&format!("note: {}", visible(text))));
+}
+
 impl UndoCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let id = self.change.to_string();
@@ -167,7 +172,7 @@ impl UndoCommand {
             screen.formatted(&differences(&planned.parts))?;
         }
         if planned.parts.iter().any(|part| part.is_overtaken) && !self.force {
-            planned.notes.iter().for_each(|text| note(&format!("note: {}", visible(text))));
+            print_remarks(&planned);
             let failure = Failure::stopped(format!(
                 "nothing was undone: parts of change {id} have changed again since"
             ));
@@ -180,7 +185,11 @@ impl UndoCommand {
         }
         screen.response(&response, |undo: &Undo, zone| self.outcome(undo, zone))?;
         let undo: Undo = response.parse()?;
-        undo.notes.iter().for_each(|text| note(&format!("note: {}", visible(text))));
+        print_remarks(&undo);
+        if undo.is_backfill_incomplete {
+            return Err(Failure::stopped(format!("change {id} is undone, but its backfill is incomplete"))
+                .advise("see the notes above"));
+        }
         if undo.suppressed.iter().any(|it| !it.is_backfilled || it.has_more) {
             note(&format!("`escapement undo {id} --backfill` runs the suppressed occurrences that are left"));
         }

@@ -50,6 +50,8 @@ struct FormPage {
     understood: Option<String>,
     preview: Result<FormPreview, String>,
     warnings: Vec<String>,
+    /// What saving would break.
+    breakage: Vec<String>,
     /// The differences from the saved task, if the draft is valid.
     changes: Option<Vec<Difference>>,
     is_reviewed: bool,
@@ -164,7 +166,7 @@ impl<'a> Editor<'a> {
         let original = self.original_document();
         for id in original["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             if let Ok(task) = id.parse()
-                && let Some(name) = service.workflow_service().task_name(self.visitor.caller.tenant(), task)
+                && let Some(name) = service.access_service().visible_name(&self.visitor.caller, task)
                 && !task_names.values().any(|known| *known == name)
             {
                 task_names.insert(id.into(), name);
@@ -259,6 +261,11 @@ impl<'a> Editor<'a> {
             .then(|| format!("Another task is named `{name}`. Saving does not replace it."))
     }
 
+    async fn breakage(&self, checked: Option<&ValidatedTask>) -> Vec<String> {
+        let Some((id, checked)) = self.id().zip(checked) else { return Vec::new() };
+        self.visitor.call.service.task_service().breakage(&self.visitor.caller, id, &checked.definition).await
+    }
+
     async fn show(self, draft: Draft, mut errors: Vec<ValidationError>) -> Page {
         let visitor = self.visitor;
         let checked = self.check(&draft).await.ok();
@@ -284,6 +291,7 @@ impl<'a> Editor<'a> {
             understood: draft.understood.as_ref().map(|text| visitor.zone.localize(text)),
             preview: self.preview(&draft).await.map_err(first),
             warnings,
+            breakage: self.breakage(checked.as_ref()).await,
             changes: checked.and_then(|checked| self.changes(&draft, &checked)),
             is_reviewed: self.hidden.contains_key("reviewed"),
             hidden: self.hidden,
@@ -309,7 +317,10 @@ impl<'a> Editor<'a> {
             Ok(checked) if button != "preview" => checked,
             other => return self.show(draft, other.err().unwrap_or_default()).await,
         };
-        if self.task.is_some() && draft.yaml.is_some() && reviewed != Some(digest(&draft)) {
+        if self.task.is_some()
+            && reviewed != Some(digest(&draft))
+            && (draft.yaml.is_some() || !self.breakage(Some(&checked)).await.is_empty())
+        {
             self.hidden.insert("reviewed".into(), digest(&draft));
             return self.show(draft, Vec::new()).await;
         }

@@ -60,6 +60,12 @@ pub struct Undo {
     pub notes: Vec<String>,
     /// The occurrences that did not run because of the change, and have not run since.
     pub suppressed: Vec<SuppressedOccurrences>,
+    /// The callers, pending timers and queued jobs that the undo breaks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Whether a requested backfill was refused, or lacks occurrences that may not have run. The notes say why.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_backfill_incomplete: bool,
 }
 
 /// The suppressed occurrences of one task.
@@ -135,6 +141,12 @@ impl Undo {
             has_more: it.has_more,
             is_backfilled: it.is_backfilled,
         });
-        Self { parts: parts.collect(), notes: undone.notes, suppressed: suppressed.collect() }
+        Self {
+            parts: parts.collect(),
+            notes: undone.notes,
+            suppressed: suppressed.collect(),
+            warnings: undone.warnings,
+            is_backfill_incomplete: undone.is_backfill_incomplete,
+        }
     }
 }

@@ -1,7 +1,10 @@
 //! Backfills: past instants that run in order, with limited concurrency. The remaining instants are in the
 //! state, and the end of one run, with all steps of its chain, starts the next.
+//!
+//! A catch-up is a backfill of occurrences that have never run. Only the log knows which those are, so the proposer reads it.
+//! Invariant: a catch-up is accepted only if its proposer has read the start of every backfill of its task.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +14,8 @@ use super::accounts::RUN_BYTES;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
 use super::evolve::not_handled;
+use super::shards::Transfer;
+use super::timers::TaskKey;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
@@ -18,9 +23,10 @@ use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_PER_TASK_MAX};
+use crate::planted::Defect;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::task::decide as task_rules;
+use crate::start::{StartEvent, Way};
 use crate::timestamp::Timestamp;
 
 /// One backfill that has not ended.
@@ -57,7 +63,46 @@ impl Backfill {
     }
 }
 
+/// The state of catch-ups, beyond that of their backfills.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CatchUps {
+    /// The backfills that are catch-ups.
+    running: BTreeSet<(TenantId, CommandId)>,
+    /// The sequence at which each task last started a backfill or was restored.
+    fences: BTreeMap<TaskKey, u64>,
+}
+
+impl CatchUps {
+    pub(super) fn mark(&mut self, tenant: TenantId, backfill: CommandId) {
+        self.running.insert((tenant, backfill));
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        self.running.extend(transfer.members(&source.running));
+        self.fences.extend(transfer.entries(&source.fences));
+    }
+
+    fn way_of(&self, tenant: TenantId, backfill: CommandId) -> Way {
+        if self.running.contains(&(tenant, backfill)) { Way::CatchUp } else { Way::Backfill }
+    }
+}
+
 impl Replica {
+    /// Invalidates the catch-ups of a task that were planned before a record.
+    pub(super) fn fence_catch_ups(&mut self, task: TaskId, record: &Record) {
+        if self.has_start_rules() {
+            self.catch_ups.fences.insert((record.header.tenant, task), record.header.sequence);
+        }
+    }
+
+    /// Forgets the backfills of a deleted task. Its restoration sets a new fence.
+    pub(super) fn forget_backfills(&mut self, tenant: TenantId, task: TaskId) {
+        for id in Vec::from_iter(self.backfills_of(task).map(|(id, _)| id)) {
+            self.remove_backfill(id);
+        }
+        self.catch_ups.fences.remove(&(tenant, task));
+    }
+
     pub(super) fn insert_backfill(&mut self, id: CommandId, backfill: Backfill) {
         self.remove_backfill(id);
         self.accounts.backfills.add(backfill.tenant, backfill.bytes());
@@ -67,6 +112,7 @@ impl Replica {
     fn remove_backfill(&mut self, id: CommandId) {
         if let Some(backfill) = self.backfills.remove(&id) {
             self.accounts.backfills.remove(backfill.tenant, backfill.bytes());
+            self.catch_ups.running.remove(&(backfill.tenant, id));
         }
     }
 
@@ -91,8 +137,15 @@ impl Replica {
             self.supports(Capability::RunOrigins)
                 && backfill.open < allowed
                 && self.open_runs_of(**id) < allowed
+                && !self.is_deferred(**id, backfill)
         };
         self.backfills.iter().filter(is_ready).map(|(id, _)| *id)
+    }
+
+    fn is_deferred(&self, id: CommandId, backfill: &Backfill) -> bool {
+        let task =
+            self.tasks.get(backfill.slot).filter(|_| self.has_start_rules() && !backfill.left.is_empty());
+        task.is_some_and(|task| self.deferral(task, self.catch_ups.way_of(backfill.tenant, id)).is_some())
     }
 
     pub(super) fn evolve_backfill(&mut self, record: &Record) {
@@ -114,6 +167,7 @@ impl Replica {
                         .then(|| record.header.actor.clone()),
                 };
                 self.insert_backfill(*backfill, started);
+                self.fence_catch_ups(*task, record);
             }
             Event::BackfillEnded { backfill, .. } => self.remove_backfill(*backfill),
             other => not_handled(other),
@@ -141,8 +195,23 @@ impl Replica {
 }
 
 impl ApplyContext<'_> {
+    pub(super) fn catch_up(
+        &mut self,
+        task: TaskId,
+        instants: &[Timestamp],
+        concurrency: u32,
+        as_of: u64,
+    ) -> Result<Accepted, Rejection> {
+        let fence = self.replica.catch_ups.fences.get(&(self.tenant, task));
+        if fence.is_some_and(|fence| *fence > as_of) && !Defect::RepeatedCatchUp.is_planted() {
+            return Err(Rejection::Overtaken { since: Since });
+        }
+        self.backfill(Way::CatchUp, task, instants, concurrency)
+    }
+
     pub(super) fn backfill(
         &mut self,
+        way: Way,
         task: TaskId,
         instants: &[Timestamp],
         concurrency: u32,
@@ -154,8 +223,7 @@ impl ApplyContext<'_> {
             BACKFILL_CONCURRENCY_MAX as usize,
         )?;
         let slot = self.own_task(task)?.slot;
-        self.require_enabled_owner(task)?;
-        self.check_open_quota(self.tenant)?;
+        self.check_start(self.own_task(task)?, Way::Retry, 1)?;
         let backfill = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let running = self.replica.backfills_of(task).count();
         check_limit("backfills of one task at a time", running + 1, BACKFILLS_PER_TASK_MAX)?;
@@ -169,6 +237,9 @@ impl ApplyContext<'_> {
         }
         let instants = instants.to_vec();
         self.record(self.tenant, Event::BackfillStarted { slot, task, backfill, instants, concurrency });
+        if way == Way::CatchUp {
+            self.record(self.tenant, StartEvent::CatchUp(task, backfill).into());
+        }
         self.continue_backfill(backfill);
         Ok(Accepted::Backfill { backfill, total })
     }
@@ -196,9 +267,7 @@ impl ApplyContext<'_> {
             .filter_map(|open| execution_rules::stop(open, CancelCause::Requested))
             .collect();
         self.record(self.tenant, Event::BackfillEnded { task, backfill, left_out });
-        for event in stopped {
-            self.record(self.tenant, event);
-        }
+        self.record_decision(self.tenant, stopped);
         for run in self.replica.chains.runs_of_backfill(backfill).collect::<Vec<_>>() {
             // This cannot fail, because the run is in the state.
             let _ = self.cancel_run(run);
@@ -224,15 +293,18 @@ impl ApplyContext<'_> {
             let tenant = backfill.tenant;
             let task = backfill.task;
             let open = self.replica.open_runs_of(id);
-            let event = match backfill.left.front() {
+            let events = match backfill.left.front() {
                 Some(instant) if open < backfill.concurrency => {
                     let Some(current) = self.replica.tasks.get(backfill.slot) else { return };
-                    task_rules::backfill(current, id, *instant)
+                    self.decide_backfilled(current, self.replica.catch_ups.way_of(tenant, id), id, *instant)
                 }
-                None if open == 0 => Event::BackfillEnded { task, backfill: id, left_out: 0 },
+                None if open == 0 => vec![Event::BackfillEnded { task, backfill: id, left_out: 0 }],
                 Some(_) | None => return,
             };
-            self.metered(Work::Backfills, |step| step.record(tenant, event));
+            if events.is_empty() {
+                return;
+            }
+            self.metered(Work::Backfills, |step| step.record_decision(tenant, events));
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a restored task continues the versions, the run numbers and the event stream of the deleted one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Replica;
 use super::apply::ApplyContext;
@@ -10,10 +10,12 @@ use crate::capability::Capability;
 use crate::change::{ChangeEvent, Lineage, Saved, SavedTask, Subject};
 use crate::codec::Since;
 use crate::command::NewTask;
-use crate::event::Event;
+use crate::event::{Event, PauseCause};
 use crate::identifier::{TaskId, TenantId};
+use crate::record::Record;
 use crate::response::Rejection;
-use crate::task::state::Task;
+use crate::start::StartEvent;
+use crate::task::state::{Override, PauseTerms, Task};
 
 impl Replica {
     /// The current value of a task or setting.
@@ -42,7 +44,7 @@ impl Replica {
     }
 
     fn saved_task(&self, task: &Task) -> SavedTask {
-        let lineage = Lineage {
+        let mut lineage = Lineage {
             owner: task.owner.clone(),
             created_at: task.created_at,
             version: task.version,
@@ -51,13 +53,29 @@ impl Replica {
             stream: task.stream,
             tests: task.activity.tests.clone(),
             ping_keys: self.monitors.keys().of_task(task.tenant, task.id).cloned(),
+            ..Lineage::default()
         };
+        if self.has_start_rules() {
+            lineage.pause.clone_from(&task.activity.pause);
+            lineage.is_held = self.is_held(task);
+            lineage.overrides = Some(BTreeMap::clone(&task.activity.overrides));
+        }
+
         let timers = self.pending_timers(task.tenant, task.id).map_or(0, |pending| pending.count() as u64);
-        SavedTask { definition: task.definition.clone(), is_paused: task.paused.is_some(), timers, lineage }
+        SavedTask {
+            definition: task.definition.clone(),
+            is_paused: task.paused.is_some(),
+            timers,
+            lineage,
+            cancelled: None,
+        }
     }
 
-    pub(super) fn evolve_change(&mut self, tenant: TenantId, event: &ChangeEvent) {
+    pub(super) fn evolve_change(&mut self, record: &Record, event: &ChangeEvent) {
         let ChangeEvent::Restored(id, lineage) = event else { return };
+        let tenant = record.header.tenant;
+        self.fence_catch_ups(*id, record);
+
         let Some(task) = self.index.get(tenant, *id).and_then(|slot| self.tasks.get_mut(slot)) else {
             return;
         };
@@ -66,6 +84,12 @@ impl Replica {
             activity.last_number = lineage.last_number;
             activity.tests.clone_from(&lineage.tests);
         });
+        // An occurrence that was skipped, or has run early, must not run at its own time.
+        for (at, change) in lineage.overrides.iter().flatten() {
+            if *at > task.settled && !matches!(change, Override::Move { done: false, .. }) {
+                task.change_overrides(|overrides| overrides.insert(*at, *change));
+            }
+        }
         if let Some((generation, digests)) = &lineage.ping_keys {
             self.monitors.restore_keys(tenant, *id, *generation, digests);
         }
@@ -79,10 +103,21 @@ impl ApplyContext<'_> {
             && self.replica.supports(Capability::ChangeHistory)
             && !matches!(event, Event::TaskCreated { .. })
             && let Some((subject, _)) = Subject::set_by(event)
-            && let Some(before) = self.replica.saved(tenant, &subject)
+            && let Some(mut before) = self.replica.saved(tenant, &subject)
         {
+            if let (Event::TaskDeleted { task, .. }, Saved::Task(saved)) = (event, &mut before) {
+                saved.cancelled = self.cancelled_with(tenant, *task);
+            }
             self.record(tenant, Event::Change(Box::new(ChangeEvent::Replaced(subject, before)), Since));
         }
+    }
+
+    /// The executions that the deletion of a task has just cancelled, and those that it has yet to stop.
+    fn cancelled_with(&self, tenant: TenantId, id: TaskId) -> Option<u64> {
+        let task = self.replica.task(tenant, id).filter(|_| self.replica.has_start_rules())?;
+        let stops = self.recorded().iter().rev().take_while(|record| record.event.task() == Some(id));
+        let ended = stops.filter(|record| matches!(record.event, Event::TaskCancelled { .. })).count();
+        Some((ended + self.replica.open_count(task)) as u64)
     }
 
     /// Rejects the restoration of tasks whose executions are still being stopped. Those would count as the new task's.
@@ -107,6 +142,14 @@ impl ApplyContext<'_> {
         let (rules, definition) = (new.rules.clone(), new.definition.clone());
         let (slot, version) = (self.own_task(task)?.slot, lineage.version.saturating_add(1));
         self.record(tenant, Event::TaskUpdated { slot, task, version, rules, definition, next: new.next });
+
+        if new.paused && lineage.pause != PauseTerms::NONE {
+            let terms = lineage.pause.clone();
+            self.record(tenant, Event::TaskPaused { slot, task, cause: PauseCause::Requested, terms });
+        }
+        if new.paused && lineage.is_held {
+            self.record(tenant, StartEvent::Held(task).into());
+        }
         Ok(task)
     }
 }

@@ -117,7 +117,8 @@ impl Replica {
     }
 
     /// When a tenant was last restored or imported.
-    pub(super) fn restored_at(&self, tenant: TenantId) -> Option<Timestamp> {
+    #[must_use]
+    pub fn restored_at(&self, tenant: TenantId) -> Option<Timestamp> {
         self.restores.last(tenant).map(|restore| restore.at)
     }
 

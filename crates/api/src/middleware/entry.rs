@@ -18,6 +18,7 @@ use actix_web::{Error, HttpMessage as _};
 use escapement_boxed::boxed;
 use escapement_security::Principal;
 use escapement_service::Service;
+use escapement_service::changes::UNDO_PREFIX;
 use escapement_telemetry::{CorrelationId, HttpLabels, Metrics, RequestSpan, Spans, StatusClass};
 
 use super::authentication::Admission;
@@ -88,8 +89,8 @@ pub async fn handle_request(
     let began = shared.service.clock().monotonic();
     let header = |name: HeaderName| request.headers().get(name).and_then(|value| value.to_str().ok());
     let traceparent = header(TRACEPARENT);
-    let correlation =
-        CorrelationId::of_request(traceparent, header(CORRELATION_ID), shared.service.entropy());
+    let chosen = header(CORRELATION_ID).filter(|id| !id.trim_start().starts_with(UNDO_PREFIX));
+    let correlation = CorrelationId::of_request(traceparent, chosen, shared.service.entropy());
     let traced = RequestSpan::begin(
         &shared.spans,
         traceparent,

@@ -24,6 +24,7 @@ use escapement_domain::timestamp::Timestamp;
 use super::loans::Loans;
 use super::period::{Calendars, Period};
 use super::{FireReason, Range, Settled};
+use escapement_domain::task::state::Override;
 
 /// The recorded outcome of one occurrence.
 #[derive(Clone, Debug)]
@@ -194,6 +195,15 @@ impl TaskTimeline {
         (self.created_at, self.runs, self.deleted_at) = (lineage.created_at, lineage.runs, None);
         self.settled = self.settled.max(at);
         self.overrides.retain(|instant, _| *instant <= at);
+        for (instant, change) in lineage.overrides.iter().flatten().filter(|(instant, _)| **instant > at) {
+            match *change {
+                Override::Skip => self.overrides.insert(*instant, ManualOverride::Skip),
+                Override::Move { to, done: true } => {
+                    self.overrides.insert(*instant, ManualOverride::Move { to, ran: true })
+                }
+                Override::Move { .. } => None,
+            };
+        }
     }
 
     /// The number of items held for the range.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::alert::AlertEvent;
-use escapement_domain::change::{ChangeEvent, GROUP_PREFIX, Saved, Subject};
+use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::{Event, PlacementEvent};
 use escapement_domain::hook::HookEvent;
-use escapement_domain::identifier::TenantId;
+use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::notification::NotificationEvent;
 use escapement_domain::record::Record;
 use escapement_domain::security::SecurityEvent;
@@ -59,7 +59,7 @@ pub struct ChangePart {
     /// Set if it has paused or resumed the task.
     pub(super) pause: Option<bool>,
     /// The sequence of its last event.
-    last: u64,
+    pub(super) last: u64,
 }
 
 /// A page of changes, newest first.
@@ -72,9 +72,8 @@ pub struct ChangePage {
     pub next: Option<u64>,
 }
 
-pub(super) fn undo_prefix() -> String {
-    format!("{GROUP_PREFIX}undo-")
-}
+/// How the correlation id of an undo begins. It labels the change, so the API accepts no such id from a client.
+pub const UNDO_PREFIX: &str = "change-undo-";
 
 fn creates(event: &Event) -> bool {
     matches!(
@@ -129,6 +128,10 @@ impl ChangePart {
 }
 
 impl Change {
+    pub(super) fn part(&self, subject: &Subject) -> Option<&ChangePart> {
+        self.parts.binary_search_by(|part| part.subject.cmp(subject)).ok().map(|at| &self.parts[at])
+    }
+
     fn of(records: &[Record]) -> Option<Self> {
         let mut parts = BTreeMap::new();
         for (subject, record) in
@@ -145,7 +148,7 @@ impl Change {
             _ => &first.header.actor,
         };
         let undone =
-            first.header.correlation_id.strip_prefix(&undo_prefix()).and_then(|rest| rest.split('-').next());
+            first.header.correlation_id.strip_prefix(UNDO_PREFIX).and_then(|rest| rest.split('-').next());
         let (id, at, undoes) =
             (first.header.sequence, first.header.at, undone.and_then(|id| id.parse().ok()));
         Some(Self { id, at, by: by.clone(), undoes, parts: parts.into_values().collect() })
@@ -338,6 +341,21 @@ impl<'a> ChangeService<'a> {
             rest = page.rest;
         }
         Ok(())
+    }
+
+    /// The record of the hold that a task was under just before a sequence.
+    pub(super) fn hold_before(
+        self,
+        tenant: TenantId,
+        task: TaskId,
+        before: u64,
+    ) -> Result<Option<Record>, ServiceError> {
+        let mut found = None;
+        self.each_marked(tenant, &Mark::Hold(Subject::Task(task)), 0..before, true, &mut |record| {
+            found = Some(record).filter(|record| record.event.start_event().is_some());
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(found)
     }
 
     /// The latest event of a change of a subject that passes a test, before a sequence.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
+use escapement_actors::intent::{Draft, Intent, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::parts;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{TaskNames, definition_json};
@@ -14,9 +14,10 @@ use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::CHANGES_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
+use escapement_domain::start::StartRequest;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::Rules;
-use escapement_domain::task::state::{Stream, Task};
+use escapement_domain::task::state::{PauseTerms, Stream, Task};
 use escapement_formats::json;
 use escapement_security::CustomRoles;
 
@@ -28,6 +29,7 @@ use crate::error::ServiceError;
 use crate::tasks::apply_order::ordered;
 
 impl<'a> ChangeService<'a> {
+    /// Returns warnings about what that breaks.
     #[boxed('a)]
     pub(super) async fn revert(
         self,
@@ -36,10 +38,11 @@ impl<'a> ChangeService<'a> {
         reversals: &[Reversal],
         is_dry: bool,
         roles: &CustomRoles,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<Vec<String>, ServiceError> {
         let (tasks, settings): (Vec<_>, Vec<_>) =
             reversals.iter().partition(|it| matches!(it.part.subject, Subject::Task(_)));
         let changes = self.task_changes(caller, tenant, &tasks).await?;
+        let warnings = self.task_service().breakage_of_changes(caller, &changes).await;
         let written: Vec<_> =
             settings.iter().filter_map(|it| Some((&it.part.subject, it.part.before.as_ref()?))).collect();
         for (subject, saved) in written.iter().filter(|_| !is_dry) {
@@ -60,10 +63,16 @@ impl<'a> ChangeService<'a> {
             .await?;
             left = &left[count..];
         }
+        for reversal in tasks.iter().filter(|it| it.restores_hold && !is_dry) {
+            if let Subject::Task(task) = reversal.part.subject {
+                let hold = Intent::OfTask(task, StartRequest::Hold(task, PauseTerms::NONE).into());
+                self.task_service().operate(caller, task, hold).await?;
+            }
+        }
         for reversal in settings.iter().rev().filter(|it| it.part.before.is_none() && !is_dry) {
             self.delete_setting(caller, &reversal.part.subject).await?;
         }
-        Ok(())
+        Ok(warnings)
     }
 
     async fn change_tasks(
@@ -158,12 +167,12 @@ impl<'a> ChangeService<'a> {
             .filter_map(|it| if let Subject::Task(id) = it.part.subject { Some((id, it)) } else { None });
         let restored = with_ids.clone().filter(|(_, it)| it.current.is_none());
         let names: TaskNames = restored.map(|(id, it)| (self.name_of(caller, &it.part), vec![id])).collect();
-        let leaving =
-            with_ids.clone().filter(|(_, it)| it.current.is_some()).map(|(id, _)| id).collect::<Vec<_>>();
+        // A simultaneous undo may have restored one of them already.
+        let reverted = Vec::from_iter(with_ids.clone().map(|(id, _)| id));
         let taken: BTreeMap<_, _> =
             self.task_service().tasks_named(caller, names.keys().cloned().collect()).await;
         if let Some((name, _)) =
-            taken.iter().find(|(_, tasks)| tasks.iter().any(|task| !leaving.contains(task)))
+            taken.iter().find(|(_, tasks)| tasks.iter().any(|task| !reverted.contains(task)))
         {
             return Err(refusal(format!(
                 "nothing was undone: another task is now named `{name}`; rename or delete it first"
@@ -198,7 +207,8 @@ impl<'a> ChangeService<'a> {
         let wanted = if part.only_pauses() { current } else { part.before.as_ref().and_then(Saved::task) };
         let (task, lineage) = match (current, wanted) {
             (None, Some(deleted)) => {
-                let lineage = self.last_lineage(tenant, id)?;
+                let mut lineage = self.last_lineage(tenant, id)?;
+                lineage.is_held |= deleted.lineage.is_held;
                 (stand_in((tenant, id), deleted, &lineage)?, Some(lineage))
             }
             _ => (self.task_service().require_task(caller, id).await?, None),
@@ -210,9 +220,12 @@ impl<'a> ChangeService<'a> {
         let node = json::parse(text.as_bytes()).map_err(|error| ServiceError::internal(error.to_string()))?;
         let definition: Definition =
             self.task_service().check_replacement_among(caller, &task, node, place, names).await?.definition;
+        if lineage.is_some() {
+            self.task_service().check_restoration(caller, &task.owner, &definition, place)?;
+        }
         Ok(match lineage {
             Some(lineage) => TaskChangeRequest::Restore(
-                Box::new(Draft { task: id, definition, paused: wanted.is_paused }),
+                Box::new(Draft { task: id, definition, paused: wanted.is_paused || lineage.is_held }),
                 Box::new(lineage),
                 Since,
             ),

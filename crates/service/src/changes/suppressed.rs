@@ -1,32 +1,32 @@
 //! The occurrences that a change has kept from running: those that the earlier schedule has and the later one lacks.
 //!
-//! Invariant: an occurrence that has an execution, or waits in a backfill, is not among them. Running them twice is
-//! therefore harmless.
+//! Invariant: an occurrence is among them only if the log shows that it has not run, will not run, and was not left out on purpose.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::change::{Saved, SavedTask, Subject};
-use escapement_domain::command::{Idempotency, Request};
+use escapement_domain::capability::Capability;
+use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
 use escapement_domain::monitor::grace_of;
 use escapement_domain::replica::Replica;
 use escapement_domain::schedule::calendar::Calendar;
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::Rules;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 
-use super::history::undo_prefix;
-use super::{Change, ChangePart, ChangeService};
-use crate::caller::{Caller, fingerprint};
+use super::outcomes::{EVENTS_MAX, Outcomes, Present, Unknown};
+use super::sequel::{STAND_INS_MAX, Sequel};
+use super::{Change, ChangeService};
+use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::{ExecutionQuery, Mark};
+use crate::read_models::Mark;
 
 /// The occurrences of one task that are examined.
 const EXAMINED_MAX: usize = 1_000_000;
@@ -45,33 +45,56 @@ pub struct SuppressedOccurrences {
     pub has_more: bool,
     /// Whether a backfill of them has started.
     pub is_backfilled: bool,
+    /// See [`Outcomes::fence`].
+    pub(super) fence: u64,
 }
 
-/// A task whose schedule a change may have altered, as the state has it now.
-struct Affected {
-    id: TaskId,
-    current: Option<Saved>,
-    /// When it, or one of its calendars, last changed.
-    changed_at: Timestamp,
-    /// The instants that wait in its backfills.
-    pending: BTreeSet<Timestamp>,
-}
-
-/// What has happened since a change.
+/// The result of a search.
 #[derive(Default)]
-struct Sequel {
-    /// When each of its parts was first undone.
-    undone_at: BTreeMap<Subject, Timestamp>,
-    /// The tasks that were created, by name. One may have stood in for a deleted task.
-    created: BTreeMap<String, Vec<TaskId>>,
+pub(super) struct Findings {
+    pub(super) suppressed: Vec<SuppressedOccurrences>,
+    pub(super) notes: Vec<String>,
+    /// Whether occurrences are left out because it is unknown if they have run.
+    pub(super) has_unknown: bool,
+    /// The sequence through which the log was read; `None` in a format without catch-ups.
+    pub(super) as_of: Option<u64>,
 }
 
 type Calendars = BTreeMap<Arc<str>, Arc<Calendar>>;
 
-fn affected_tasks(replica: &Replica, tenant: TenantId, change: &Change) -> Vec<Affected> {
-    let (mut tasks, mut calendars) = (BTreeSet::new(), BTreeSet::new());
-    for part in &change.parts {
-        match &part.subject {
+/// A search, with what it has read from the state at one moment.
+struct Search {
+    tenant: TenantId,
+    change: Arc<Change>,
+    sequel: Sequel,
+    /// Before and after the change.
+    calendars: [Calendars; 2],
+    present: BTreeMap<TaskId, Present>,
+    restored_at: Option<Timestamp>,
+    now: Timestamp,
+    is_reverted: bool,
+    events_left: usize,
+    findings: Findings,
+}
+
+/// A task whose schedule a change may have altered.
+struct Affected {
+    id: TaskId,
+    created_at: Timestamp,
+    /// Its definition before the change.
+    definition: Sealed,
+}
+
+fn affected_tasks(
+    replica: &Replica,
+    tenant: TenantId,
+    change: &Change,
+    subjects: &[Subject],
+) -> Vec<Affected> {
+    let mut tasks = BTreeSet::new();
+    let mut calendars = BTreeSet::new();
+    for subject in subjects {
+        match subject {
             Subject::Task(task) => _ = tasks.insert(*task),
             Subject::Calendar(name) => _ = calendars.insert(name),
             _ => {}
@@ -83,217 +106,259 @@ fn affected_tasks(replica: &Replica, tenant: TenantId, change: &Change) -> Vec<A
             .filter(|task| task.rules.calendars.iter().any(|name| calendars.contains(name)));
         tasks.extend(users.map(|task| task.id));
     }
-    let affected = |id| {
-        let task = replica.task(tenant, id);
-        let names =
-            task.iter().flat_map(|task| &task.rules.calendars).filter(|name| calendars.contains(name));
-        let times = names.filter_map(|name| Some(replica.calendars().get(tenant, name)?.updated_at));
-        Affected {
-            id,
-            current: replica.saved(tenant, &Subject::Task(id)),
-            changed_at: times.chain(task.map(|task| task.updated_at)).max().unwrap_or(Timestamp::MIN),
-            pending: replica
-                .backfills_of(id)
-                .flat_map(|(_, backfill)| backfill.left.iter().copied())
-                .collect(),
+
+    let affected = |id| match change.part(&Subject::Task(id)) {
+        Some(part) if part.pause == Some(false) => None,
+        Some(part) if !part.only_pauses() => {
+            let before = part.before.as_ref()?.task()?;
+            Some(Affected {
+                id,
+                created_at: before.lineage.created_at,
+                definition: before.definition.clone(),
+            })
         }
+        _ => replica.task(tenant, id).map(|it| Affected {
+            id,
+            created_at: it.created_at,
+            definition: it.definition.clone(),
+        }),
     };
-    tasks.into_iter().map(affected).collect()
+    tasks.into_iter().filter_map(affected).collect()
 }
 
-/// The name and the timetable of a task that fires.
-fn timetable(
-    id: TaskId,
-    task: &SavedTask,
-    created_at: Timestamp,
-    calendars: &Calendars,
-) -> Option<(String, Timetable)> {
-    let definition = task.definition.open_definition().ok()?;
-    let rules = Rules::of(&definition);
+/// The timetable of a task that fires.
+fn timetable(task: &Affected, definition: &Definition, calendars: &Calendars) -> Option<Timetable> {
+    let rules = Rules::of(definition);
     // A monitor's job runs elsewhere, and a task with `max_runs` has its missing runs later.
     if grace_of(&rules).is_some() || rules.max_runs.is_some() {
         return None;
     }
     let named = rules.calendars.iter().filter_map(|name| calendars.get(name).cloned()).collect();
-    Some((definition.name.clone(), Timetable::compile(&definition, id, created_at, named).ok()?))
+    Timetable::compile(definition, task.id, task.created_at, named).ok()
 }
 
-/// The instants that the task had before the change and not after it, in a range.
-fn lacking(
-    task: &Affected,
-    part: Option<&ChangePart>,
-    calendars: &[Calendars; 2],
-    (from, to): (Timestamp, Timestamp),
-) -> Option<(String, Vec<Timestamp>)> {
-    let pause = part.and_then(|part| part.pause);
-    let [before, after] = match part.filter(|part| !part.only_pauses()) {
-        Some(part) => [&part.before, &part.after],
-        None => [&task.current; 2],
+/// The instants next to which a stand-in with the same trigger has an occurrence of its own, up to `end`.
+fn shifted_instants(instants: &[Timestamp], stand_in: &Outcomes, end: Timestamp) -> BTreeSet<Timestamp> {
+    let between = stand_in.settled.range(..=end).filter_map(|at| instants.binary_search(at).err());
+    between
+        .flat_map(|next| &instants[next.saturating_sub(1)..instants.len().min(next + 1)])
+        .copied()
+        .collect()
+}
+
+impl Search {
+    /// Until when the change has applied to a task.
+    fn end(&self, task: TaskId, rules: &Rules) -> Timestamp {
+        let subjects = rules.calendars.iter().cloned().map(Subject::Calendar).chain([Subject::Task(task)]);
+        let changed = subjects.filter(|subject| self.change.part(subject).is_some());
+        changed
+            .map(|it| self.sequel.reverted_at.get(&it).copied().unwrap_or(self.now))
+            .max()
+            .unwrap_or(self.change.at)
     }
-    .map(|saved| saved.as_ref().and_then(Saved::task));
-    let before = before.filter(|before| !pause.map_or(before.is_paused, |is_paused| !is_paused))?;
-    let created_at = before.lineage.created_at;
-    let (name, earlier) = timetable(task.id, before, created_at, &calendars[0])?;
-    let later = after
-        .filter(|_| pause != Some(true))
-        .and_then(|after| timetable(task.id, after, created_at, &calendars[1]));
-    let mut kept = later.iter().flat_map(|(_, later)| later.allowed(from, to)).peekable();
-    let instants = earlier.allowed(from.max(created_at), to).take(EXAMINED_MAX).filter(|instant| {
-        while kept.next_if(|other| other < instant).is_some() {}
-        kept.peek() != Some(instant) && !task.pending.contains(instant)
-    });
-    Some((name, instants.collect()))
+
+    /// The instants that a task had before the change and not after it.
+    fn lacking(&self, task: &Affected, before: &Definition, end: Timestamp) -> Vec<Timestamp> {
+        let Some(earlier) = timetable(task, before, &self.calendars[0]) else { return Vec::new() };
+        let after = match self.change.part(&Subject::Task(task.id)) {
+            Some(part) if part.pause == Some(true) => None,
+            Some(part) => part.after.as_ref().and_then(Saved::task).map(|it| &it.definition),
+            None => Some(&task.definition),
+        };
+        let later = after.and_then(|it| timetable(task, &it.open_definition().ok()?, &self.calendars[1]));
+
+        let from = self.change.at.max(task.created_at).plus(Span(1));
+        let mut kept = later.iter().flat_map(|later| later.allowed(from, end)).peekable();
+        let instants = earlier.allowed(from, end).take(EXAMINED_MAX).filter(|instant| {
+            while kept.next_if(|other| other < instant).is_some() {}
+            kept.peek() != Some(instant)
+        });
+        instants.collect()
+    }
+
+    fn outcomes(
+        &mut self,
+        service: ChangeService<'_>,
+        task: TaskId,
+    ) -> Result<Result<Outcomes, Unknown>, ServiceError> {
+        service.outcomes(self.tenant, &self.change, task, &self.present[&task], &mut self.events_left)
+    }
+
+    /// Leaves out the instants up to a time, and says why.
+    fn drop_unknown(&mut self, name: &str, instants: &mut Vec<Timestamp>, until: Timestamp, reason: Unknown) {
+        let count = instants.partition_point(|instant| *instant <= until);
+        if count > 0 {
+            let [first, last] = [instants[0], instants[count - 1]];
+            self.findings.notes.push(format!(
+                "cannot tell whether task `{name}` has run from {first} to {last}, so none of that is started: {reason}. \
+                 `escapement task backfill` runs a range regardless"
+            ));
+            self.findings.has_unknown = true;
+            instants.drain(..count);
+        }
+    }
+
+    fn examine(&mut self, service: ChangeService<'_>, task: &Affected) -> Result<(), ServiceError> {
+        let before = task.definition.open_definition()?;
+        let name = &before.name;
+        let rules = Rules::of(&before);
+        let end = self.end(task.id, &rules);
+        let lacking = self.lacking(task, &before, end);
+        if lacking.is_empty() {
+            return Ok(());
+        }
+
+        let mut instants = lacking.clone();
+        let own = self.outcomes(service, task.id)?.unwrap_or_else(|reason| {
+            self.drop_unknown(name, &mut instants, end, reason);
+            Outcomes::default()
+        });
+        let action = self.change.part(&Subject::Task(task.id)).map(|part| part.action);
+        let resumed_at = own.resumed_at.filter(|_| action == Some("paused"));
+        // Reverting a task settles what is due.
+        let unsettled_from = self.present[&task.id].unsettled_from.filter(|_| self.is_reverted);
+        instants.retain(|at| {
+            !own.covers(*at)
+                && resumed_at.is_none_or(|it| *at <= it)
+                && unsettled_from.is_none_or(|it| *at < it)
+        });
+
+        let stand_ins = self.sequel.stand_ins.remove(&task.id).unwrap_or_default();
+        if stand_ins.len() > STAND_INS_MAX {
+            self.drop_unknown(name, &mut instants, end, "too many similar tasks may have replaced it");
+        }
+        for (id, stand_in) in stand_ins {
+            if instants.is_empty() {
+                break;
+            }
+            let other = self.outcomes(service, id)?.unwrap_or_else(|reason| {
+                self.drop_unknown(name, &mut instants, end, reason);
+                Outcomes::default()
+            });
+            let shifted = shifted_instants(&lacking, &other, end);
+            // A stand-in that remains is about to run what is due.
+            let due_from = self.present[&id].unsettled_from.filter(|_| !self.present[&id].is_paused);
+            let is_taken = |at: &mut Timestamp| {
+                other.covers(*at)
+                    || stand_in.has_same_trigger && shifted.contains(at)
+                    || due_from.is_some_and(|it| *at >= it)
+            };
+            if let count @ 1.. = instants.extract_if(.., is_taken).count() {
+                self.findings.notes.push(format!("task `{name}` leaves out the occurrences for which task `{}` seems to have replaced it: {count}", stand_in.name));
+            }
+        }
+
+        if let Some(restored_at) = self.restored_at {
+            self.drop_unknown(name, &mut instants, restored_at, "the log was restored from an earlier copy");
+        }
+        if let Some(offline) = rules.offline.filter(|_| action == Some("deleted")) {
+            let until = Replica::loan_horizon(offline, self.change.at);
+            self.drop_unknown(name, &mut instants, until, "its host could run it without the cluster");
+        }
+
+        let has_more = instants.len() > BACKFILL_INSTANTS_MAX;
+        instants.truncate(BACKFILL_INSTANTS_MAX);
+        instants.shrink_to_fit();
+        if !instants.is_empty() {
+            self.findings.suppressed.push(SuppressedOccurrences {
+                task: task.id,
+                name: before.name,
+                instants,
+                has_more,
+                is_backfilled: false,
+                fence: own.fence,
+            });
+        }
+        Ok(())
+    }
+}
+
+/// The tenant's calendars before and after a change.
+fn calendars_around(replica: &Replica, tenant: TenantId, change: &Change) -> [Calendars; 2] {
+    let current: Calendars =
+        replica.calendars().of(tenant).map(|(name, it)| (name.clone(), it.calendar.clone())).collect();
+    let mut calendars = [current.clone(), current];
+    for part in &change.parts {
+        for (calendars, saved) in calendars.iter_mut().zip([&part.before, &part.after]) {
+            if let (Subject::Calendar(name), Some(Saved::Calendar(calendar))) = (&part.subject, saved) {
+                calendars.insert(name.clone(), calendar.clone());
+            }
+        }
+    }
+    calendars
 }
 
 impl<'a> ChangeService<'a> {
-    /// They end now, or if the change `is_reverted`, when that happened.
+    /// The occurrences that a change has suppressed in these tasks, and in the users of these calendars.
     #[boxed('a)]
     pub(super) async fn suppressed_by(
         self,
         caller: &Caller,
         tenant: TenantId,
-        change: Change,
+        change: &Arc<Change>,
+        subjects: &[Subject],
         is_reverted: bool,
-    ) -> Result<Vec<SuppressedOccurrences>, ServiceError> {
-        let (tasks, calendars) = self.deps.machine.read(|replica| {
-            let calendars =
-                replica.calendars().of(tenant).map(|(name, it)| (name.clone(), it.calendar.clone()));
-            (affected_tasks(replica, tenant, &change), calendars.collect::<Calendars>())
-        });
-        // An instant that has left its backfill by now has a row after this.
+    ) -> Result<Findings, ServiceError> {
+        let mut tasks = self.deps.machine.read(|replica| affected_tasks(replica, tenant, change, subjects));
+        if tasks.is_empty() {
+            return Ok(Findings::default());
+        }
+
         self.await_applied_history().await?;
-        let now = self.now();
-        let find = move |service: &crate::Service| {
-            let mut calendars = [calendars.clone(), calendars];
-            for part in &change.parts {
-                for (calendars, saved) in calendars.iter_mut().zip([&part.before, &part.after]) {
-                    if let (Subject::Calendar(name), Some(Saved::Calendar(calendar))) = (&part.subject, saved)
-                    {
-                        calendars.insert(name.clone(), calendar.clone());
-                    }
-                }
-            }
-            let mut found = Vec::new();
-            let sequel = service.change_service().sequel_of(tenant, change.id)?;
-            for mut task in tasks {
-                let part = change
-                    .parts
-                    .binary_search_by(|part| part.subject.cmp(&Subject::Task(task.id)))
-                    .ok()
-                    .map(|at| &change.parts[at]);
-                service.change_service().recall_definition(tenant, change.id, &mut task)?;
-                let of_calendars = || {
-                    sequel
-                        .undone_at
-                        .iter()
-                        .find(|(it, _)| matches!(it, Subject::Calendar(_)))
-                        .map(|(_, at)| at)
-                };
-                let undone_at = if part.is_some() {
-                    sequel.undone_at.get(&Subject::Task(task.id))
-                } else {
-                    of_calendars()
-                };
-                let range = (
-                    change.at.plus(Span(1)),
-                    if is_reverted { undone_at.copied().unwrap_or(task.changed_at) } else { now },
-                );
-                let Some((name, mut instants)) = lacking(&task, part, &calendars, range) else { continue };
-                for namesake in sequel.created.get(&name).into_iter().flatten().chain([&task.id]) {
-                    service.change_service().remove_executed(tenant, *namesake, &mut instants)?;
-                }
-                let has_more = instants.len() > BACKFILL_INSTANTS_MAX;
-                instants.truncate(BACKFILL_INSTANTS_MAX);
-                found.extend((!instants.is_empty()).then_some(SuppressedOccurrences {
-                    task: task.id,
-                    name,
-                    instants,
-                    has_more,
-                    is_backfilled: false,
-                }));
-            }
-            Ok(found)
+        let tenant_name = caller.tenant().to_owned();
+        let shared = change.clone();
+        let read_changes = move |service: &crate::Service| {
+            let service = service.change_service();
+            tasks.iter_mut().try_for_each(|task| service.recall_definition(tenant, &shared, task))?;
+            let earlier = tasks.iter().map(|task| (task.id, task.definition.clone())).collect();
+            service.sequel_of(tenant, &tenant_name, &shared, &earlier).map(|sequel| (tasks, sequel))
         };
-        self.offload(caller.tenant(), find).await
+        let (tasks, sequel) = self.offload(caller.tenant(), read_changes).await?;
+
+        let mut ids = BTreeSet::from_iter(tasks.iter().map(|task| task.id));
+        ids.extend(sequel.stand_ins.values().flat_map(BTreeMap::keys));
+        let now = self.now();
+        let mut search = self.deps.machine.read(|replica| {
+            let as_of = replica.supports(Capability::StartRules).then(|| replica.head(tenant).sequence);
+            Search {
+                tenant,
+                change: change.clone(),
+                sequel,
+                calendars: calendars_around(replica, tenant, change),
+                present: ids.iter().map(|id| (*id, Present::of(replica, tenant, *id))).collect(),
+                restored_at: replica.restored_at(tenant),
+                now,
+                is_reverted,
+                events_left: EVENTS_MAX,
+                findings: Findings { as_of, ..Findings::default() },
+            }
+        });
+        // An instant that has left its backfill by now is in the log after this.
+        self.await_applied_history().await?;
+        let examine = move |service: &crate::Service| {
+            tasks.iter().try_for_each(|task| search.examine(service.change_service(), task))?;
+            Ok(search.findings)
+        };
+        self.offload(caller.tenant(), examine).await
     }
 
-    fn sequel_of(self, tenant: TenantId, change: u64) -> Result<Sequel, ServiceError> {
-        let (mut sequel, undo) = (Sequel::default(), format!("{}{change}-", undo_prefix()));
-        self.each_marked(tenant, &Mark::Change, change..u64::MAX, false, &mut |record| {
-            if let Some(subject) =
-                Subject::changed_by(&record).filter(|_| record.header.correlation_id.starts_with(&undo))
-            {
-                sequel.undone_at.entry(subject).or_insert(record.header.at);
-            }
-            if let Event::TaskCreated { task, definition, .. } = &record.event {
-                sequel.created.entry(definition.header()?.name.to_owned()).or_default().push(*task);
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(sequel)
-    }
-
-    /// A pause or a calendar has suppressed the occurrences of the schedule that the task had then.
+    /// A pause or a calendar has suppressed the occurrences of the schedule that the task had then. Its next update recorded that.
     fn recall_definition(
         self,
         tenant: TenantId,
-        change: u64,
+        change: &Change,
         task: &mut Affected,
     ) -> Result<(), ServiceError> {
-        let Some(Saved::Task(current)) = &mut task.current else { return Ok(()) };
-        let is_definition =
-            |event: &Event| matches!(event, Event::TaskCreated { .. } | Event::TaskUpdated { .. });
-        let record = self.latest_change_of(tenant, Subject::Task(task.id), change, is_definition)?;
-        if let Some((_, Some(Saved::Task(then)))) = record.and_then(|it| Subject::set_by(&it.event)) {
-            current.definition = then.definition;
+        let mark = Mark::ChangeOf(Subject::Task(task.id));
+        if change.part(&Subject::Task(task.id)).is_some_and(|part| part.before.is_some()) {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    fn remove_executed(
-        self,
-        tenant: TenantId,
-        task: TaskId,
-        instants: &mut Vec<Timestamp>,
-    ) -> Result<(), ServiceError> {
-        let Some((first, last)) = instants.first().zip(instants.last()) else { return Ok(()) };
-        let mut query = ExecutionQuery {
-            task: Some(task),
-            from: Some(*first),
-            to: Some(last.plus(Span(1))),
-            ..ExecutionQuery::newest(1_000)
-        };
-        let mut executed = BTreeSet::new();
-        loop {
-            let page = self.deps.read_models.executions(tenant, &query)?;
-            executed.extend(
-                page.items.iter().filter(|row| row.status != Status::Skipped).map(|row| row.scheduled_at),
-            );
-            query.before = page.next;
-            if query.before.is_none() {
-                instants.retain(|instant| !executed.contains(instant));
-                return Ok(());
+        self.each_marked(tenant, &mark, change.id..u64::MAX, false, &mut |record| match &record.event {
+            Event::Change(event, _) if let ChangeEvent::Replaced(_, Saved::Task(then)) = &**event => {
+                task.definition = then.definition.clone();
+                Ok(ControlFlow::Break(()))
             }
-        }
-    }
-
-    pub(super) async fn run_suppressed(
-        self,
-        caller: &Caller,
-        change: u64,
-        occurrences: &mut SuppressedOccurrences,
-    ) -> Result<(), ServiceError> {
-        let (task, instants) = (occurrences.task, occurrences.instants.clone());
-        // Concurrent requests find the same instants, and must start one backfill.
-        let key = format!(
-            "undo {change} {task} {} {}",
-            instants.first().map_or(0, |first| first.0),
-            instants.len()
-        );
-        let idempotency = Some(Idempotency { digest: fingerprint("", &[&key]), key: key.into() });
-        let intent = Intent::OfTask(task, Request::Backfill { task, instants, concurrency: 1 });
-        self.task_service().operate(&Caller { idempotency, ..caller.clone() }, task, intent).await?;
-        occurrences.is_backfilled = true;
-        Ok(())
+            _ => Ok(ControlFlow::Continue(())),
+        })
     }
 }

@@ -4,12 +4,13 @@
 //! its earlier value is left alone, so an undo that was interrupted can be repeated.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TenantId;
+use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::rules::Rules;
@@ -17,7 +18,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_security::{CustomRoles, Permission};
 use serde_json::Value;
 
-use super::history::undo_prefix;
+use super::history::UNDO_PREFIX;
 use super::{ChangePart, ChangeService, SuppressedOccurrences};
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -50,6 +51,8 @@ pub struct Reversal {
     /// Whether it has changed again since.
     pub is_overtaken: bool,
     pub(super) current: Option<Saved>,
+    /// Whether the change has ended a hold, which the undo sets again.
+    pub(super) restores_hold: bool,
 }
 
 /// The result of an undo or its dry run.
@@ -62,6 +65,10 @@ pub struct Undone {
     pub notes: Vec<String>,
     /// The occurrences that did not run because of the change.
     pub suppressed: Vec<SuppressedOccurrences>,
+    /// The callers, pending timers and queued jobs that the undo breaks.
+    pub warnings: Vec<String>,
+    /// Whether a requested backfill was refused, or lacks occurrences that may not have run. The notes say why.
+    pub is_backfill_incomplete: bool,
 }
 
 pub(super) fn refusal(reason: String) -> ServiceError {
@@ -81,19 +88,31 @@ impl<'a> ChangeService<'a> {
         options: &UndoOptions,
         roles: &CustomRoles,
     ) -> Result<Option<Undone>, ServiceError> {
-        let Some(mut change) = self.whole_change(caller, id).await? else { return Ok(None) };
-        change.parts.retain(|part| options.only.as_ref().is_none_or(|only| *only == part.subject));
-        let Some(tenant) = self.tenant_number(caller.tenant()).filter(|_| !change.parts.is_empty()) else {
+        let Some(change) = self.whole_change(caller, id).await?.map(Arc::new) else { return Ok(None) };
+        let mut parts = change.parts.clone();
+        parts.retain(|part| options.only.as_ref().is_none_or(|only| *only == part.subject));
+        let Some(tenant) = self.tenant_number(caller.tenant()).filter(|_| !parts.is_empty()) else {
             return Ok(None);
         };
         self.require(Capability::ChangeHistory, "undoing changes").await?;
-        let correlation_id = format!("{}{id}-{:016x}", undo_prefix(), self.entropy().bits() >> 64).into();
-        let caller = &Caller { correlation_id, idempotency: None, ..caller.clone() };
-        let mut undone = Undone::default();
-        for part in &change.parts {
-            undone.reversals.extend(self.plan(caller, tenant, change.at, part, &mut undone.notes)?);
-            tokio::task::coop::consume_budget().await;
-        }
+
+        let subjects = Vec::from_iter(parts.iter().map(|part| part.subject.clone()));
+        let at = change.at;
+        let own = caller.clone();
+        let plan = move |service: &crate::Service| {
+            let mut undone = Undone::default();
+            for part in &parts {
+                undone.reversals.extend(service.change_service().plan(
+                    &own,
+                    tenant,
+                    at,
+                    part,
+                    &mut undone.notes,
+                )?);
+            }
+            Ok::<_, ServiceError>(undone)
+        };
+        let mut undone = self.offload(caller.tenant(), plan).await?;
         self.keep_settings_in_use(caller, tenant, &mut undone);
         let overtaken =
             undone.reversals.iter().filter(|it| it.is_overtaken && !options.is_forced && !options.is_dry);
@@ -104,11 +123,18 @@ impl<'a> ChangeService<'a> {
                 overtaken.join(", ")
             )));
         }
-        self.revert(caller, tenant, &undone.reversals, options.is_dry, roles).await?;
-        let is_reverted = !options.is_dry || undone.reversals.is_empty();
-        undone.suppressed = self.suppressed_by(caller, tenant, change, is_reverted).await?;
-        for occurrences in undone.suppressed.iter_mut().filter(|_| options.backfills && !options.is_dry) {
-            self.run_suppressed(caller, id, occurrences).await?;
+
+        let correlation_id = format!("{UNDO_PREFIX}{id}-{:016x}", self.entropy().bits() >> 64).into();
+        let labelled = Caller { correlation_id, idempotency: None, ..caller.clone() };
+        undone.warnings = self.revert(&labelled, tenant, &undone.reversals, options.is_dry, roles).await?;
+
+        if options.backfills && !options.is_dry {
+            self.catch_up(caller, tenant, &change, subjects, &mut undone).await?;
+        } else {
+            let is_reverted = !options.is_dry || undone.reversals.is_empty();
+            let findings = self.suppressed_by(caller, tenant, &change, &subjects, is_reverted).await?;
+            undone.suppressed = findings.suppressed;
+            undone.notes.extend(findings.notes);
         }
         Ok(Some(undone))
     }
@@ -146,44 +172,53 @@ impl<'a> ChangeService<'a> {
         });
     }
 
-    /// What a task has lost with its deletion, or loses with the undo.
-    fn losses(
-        self,
-        tenant: TenantId,
-        at: Timestamp,
-        part: &ChangePart,
-        current: Option<&Saved>,
-    ) -> Result<Vec<String>, ServiceError> {
-        let ([before, current], mut losses) =
-            ([part.before.as_ref(), current].map(|it| it.and_then(Saved::task)), Vec::new());
-        match (&part.subject, before, current) {
-            (_, None, Some(task)) if task.timers > 0 && !part.only_pauses() => {
-                losses.push(format!("loses its pending timers: {}", task.timers))
-            }
-            (Subject::Task(id), Some(task), None) => {
-                losses.extend((task.timers > 0).then(|| {
-                    format!("does not get back the pending timers that were dropped with it: {}", task.timers)
-                }));
-                let query = ExecutionQuery {
-                    task: Some(*id),
-                    status: Some(Status::Cancelled),
-                    ..ExecutionQuery::newest(100)
-                };
-                let rows = self.deps.read_models.executions(tenant, &query)?.items;
-                let cancelled = rows.iter().filter(|row| row.finished_at >= Some(at)).count();
-                losses.extend((cancelled > 0).then(|| {
-                    format!("does not repeat the executions that were cancelled with it: {cancelled}")
-                }));
-                let rules = Rules::of(&task.definition.open_definition()?);
-                let is_triggered = rules.listens.is_some() || rules.after.is_some();
-                losses.extend(
-                    is_triggered
-                        .then(|| "does not run for the events and predecessors that it has missed".into()),
-                );
-            }
-            _ => {}
+    /// What a task that is restored has lost with its deletion.
+    fn losses(self, tenant: TenantId, at: Timestamp, part: &ChangePart) -> Result<Vec<String>, ServiceError> {
+        let mut losses = Vec::new();
+        let (Subject::Task(id), Some(Saved::Task(task))) = (&part.subject, &part.before) else {
+            return Ok(losses);
+        };
+        if task.timers > 0 {
+            losses.push(format!(
+                "does not get back the pending timers that were dropped with it: {}",
+                task.timers
+            ));
+        }
+        if let cancelled @ 1.. = task.cancelled.map_or_else(|| self.cancelled_since(tenant, *id, at), Ok)? {
+            losses.push(format!("does not repeat the executions that were cancelled with it: {cancelled}"));
+        }
+        let rules = Rules::of(&task.definition.open_definition()?);
+        if rules.listens.is_some() || rules.after.is_some() {
+            losses.push("does not run for the events and predecessors that it has missed".into());
         }
         Ok(losses)
+    }
+
+    /// Counts retained rows, for a deletion that has not recorded the number.
+    fn cancelled_since(self, tenant: TenantId, task: TaskId, at: Timestamp) -> Result<u64, ServiceError> {
+        let mut query = ExecutionQuery {
+            task: Some(task),
+            status: Some(Status::Cancelled),
+            ..ExecutionQuery::newest(1_000)
+        };
+        let mut count = 0;
+        loop {
+            let page = self.deps.read_models.executions(tenant, &query)?;
+            count += page.items.iter().filter(|row| row.finished_at >= Some(at)).count() as u64;
+            let Some(next) = page.next else { return Ok(count) };
+            query.before = Some(next);
+        }
+    }
+
+    /// Whether undoing a resumption must restore a hold, or undoing a pause would end the hold of another change.
+    fn touches_hold(self, tenant: TenantId, part: &ChangePart) -> Result<bool, ServiceError> {
+        let Subject::Task(task) = part.subject else { return Ok(false) };
+        if part.pause == Some(false) {
+            return Ok(self.hold_before(tenant, task, part.last)?.is_some());
+        }
+        let Some(hold) = self.hold_before(tenant, task, u64::MAX)? else { return Ok(false) };
+        let pause = self.event_at(tenant, part.last)?;
+        Ok(pause.is_none_or(|pause| pause.header.correlation_id != hold.header.correlation_id))
     }
 
     /// Checks the caller's rights to a part, and decides what becomes of it.
@@ -257,11 +292,9 @@ impl<'a> ChangeService<'a> {
             (_, None) => "deleted",
             _ => "changed",
         };
-        notes.extend(
-            self.losses(tenant, at, part, current.as_ref())?
-                .into_iter()
-                .map(|loss| format!("{label} {loss}")),
-        );
+        if action == "restored" {
+            notes.extend(self.losses(tenant, at, part)?.into_iter().map(|loss| format!("{label} {loss}")));
+        }
         let pause = part.pause.filter(|_| keeps_pause);
         let shown = |saved: &Option<Saved>, pause| {
             self.shown(caller, subject, saved.as_ref().filter(|_| !has_earlier_value), pause)
@@ -269,7 +302,11 @@ impl<'a> ChangeService<'a> {
         let values = [shown(&current, pause), shown(&part.before, pause.map(|is_paused| !is_paused))];
         let drops_timers =
             action == "deleted" && current.as_ref().and_then(Saved::task).is_some_and(|task| task.timers > 0);
-        let is_overtaken = drops_timers || !has_earlier_value && !has_value(&part.after);
-        Ok(Some(Reversal { part: part.clone(), action, values, is_overtaken, current }))
+        let touches_hold = keeps_pause && self.touches_hold(tenant, part)?;
+        let restores_hold = touches_hold && pause == Some(false) && action != "deleted";
+        let is_overtaken = drops_timers
+            || touches_hold && pause == Some(true)
+            || !has_earlier_value && !has_value(&part.after);
+        Ok(Some(Reversal { part: part.clone(), action, values, is_overtaken, current, restores_hold }))
     }
 }

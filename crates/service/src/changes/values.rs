@@ -15,7 +15,7 @@ use crate::alerts::input::AlertLimit;
 use crate::caller::Caller;
 use crate::notifications::input::{Escalation, TaskScope};
 use crate::notifications::service::NotificationInput;
-use crate::schedules::calendar_input::CalendarDefinition;
+use crate::schedules::calendar_input::CalendarBody;
 use crate::tasks::redaction::conceal;
 use crate::{hooks, notifications};
 
@@ -110,7 +110,7 @@ impl ChangeService<'_> {
             (_, Saved::Limit(capacity, rate)) => {
                 json!({ "max_concurrent": capacity, "rate": rate.map(|it| it.to_string()) })
             }
-            (_, Saved::Calendar(calendar)) => json!(CalendarDefinition::from((**calendar).clone())),
+            (_, Saved::Calendar(calendar)) => json!(CalendarBody::from((**calendar).clone())),
             (_, Saved::Notification(..)) => {
                 let NotificationInput { rule, ways } =
                     self.notification_in(caller.tenant(), subject, saved)?;

@@ -123,12 +123,11 @@ impl<'a> TaskService<'a> {
         }
         for (_, change) in &changes.items {
             if let TaskChangeRequest::Update { task, definition, .. } = change {
-                let found = self
-                    .recall_warning(caller, *task)
-                    .or_else(|| self.timer_service().change_warning(caller, *task, definition));
+                let found = self.recall_warning(caller, *task);
                 warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
             }
         }
+        warnings.extend(self.breakage_of_changes(caller, &changes).await);
         let changed = if changes.items.is_empty() && caller.idempotency.is_none() {
             Changed::default()
         } else if is_dry {

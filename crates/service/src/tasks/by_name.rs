@@ -206,7 +206,10 @@ impl<'a> TaskService<'a> {
             (None, Some(present)) => present.state == TaskState::Paused,
             (None, None) => false,
         };
-        let warnings = self.secret_service().warnings(caller, &checked.definition);
+        let mut warnings = self.secret_service().warnings(caller, &checked.definition);
+        if let Some(present) = present.filter(|_| matches!(change, PlannedChange::Replace)) {
+            warnings.extend(self.breakage(caller, present.id, &checked.definition).await);
+        }
         let state = if is_paused { TaskState::Paused } else { TaskState::Active };
         Ok(PlannedTask { change, definition: checked.definition, state, warnings })
     }

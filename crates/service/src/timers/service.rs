@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::is_required_parameter;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
@@ -14,7 +13,7 @@ use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
 use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::task::definition::Definition;
+use escapement_domain::start::Way;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timer::{
     NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
@@ -188,23 +187,6 @@ impl<'a> TimerService<'a> {
         self.read(caller, task, |pending| pending.after(after).take(limit).cloned().collect()).await
     }
 
-    /// Warns that a new definition may reject the values of pending timers.
-    pub(crate) fn change_warning(self, caller: &Caller, task: TaskId, new: &Definition) -> Option<String> {
-        let task = self.task_service().find_task(caller.tenant(), task)?;
-        let count =
-            self.deps.machine.read(|replica| Some(replica.pending_timers(task.tenant, task.id)?.count()))?;
-        let old = task.definition.open_definition().ok()?.parameters;
-        let (name, _) = new.parameters.iter().find(|(name, new)| match old.get(*name) {
-            Some(old) => {
-                old.schema != new.schema || is_required_parameter(new) && !is_required_parameter(old)
-            }
-            None => is_required_parameter(new),
-        })?;
-        Some(format!(
-            "the parameter `{name}` changes while timers are pending ({count}); those without a valid value will fail"
-        ))
-    }
-
     async fn read<T: Default>(
         self,
         caller: &Caller,
@@ -238,7 +220,7 @@ impl<'a> TimerService<'a> {
     /// The parameters of a task whose timers the caller may set.
     async fn declared(self, caller: &Caller, task: TaskId) -> Result<Declared, ServiceError> {
         let task = self.task_service().require_task(caller, task).await?;
-        caller.may_operate_task(&task)?;
+        caller.may_start(Way::Timer, &task)?;
         if !task.rules.has_timers {
             return Err(rejected(TimerRejection::WrongTrigger));
         }

@@ -121,3 +121,23 @@ async fn an_edit_is_not_shown_as_the_start_of_a_pause() {
     let id = text(&api.create(with(interval("a", "1h"), json!({ "state": "paused" }))).await, "id");
     assert!(get_page(&api, &format!("/tasks/{id}"), Role::Viewer).await.text.contains("paused: resume it"));
 }
+
+#[actix_web::test]
+async fn a_breaking_change_in_the_form_is_saved_only_as_reviewed() {
+    let api = Api::start();
+    let queued = with(manual("a"), json!({ "action": { "type": "queue", "queue": "old" } }));
+    let id = text(&api.create(queued).await, "id");
+    let job = api.post(&format!("/api/scheduled-tasks/{id}/run"), &json!({})).await.expect(202);
+    let send = async |reviewed: &str| {
+        submit(
+            &api,
+            &format!("/tasks/{id}/edit"),
+            Role::Admin,
+            &[("action.queue", "new"), ("reviewed", reviewed)],
+        )
+        .await
+    };
+    let review = send("").await.text;
+    assert!(review.contains(&text(&job, "id")), "{review}");
+    assert_eq!(send(&hidden(&review, "reviewed")).await.status, 303);
+}

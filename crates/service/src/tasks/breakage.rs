@@ -1,0 +1,346 @@
+//! Warns of the callers, pending timers and queued jobs that a change of a task breaks.
+//!
+//! The work is bounded: only the first of each are checked, and a warning says if others may break too.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_actors::intent::{TaskChangeRequest, TaskChangeRequests};
+use escapement_boxed::boxed;
+use escapement_documents::tasks::{BREAKING_CHANGE, is_required_parameter};
+use escapement_domain::execution::state::{Execution, Status};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::json::Json;
+use escapement_domain::replica::Replica;
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::state::Task;
+use escapement_domain::timer::Timer;
+use escapement_executor::ParameterSchema;
+use escapement_formats::json::shown;
+
+use super::TaskService;
+use crate::caller::Caller;
+
+/// The callers, the timers and the open executions of one task that are checked.
+const CHECKED_MAX: usize = 1_000;
+/// Bytes of values and of callers' definitions that one request checks.
+const CHECKED_BYTES_MAX: usize = 4 << 20;
+/// The names in one warning.
+const NAMED_MAX: usize = 10;
+
+/// The new definitions of a request; `None` for a deletion.
+type Replacements = BTreeMap<TaskId, Option<Definition>>;
+
+/// The first of those that depend on a task's definition.
+struct Dependents {
+    task: Task,
+    /// One more than are checked.
+    callers: Vec<Task>,
+    timers: Vec<Timer>,
+    timer_count: usize,
+    open: Vec<Arc<Execution>>,
+    open_count: usize,
+}
+
+impl Dependents {
+    fn of(replica: &Replica, tenant: &str, id: TaskId) -> Option<Self> {
+        let task = replica.task(replica.tenant_number(tenant)?, id)?;
+        let timers = replica.pending_timers(task.tenant, id);
+        let open = replica.open_executions_of(task).take(CHECKED_MAX);
+        Some(Self {
+            task: task.clone(),
+            callers: replica.calling_tasks(task.tenant, id).take(CHECKED_MAX + 1).cloned().collect(),
+            timers: timers.iter().flat_map(|all| all.after(None)).take(CHECKED_MAX).cloned().collect(),
+            timer_count: timers.map_or(0, |all| all.count()),
+            open: open.filter_map(|id| replica.executions().get(id)).cloned().collect(),
+            open_count: replica.open_count(task),
+        })
+    }
+
+    fn waiting(&self) -> impl Iterator<Item = &Arc<Execution>> {
+        self.open.iter().filter(|open| open.status() != Status::Running)
+    }
+
+    fn deletion_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let count @ 1.. = self.timer_count {
+            let names = list(self.timers.iter().map(timer_name), count);
+            warnings.push(format!("deleting it drops its pending timers ({count}): {names}"));
+        }
+        if self.waiting().next().is_some() || self.open_count > self.open.len() {
+            let names = list(self.open.iter().map(|open| open.id.to_string()), self.open_count);
+            warnings.push(format!(
+                "deleting it cancels its queued and running jobs ({}): {names}",
+                self.open_count
+            ));
+        }
+        warnings
+    }
+
+    fn queue_warning(&self, old: &Definition, new: &Definition) -> Option<String> {
+        let queue = queues(old).find(|queue| queues(new).all(|other| other != *queue))?;
+        let count = self.waiting().count() + self.open_count.saturating_sub(self.open.len());
+        let names = list(self.waiting().map(|open| open.id.to_string()), count);
+        (count > 0)
+            .then(|| format!("its queued jobs ({count}) still need a worker of the queue `{queue}`: {names}"))
+    }
+}
+
+fn queues(definition: &Definition) -> impl Iterator<Item = &str> {
+    definition
+        .action
+        .leaves()
+        .filter_map(|leaf| if let Action::Queue { queue, .. } = leaf { Some(&**queue) } else { None })
+}
+
+fn timer_name(timer: &Timer) -> String {
+    format!("`{}`", shown(timer.key()))
+}
+
+/// The first of `count` names.
+fn list(names: impl Iterator<Item = String>, count: usize) -> String {
+    let mut names = Vec::from_iter(names.take(NAMED_MAX));
+    names.extend((count > names.len()).then(|| format!("and {} more", count - names.len())));
+    names.join(", ")
+}
+
+/// A parameter that may reject what was valid before.
+struct ChangedParameter<'d> {
+    name: &'d str,
+    is_removed: bool,
+    becomes_required: bool,
+    /// Its schema, if that is new.
+    schema: Option<Arc<ParameterSchema>>,
+}
+
+fn changed_parameters<'d>(old: &'d Definition, new: &'d Definition) -> Vec<ChangedParameter<'d>> {
+    let constraints = |parameter: &Parameter| {
+        let Some(Json::Object(mut keywords)) = Json::parse(&parameter.schema) else { return None };
+        keywords.retain(|keyword, _| !matches!(keyword.as_str(), "title" | "description" | "examples"));
+        Some(Json::Object(keywords).to_string())
+    };
+    let removed = old.parameters.keys().filter(|name| !new.parameters.contains_key(*name));
+    let mut changed = Vec::from_iter(removed.map(|name| ChangedParameter {
+        name,
+        is_removed: true,
+        becomes_required: false,
+        schema: None,
+    }));
+
+    for (name, parameter) in &new.parameters {
+        let before = old.parameters.get(name);
+        let becomes_required = is_required_parameter(parameter) && !before.is_some_and(is_required_parameter);
+        let differs = before.is_some_and(|before| constraints(before) != constraints(parameter));
+        if becomes_required || differs {
+            let schema = differs.then(|| ParameterSchema::cached(&parameter.schema).ok()).flatten();
+            changed.push(ChangedParameter { name, is_removed: false, becomes_required, schema });
+        }
+    }
+    changed
+}
+
+impl ChangedParameter<'_> {
+    /// Whether the change makes a value, or its absence, invalid.
+    fn rejects(&self, value: Option<&str>) -> bool {
+        let Some(value) = value else { return self.becomes_required };
+        self.is_removed || self.schema.as_ref().is_some_and(|schema| schema.check(value).is_err())
+    }
+}
+
+/// Checks the dependents of the tasks that one request changes.
+struct Check<'r> {
+    caller: &'r Caller,
+    replacements: &'r Replacements,
+    bytes_left: usize,
+}
+
+impl Check<'_> {
+    fn can_afford(&mut self, bytes: usize) -> bool {
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.bytes_left > 0
+    }
+
+    fn warnings(&mut self, dependents: &Dependents, old: &Definition, new: &Definition) -> Vec<String> {
+        let mut warnings = Vec::from_iter(dependents.queue_warning(old, new));
+        let changed = changed_parameters(old, new);
+        if changed.is_empty() {
+            return warnings;
+        }
+
+        warnings.extend(self.caller_warnings(dependents, &changed));
+        let timers =
+            Vec::from_iter(dependents.timers.iter().map(|timer| (timer_name(timer), timer.parameters())));
+        let count = dependents.timer_count;
+        if let Some((parameter, found)) = self.misfits(&changed, timers, count) {
+            let fate = if parameter.is_removed { "lose their value" } else { "fail without a valid value" };
+            warnings.push(format!(
+                "the parameter `{}` changes while timers are pending ({count}), which {fate}: {found}",
+                parameter.name
+            ));
+        }
+
+        let jobs = Vec::from_iter(dependents.waiting().map(|open| (open.id.to_string(), open.parameters())));
+        let count = jobs.len() + dependents.open_count.saturating_sub(dependents.open.len());
+        if let Some((parameter, found)) = self.misfits(&changed, jobs, count) {
+            warnings.push(format!(
+                "the parameter `{}` changes while jobs are queued ({count}), which keep their earlier definition and values: {found}", parameter.name
+            ));
+        }
+        warnings
+    }
+
+    /// The first parameter that rejects values, and the names of those that have them. `named` are the first of `count`.
+    fn misfits<'c>(
+        &mut self,
+        changed: &'c [ChangedParameter<'c>],
+        named: Vec<(String, Option<&str>)>,
+        count: usize,
+    ) -> Option<(&'c ChangedParameter<'c>, String)> {
+        let mut first = None;
+        let mut names = Vec::new();
+        let mut unchecked = count;
+        for (name, values) in named {
+            let values = values.unwrap_or("{}");
+            if !self.can_afford(name.len() + values.len()) {
+                break;
+            }
+            unchecked -= 1;
+            let values = Json::parse(values).unwrap_or_else(Json::null);
+            let rejecting =
+                changed.iter().find(|it| it.rejects(values.field(it.name).map(Json::to_string).as_deref()));
+            first = first.or(rejecting);
+            names.extend(rejecting.map(|_| name));
+        }
+
+        let mut found = Vec::from_iter(first.map(|_| list(names.iter().cloned(), names.len())));
+        found.extend((unchecked > 0).then(|| format!("not checked: {unchecked}")));
+        (!found.is_empty()).then(|| (first.unwrap_or(&changed[0]), found.join("; ")))
+    }
+
+    fn caller_warnings(&mut self, dependents: &Dependents, changed: &[ChangedParameter<'_>]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let mut unnamed = 0;
+        for (position, task) in dependents.callers.iter().enumerate() {
+            if position == CHECKED_MAX || !self.can_afford(task.definition.size()) {
+                warnings
+                    .push(format!("its parameters change, and only {position} of its callers were checked"));
+                break;
+            }
+            let Ok(stored) = task.definition.open_definition() else { continue };
+            let next = self.replacements.get(&task.id).map_or(Some(&stored), Option::as_ref);
+            let problem = |definition| broken_call(definition, dependents.task.id, changed);
+
+            // Open runs keep their definition, even if the request corrects it.
+            let is_open = next.is_some() && !task.activity.open.is_empty();
+            let of_runs = || Some(format!("in open runs, {}", problem(&stored).filter(|_| is_open)?));
+            match next.and_then(problem).or_else(of_runs) {
+                Some(warning) if self.caller.reaches(task) && warnings.len() < NAMED_MAX => {
+                    warnings.push(warning)
+                }
+                Some(_) => unnamed += 1,
+                None => {}
+            }
+        }
+        warnings.extend(
+            (unnamed > 0)
+                .then(|| format!("its new parameters do not fit the calls of other tasks ({unnamed})")),
+        );
+        warnings
+    }
+}
+
+/// What goes wrong in the first step of a definition that calls a task with unfit values.
+fn broken_call(definition: &Definition, called: TaskId, changed: &[ChangedParameter<'_>]) -> Option<String> {
+    for step in definition.action.steps() {
+        let Some(call) = step.call().filter(|call| call.task == called) else { continue };
+        for parameter in changed {
+            let name = parameter.name;
+            let problem = match call.parameters.get(name) {
+                None if parameter.becomes_required => {
+                    format!("will fail: it does not pass `{name}`, which becomes required")
+                }
+                Some(_) if parameter.is_removed => format!("will fail: it passes `{name}`, which is removed"),
+                Some(value) if value.contains("{{") && parameter.schema.is_some() => {
+                    format!("may fail: it computes `{name}`, whose schema changes")
+                }
+                Some(value) if parameter.rejects(Some(value)) => {
+                    format!("will fail: its value of `{name}` becomes invalid")
+                }
+                _ => continue,
+            };
+            return Some(format!("the call in step `{}` of `{}` {problem}", step.name, definition.name));
+        }
+    }
+    None
+}
+
+impl<'a> TaskService<'a> {
+    /// Warnings about what a new definition of a task would break. They name only tasks that the caller may read.
+    #[boxed('a)]
+    pub async fn breakage(self, caller: &Caller, id: TaskId, new: &Definition) -> Vec<String> {
+        let found = self.find_breakage(caller, [(id, Some(new.clone()))].into()).await;
+        found.into_iter().map(|(_, warning)| warning).collect()
+    }
+
+    /// As [`TaskService::breakage`], for changes that are made together. Each warning begins with its task's name.
+    pub(crate) async fn breakage_of_changes(
+        self,
+        caller: &Caller,
+        changes: &TaskChangeRequests,
+    ) -> Vec<String> {
+        let mut replacements = Replacements::new();
+        for (_, change) in &changes.items {
+            if let TaskChangeRequest::Update { task, .. } | TaskChangeRequest::Delete { task, .. } = change {
+                replacements.insert(*task, change.definition().cloned());
+            }
+        }
+        let found = self.find_breakage(caller, replacements).await;
+        found.into_iter().map(|(name, warning)| format!("`{name}`: {warning}")).collect()
+    }
+
+    #[boxed('a)]
+    async fn find_breakage(self, caller: &Caller, replacements: Replacements) -> Vec<(String, String)> {
+        // Most changes concern tasks without dependents, and need no other thread.
+        let is_needed = |replica: &Replica, task: &Task| {
+            replica.open_count(task) > 0
+                || replica.pending_timers(task.tenant, task.id).is_some()
+                || replica.calling_tasks(task.tenant, task.id).next().is_some()
+        };
+        let needed: Vec<TaskId> = self.deps.machine.read(|replica| {
+            let tasks = replacements
+                .keys()
+                .filter_map(|id| replica.task(replica.tenant_number(caller.tenant())?, *id));
+            tasks
+                .filter(|task| is_needed(replica, task) && caller.reaches(task))
+                .map(|task| task.id)
+                .collect()
+        });
+        if needed.is_empty() {
+            return Vec::new();
+        }
+
+        let own = caller.clone();
+        let find = move |service: &crate::Service| {
+            let mut check =
+                Check { caller: &own, replacements: &replacements, bytes_left: CHECKED_BYTES_MAX };
+            let mut found = Vec::new();
+            for id in needed {
+                let Some(dependents) =
+                    service.deps.machine.read(|replica| Dependents::of(replica, own.tenant(), id))
+                else {
+                    continue;
+                };
+                let Ok(old) = dependents.task.definition.open_definition() else { continue };
+                let warnings = match &replacements[&id] {
+                    Some(new) => check.warnings(&dependents, &old, new),
+                    None => dependents.deletion_warnings(),
+                };
+                found.extend(warnings.iter().map(|it| (old.name.clone(), format!("{BREAKING_CHANGE}{it}"))));
+            }
+            found
+        };
+        self.offload(caller.tenant(), find).await
+    }
+}
