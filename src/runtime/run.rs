@@ -567,7 +567,7 @@ async fn sample_gauges(machine: Arc<Machine>, projections: Projections, metrics:
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         machine.read(|replica| {
-            metrics.queue_depth.set(number(replica.queue().len()));
+            metrics.queue_depth.set(number(replica.queue_depth()));
             metrics.breakers_are(replica.queue().breakers().map(|(_, _, known)| known.state.name()));
             metrics.notifications.sample(replica.notifications());
             metrics.monitors.sample(replica);

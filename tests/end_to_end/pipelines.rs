@@ -276,3 +276,31 @@ fn a_retry_from_a_call_asks_before_it_discards_the_approval_inside() {
     let page = api.anonymous().send("GET", &format!("/executions/{id}"), &[("Cookie", &cookie)], None).body;
     assert_has(&page, &["inner (the whole call)", "Discards the approval of inner"]);
 }
+
+#[test]
+fn no_node_or_agent_runs_the_call_of_an_invalid_event_and_status_shows_a_skipped_one() {
+    let (_cluster, api, _agents) = fleet(1);
+    let yaml = r"
+tasks:
+- {name: noop, trigger: {type: manual}, action: {type: builtin, operation: noop}}
+- {name: on-node, trigger: {type: manual}, action: {type: process, shell: exit 0}}
+- {name: on-agent, trigger: {type: manual}, hosts: {match: {role: web}}, action: {type: process, shell: exit 0}}
+- {name: busy, trigger: {type: event, name: push}, action: {type: queue, queue: unattended}}
+- name: hook
+  trigger: {type: event, name: push}
+  parameters: {target: {enum: [staging], from: /event/payload}}
+  steps: {a: {call: {task: noop}}, b: {call: {task: on-node}}, c: {call: {task: on-agent}}}
+";
+    apply(&api, yaml, &[], 0);
+
+    for (target, status) in [("production", "failed"), ("staging", "succeeded")] {
+        api.post("/api/events", &json!({ "name": "push", "payload": target })).expect(202);
+        await_status(&api, &text(&shown(&api, "hook"), "id"), status);
+        for task in ["noop", "on-node", "on-agent"] {
+            let called = shown(&api, task);
+            assert_eq!(called["status"], status, "{called}");
+            assert_eq!(called["error"].to_string().contains("`target`"), status == "failed", "{called}");
+        }
+    }
+    assert_has(&cli(&api, &["status"], 0), &["1 skipped", "recent skips", "\nbusy "]);
+}

@@ -71,8 +71,9 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
         Err(error) => return Work::Impossible(Failure::new(error.to_string())),
     };
     let values = replica.values_of(open);
-    // Even a no-op fails if its values are invalid or missing.
+    // Even a no-op fails if its values are invalid or missing, or if its call is refused.
     if let Action::Builtin { operation: Operation::Noop, parameters } = &definition.action
+        && replica.step_of(open).map_or(open, |(whole, ..)| whole).caller().is_none()
         && values.as_ref().is_none_or(|values| values.parameters.is_empty() && parameters.is_none())
     {
         return Work::Nothing;

@@ -63,7 +63,7 @@ pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
 pub use parameters::{
-    ParameterSchema, check_schema_cost, count_patterns, is_quick_to_check, with_checked_values,
+    ParameterSchema, check_schema_cost, check_values, count_patterns, is_quick_to_check, with_checked_values,
 };
 pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
 pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};

@@ -36,7 +36,7 @@ const QUICK_CHECK_BYTES_MAX: usize = 1_024;
 /// A message that says which value is missing or invalid.
 pub fn with_checked_values(mut action: Action, values: &AttemptValues) -> Result<Action, String> {
     if !values.parameters.is_empty() {
-        check(values)?;
+        check_values(values)?;
     }
     if let Action::Queue { payload: Some(json), .. } | Action::Builtin { parameters: Some(json), .. } =
         &mut action
@@ -46,7 +46,11 @@ pub fn with_checked_values(mut action: Action, values: &AttemptValues) -> Result
     Ok(action)
 }
 
-fn check(values: &AttemptValues) -> Result<(), String> {
+/// Validates values against the schemas of their parameters.
+///
+/// # Errors
+/// A message that says which value is missing or invalid.
+pub fn check_values(values: &AttemptValues) -> Result<(), String> {
     let document = secrets::parse_values(&values.document)?;
     let given = document.field("parameters");
     for (name, parameter) in &values.parameters {

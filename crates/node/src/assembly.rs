@@ -462,7 +462,7 @@ impl Core {
             machine: machine.clone(),
             clock,
             entropy,
-            executors: Arc::new(executors),
+            executors: Arc::new(service.start_service().guard(executors)),
             outputs: Arc::new(OutputCapture(projections.output().clone())),
             observer,
             renew_every: LEASE / 3,

@@ -125,13 +125,28 @@ pub struct Call {
     pub task: TaskId,
     /// Values for its parameters, each as JSON text that may have [references](crate::template).
     pub parameters: BTreeMap<String, String>,
+    /// Whose rights it uses. Set by the server; a call that was saved before format 24 has none.
+    #[serde(with = "Since::<24>")]
+    pub author: Option<Box<CallAuthor>>,
+}
+
+/// Who wrote a call, with what only their token says about them. Grants and API keys are looked up when it runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CallAuthor {
+    /// A user's `sub`, or `key:NAME`.
+    pub subject: String,
+    /// The names of a user's roles in the tenant.
+    pub roles: Vec<String>,
+    /// Those of a user's groups that had a grant.
+    pub groups: Vec<String>,
 }
 
 impl Call {
     /// A call with values for parameters.
     #[must_use]
     pub fn new(task: TaskId, parameters: BTreeMap<String, String>) -> Self {
-        Self { task, parameters }
+        Self { task, parameters, author: None }
     }
 }
 

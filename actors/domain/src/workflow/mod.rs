@@ -10,7 +10,7 @@ mod matrix;
 mod messages;
 mod plan;
 
-pub use definition::{Approval, Axis, Call, Step, StepWork, When};
+pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
 pub(crate) use matrix::abbreviated_item;
 pub use matrix::{Matrix, MatrixError, item_label};
 pub use messages::{

@@ -124,8 +124,15 @@ fn referenced_steps(text: &str) -> BTreeSet<&str> {
     after.filter_map(|rest| rest.split(ends_name).next()).collect()
 }
 
-/// The parameters that a step for failures or clean-up does not mention in the text of its action.
+/// The parameters that a step for failures or clean-up does not mention in the text of its action, or in its matrix.
 fn unchecked_parameters(workflow: &Definition, step: &Step, text: &str) -> BTreeSet<String> {
+    let mut text = text.to_owned();
+    for axis in step.matrix.values() {
+        if let Axis::From(pointer) = axis {
+            text += &format!(" {}", pointer.replace('/', "."));
+        }
+    }
+
     let may_use_all = text.matches("parameters").count() > text.matches("parameters.").count();
     if step.when == When::Succeeded && !step.is_finally || may_use_all {
         return BTreeSet::new();

@@ -1,4 +1,4 @@
-//! `status`: an overview of failing destinations, running executions, recent failures and upcoming fires.
+//! `status`: an overview of failing destinations, running executions, recent failures and skips, and upcoming fires.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +28,8 @@ const ROWS: u32 = 8;
 const EXPLAINED_FAILURES: usize = 3;
 /// Number of upcoming fires searched for each task's next one.
 const FIRES: u32 = 500;
+/// Number of skips searched for the latest of each task and reason.
+const SKIPS: u32 = 500;
 
 /// Fetches and prints the overview.
 pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -44,6 +46,9 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         let named = executions.map(|execution| json!({ "id": execution.id, "name": execution.task_name }));
         return screen.line(&json!({ "items": named.collect::<Vec<_>>() }).to_string());
     }
+    let skipped =
+        Request::get(["api", "executions", ""]).query("status", Some("skipped")).query("limit", Some(SKIPS));
+    let skipped = latest_skips(client.fetch::<List<_>>(&skipped).await?.items);
     let failing = fetch_failing_destinations(client).await?;
     let memory: Option<WithJson<MemoryStatus>> = match client.fetch(&Request::get(memory::PATH)).await {
         // An older node has no such route.
@@ -53,7 +58,7 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     if screen.output == Output::Json {
         let output = json!({
             "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
-            "failing_destinations": failing, "memory": memory,
+            "failing_destinations": failing, "memory": memory, "skipped": skipped,
         });
         return screen.line(&output.to_string());
     }
@@ -65,6 +70,7 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
         causes,
+        table("recent skips", &skipped, screen.zone, "AT", |execution| &execution.finished_at),
         match counts.pending_timers {
             0 => String::new(),
             count => format!("pending timers: {count}; `escapement task list` shows their tasks\n"),
@@ -116,6 +122,16 @@ fn first_of_each(fires: Vec<WithJson<UpcomingFire>>) -> Vec<WithJson<UpcomingFir
     fires.into_iter().filter(|fire| tasks.insert(fire.task_id.clone())).take(ROWS as usize).collect()
 }
 
+/// The latest skip of each task and reason, so that a task that skips often leaves room for the others.
+fn latest_skips(skips: Vec<WithJson<Execution>>) -> Vec<WithJson<Execution>> {
+    let mut seen = BTreeSet::new();
+    skips
+        .into_iter()
+        .filter(|skip| seen.insert((skip.task_id.clone(), skip.reason.clone())))
+        .take(ROWS as usize)
+        .collect()
+}
+
 fn summary_line(cluster: &Cluster, counts: &Counts) -> String {
     let leader = match cluster.leader {
         Some(leader) => format!("node {leader} of {} is the leader", cluster.nodes.len()),
@@ -125,7 +141,13 @@ fn summary_line(cluster: &Cluster, counts: &Counts) -> String {
     let Counts { running, queue_depth, .. } = counts;
     let succeeded = count("succeeded");
     let failed = count("failed") + count("timed_out") + count("lost");
-    format!("{leader}; {running} running, {queue_depth} queued, {succeeded} succeeded, {failed} failed\n")
+    let skipped = match count("skipped") {
+        0 => String::new(),
+        count => format!("{count} skipped, "),
+    };
+    format!(
+        "{leader}; {running} running, {queue_depth} queued, {succeeded} succeeded, {skipped}{failed} failed\n"
+    )
 }
 
 fn table(
@@ -145,7 +167,7 @@ fn table(
             execution.error.as_deref().filter(|error| !error.is_empty()).or(execution.reason.as_deref());
         table.row([
             shortened(&execution.run_label()),
-            short_time(time(execution), zone),
+            short_time(time(execution).as_ref().unwrap_or(&execution.scheduled_at), zone),
             execution.id.clone(),
             shortened(why.unwrap_or_default()),
         ]);

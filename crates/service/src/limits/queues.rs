@@ -118,7 +118,10 @@ fn queues_of(replica: &Replica, tenant: &str) -> BTreeMap<Arc<str>, QueueView> {
         let Requirement::Queue(name) = &open.rules.requirement else { continue };
         match open.stage {
             Stage::Running(_) => named(name, |queue| queue.running += 1),
+            // No worker could lease it, so an autoscaler must not start one.
+            _ if replica.queue().is_parked(open) => {}
             Stage::Queued => named(name, |queue| queue.waiting += 1),
+            Stage::Retrying { .. } if open.options().is_returned => named(name, |queue| queue.waiting += 1),
             Stage::Held | Stage::Retrying { .. } | Stage::RunningSteps { .. } => {}
         }
     }

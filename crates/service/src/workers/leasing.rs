@@ -255,6 +255,12 @@ impl<'a> WorkerService<'a> {
         else {
             return Ok(None);
         };
+        if (id.is_step() || execution.caller().is_some())
+            && let Err(failure) = self.start_service().check_attempt(id).await
+        {
+            self.end_unstarted(caller, execution.task, id, token, failure).await?;
+            return Ok(None);
+        }
         let action =
             match (inputs::action_of(execution.definition.open_definition()?, cause.as_deref()), values) {
                 (Ok(action), Some(values)) => with_checked_values(action, &values),

@@ -233,3 +233,41 @@ fn jitter_spreads_the_retry_delays_of_a_tasks_executions() {
     let [least, .., most] = delays;
     assert!(least >= 500 && most <= 1_500 && most - least > 300, "{delays:?}");
 }
+
+#[test]
+fn a_returned_job_counts_in_its_queue_until_its_queue_timeout() {
+    let api = Client::start();
+    let id = run(&api, &api.create_id(&with(queued("job", "work"), json!({ "queue_timeout": "2s" }))));
+    let counts = || {
+        let gauge = api.node().machine.read(|replica| replica.queue_depth());
+        json!([api.get("/api/queues/work")["open"], api.get("/api/executions/status")["queue_depth"], gauge])
+    };
+
+    // The second delay ends only after the timeout.
+    for _ in 0..2 {
+        assert_eq!(counts(), json!([1, 1, 1]));
+        let leased = &lease(&api, "work", &json!({ "worker": "w" }))[0];
+        let returned = json!({ "lease_token": leased["lease_token"], "outcome": "not_started" });
+        api.post(&path(leased, "complete"), &returned).expect(200);
+        assert_eq!(counts(), json!([1, 1, 1]));
+        api.pass(1_000);
+    }
+
+    assert_status(&api, &id, "timed_out");
+    assert_eq!(counts(), json!([0, 0, 0]));
+}
+
+#[test]
+fn held_and_delayed_jobs_do_not_count_in_their_queue() {
+    let api = Client::start();
+    let task = api.create_id(&queued("job", "work"));
+    run(&api, &task);
+    for (operation, body, status, open) in [
+        ("run", json!({ "delay": "1h" }), 202, 1),
+        ("pause", json!({ "hold": true }), 200, 0),
+        ("resume", Value::Null, 200, 1),
+    ] {
+        api.post(&format!("/api/scheduled-tasks/{task}/{operation}"), &body).expect(status);
+        assert_eq!(api.get("/api/queues/work")["open"], open, "after {operation}");
+    }
+}

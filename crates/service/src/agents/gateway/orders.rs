@@ -28,13 +28,14 @@ fn not_allowed(error: String) -> Failure {
 
 impl AgentService<'_> {
     /// Builds an attempt's order, or the failure of one that cannot be built. `None` if the attempt has ended.
-    pub(super) fn order(self, id: AttemptId) -> Option<Result<EncodedOrder, Failure>> {
+    pub(super) async fn order(self, id: AttemptId) -> Option<Result<EncodedOrder, Failure>> {
+        let checked = self.start_service().check_attempt(id.0).await;
         let order = self.deps.machine.read(|replica| {
             let open = replica.execution(id.0)?;
             open.grant().filter(|grant| grant.token == id.1)?;
             Some(order_of(replica, open, id.1))
         })?;
-        Some(order.and_then(|order| self.encode_order(order)))
+        Some(checked.and(order).and_then(|order| self.encode_order(order)))
     }
 
     fn encode_order(self, order: AttemptOrder) -> Result<EncodedOrder, Failure> {

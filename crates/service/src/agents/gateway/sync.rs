@@ -355,7 +355,7 @@ impl<'a> AgentService<'a> {
                 continue;
             }
             let Some(left) = room.filter(|_| failure_bytes < UPDATES_BYTES_MAX) else { continue };
-            match self.order(attempt.id) {
+            match self.order(attempt.id).await {
                 Some(Ok(order)) => {
                     room = left.checked_sub(order.0.len());
                     attempt.order = room.and(Some(order));

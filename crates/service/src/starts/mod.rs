@@ -1,0 +1,32 @@
+//! Authorizes and validates starts: the counterpart of [`escapement_domain::start`].
+//!
+//! Roles come from each node's configuration, and validators differ between releases, so the replicated state evaluates
+//! neither permissions nor JSON Schemas. A request is checked when it arrives. A start without a request opens
+//! unchecked, and is checked before each attempt.
+//!
+//! Does not contain: the check of an attempt's own values, which its executor makes as it substitutes them.
+
+mod attempts;
+mod authors;
+
+use escapement_domain::start::Way;
+
+use crate::access::task_rights::OwnedTask;
+use crate::{Caller, ServiceError};
+
+crate::feature::feature_service! {
+    /// Authorizes and validates starts.
+    StartService, start_service
+}
+
+impl Caller {
+    /// Requires the right to start a task in one way. A `runner` may only start runs, and retry their own.
+    pub(crate) fn may_start<'a>(&self, way: Way, task: impl Into<OwnedTask<'a>>) -> Result<(), ServiceError> {
+        match way {
+            Way::Manual | Way::Bulk | Way::Retry | Way::Call => self.may_start_task(task),
+            Way::Timer | Way::Backfill | Way::CatchUp => self.may_operate_task(task),
+            // Schedules, events and chains start a task because its definition says so.
+            _ => self.may_change_task(task),
+        }
+    }
+}
