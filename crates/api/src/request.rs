@@ -44,7 +44,7 @@ pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 /// An authenticated request.
 pub struct Call {
     pub service: Service,
-    request: HttpRequest,
+    pub(crate) request: HttpRequest,
     principal: Principal,
     correlation_id: Arc<str>,
 }

@@ -94,10 +94,12 @@ fn status_choices(chosen: &str) -> Vec<StatusChoice> {
     choices
 }
 
-/// The name of a task whose executions the user may read.
+/// The name of a task, or its id if it may be hidden from the user.
 pub(crate) fn task_name(visitor: &Visitor, id: TaskId) -> String {
-    let name = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), id);
-    name.unwrap_or_else(|| "Deleted task".into())
+    let name = visitor.call.service.access_service().visible_name(&visitor.caller, id);
+    name.unwrap_or_else(
+        || if visitor.caller.has_only_grants() { id.to_string() } else { "Deleted task".into() },
+    )
 }
 
 /// Whether it is a run whose open steps all wait. The API calls that `running`.

@@ -100,6 +100,8 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let log = LogView::of(&visitor, &row, &request, format!("/executions/{}", row.id)).await?;
     let task = service.task_service().task(caller, row.task).await.ok();
     let may_operate = service.execution_service().may_control(caller, &row).is_ok();
+    let needs_force = row.skip_reason().is_some_and(SkipReason::is_condition);
+    let may_force = caller.may_operate_task(task.as_ref()).is_ok();
     let has_task = task.is_some();
     let may_edit = task.as_ref().is_some_and(|task| caller.may_change_task(task).is_ok());
     let name = task.map_or_else(|| DELETED_TASK.into(), |task| task.definition.name);
@@ -151,11 +153,12 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         has_tests: service.test_result_service().may_have_results(caller, &row),
         may_cancel: may_operate && is_open,
         may_retry: may_operate
+            && (may_force || !needs_force)
             && !is_open
             && row.status != Status::Succeeded
             && !is_monitor
             && !is_retried_elsewhere,
-        needs_force: row.skip_reason().is_some_and(SkipReason::is_condition),
+        needs_force,
     };
     Ok(visitor.show(&shrunk(page, |page| page.log.shrink())))
 }
@@ -187,7 +190,7 @@ pub(crate) fn item_name(row: &ExecutionRow) -> Option<String> {
 
 /// The name of an execution's task, followed by its number or the name of its step.
 pub(crate) fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
-    let task = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), row.task);
+    let task = visitor.call.service.access_service().visible_name(&visitor.caller, row.task);
     let step = step_heading(row).map(|step| format!(" / {step}"));
     let step = step.or(row.number.map(|number| format!(" #{number}"))).unwrap_or_default();
     format!("{}{step}", task.as_deref().unwrap_or(DELETED_TASK))
@@ -260,7 +263,7 @@ fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> 
     vec![
         run.id.to_string(),
         run.task.to_string(),
-        optional_cell(service.workflow_service().task_name(caller.tenant(), run.task)),
+        optional_cell(service.access_service().visible_name(caller, run.task)),
         run.status.name().to_owned(),
         run.scheduled_at.to_string(),
         optional_cell(run.started_at),

@@ -51,7 +51,7 @@ struct CaseRow {
 
 impl TestsPage {
     fn new(visitor: &Visitor, task: TaskId, headline: String, problems: Vec<String>) -> Self {
-        let name = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), task);
+        let name = visitor.call.service.access_service().visible_name(&visitor.caller, task);
         Self {
             frame: Frame::new("Tasks", name.unwrap_or_else(|| "A deleted task".into()), visitor),
             task,

@@ -212,7 +212,7 @@ fn caption(what: &str, shown: usize, all: usize, rows: usize) -> String {
 
 /// Labels a lane with its task's name, if the task still exists.
 fn named(visitor: &Visitor, lane: Lane) -> Lane {
-    let name = |task| visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), task);
+    let name = |task| visitor.call.service.access_service().visible_name(&visitor.caller, task);
     Lane { name: lane.name.parse().ok().and_then(name).unwrap_or(lane.name), ..lane }
 }
 
@@ -222,7 +222,7 @@ fn by_task<'r>(rows: &'r [Arc<ExecutionRow>], now: Timestamp) -> Vec<(Lane, Vec<
     for row in rows.iter().rev() {
         let lasted = row.duration(now);
         let status = row.status;
-        let due = row.scheduled_at;
+        let due = row.due_at();
         let begin = begun(row);
         tasks.entry(row.task).or_default().push(Bar { row, of: String::new(), status, due, begin, lasted });
     }
@@ -247,14 +247,14 @@ fn by_worker<'r>(
 ) -> Vec<(Lane, Vec<Bar<'r>>)> {
     let mut workers: BTreeMap<String, Vec<Bar<'r>>> = BTreeMap::new();
     for row in rows {
-        let name = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), row.task);
+        let name = visitor.call.service.access_service().visible_name(&visitor.caller, row.task);
         for attempt in &row.attempts {
             let begin = attempt.started_at;
             workers.entry(attempt.worker.to_string()).or_default().push(Bar {
                 row,
                 of: name.as_ref().map(|name| format!("{name}, ")).unwrap_or_default(),
                 status: attempt.outcome.map_or(Status::Running, ended),
-                due: if attempt.number == 1 { row.scheduled_at } else { begin },
+                due: if attempt.number == 1 { row.due_at() } else { begin },
                 begin,
                 lasted: Some(attempt.finished_at.unwrap_or(now).since(begin)),
             });

@@ -31,8 +31,8 @@ impl OccurrenceExplanation {
         Ok(explained.map(|explained| Self {
             task,
             name: service
-                .workflow_service()
-                .task_name(caller.tenant(), task)
+                .access_service()
+                .visible_name(caller, task)
                 .unwrap_or_else(|| "A deleted task".into()),
             at: visitor.zone.day(at),
             explanation: visitor.zone.localize(&explained.explanation),

@@ -134,7 +134,7 @@ impl Run<'_> {
 
     fn facts(&self) -> Vec<(&'static str, String, Option<String>)> {
         let row = &self.view.row;
-        let requester = row.requested_by.as_deref().filter(|_| row.calling_run().is_none());
+        let requesters = row.calling_run().is_none().then(|| Vec::from_iter(row.requesters()).join(", "));
         let hosts =
             self.hosts_step().and(self.plan.as_ref()).and_then(|plan| plan.steps.first()?.each_host.as_ref());
         let selector = hosts.map(|hosts| {
@@ -143,7 +143,7 @@ impl Run<'_> {
         });
         let history = self.view.task_name.as_ref().map(|_| format!("/tasks/{}/history", row.task));
         let facts = [
-            ("Started by", requester.unwrap_or_default().to_owned(), None),
+            ("Started by", excerpt(requesters.unwrap_or_default()), None),
             ("Trigger", trigger_name(row).into(), row.calling_run().map(|run| format!("/executions/{run}"))),
             ("Duration", self.duration(row), None),
             ("Hosts", excerpt(selector.unwrap_or_default()), None),
@@ -189,7 +189,12 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
     run.selected = selected;
     let may_operate = service.execution_service().may_control(caller, &row).is_ok();
     let task = service.task_service().task(caller, row.task).await.ok();
-    let may_retry = may_operate && row.status.is_final() && task.is_some() && row.calling_run().is_none();
+    let needs_force = row.skip_reason().is_some_and(|reason| reason.is_condition());
+    let may_retry = may_operate
+        && (!needs_force || caller.may_operate_task(task.as_ref()).is_ok())
+        && row.status.is_final()
+        && task.is_some()
+        && row.calling_run().is_none();
     let name = run.view.task_name.clone().unwrap_or_else(|| DELETED_TASK.into());
     let number = row.number.map(|number| format!("#{number}")).unwrap_or_default();
     let hosts_step = run.hosts_step().filter(|_| filter.is_empty());
@@ -218,7 +223,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
             .map(|it| (format!("/approvals/{}", it.id), it.step.to_string()))
             .collect(),
         retry: (may_retry && row.status != Status::Succeeded).then(|| run.retry_label()),
-        needs_force: row.skip_reason().is_some_and(|reason| reason.is_condition()),
+        needs_force,
         may_cancel: may_operate && !row.status.is_final(),
         may_edit: task.is_some_and(|task| caller.may_change_task(&task).is_ok()),
         has_tests: service.test_result_service().may_have_results(caller, &row),

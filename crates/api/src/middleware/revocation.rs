@@ -1,8 +1,8 @@
 //! Ends requests and streamed responses whose credential is revoked, disabled or expires while they are open.
 //!
 //! A read, an upload and a streamed response are interrupted. A write whose body has arrived is not: it may
-//! have been proposed, and a 401 would tell the client that nothing happened. The only write that waits for
-//! long, a lease, calls [`Credential::check`] itself between proposals.
+//! have been proposed, and a 401 would tell the client that nothing happened. A lease calls
+//! [`Credential::check`] itself between proposals, and `?wait=` uses `Credential::while_valid`.
 //!
 //! A request that ends within `CHECK_INTERVAL` is not checked again.
 
@@ -17,7 +17,7 @@ use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
 use actix_web::error::PayloadError;
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::web::{Bytes, Data};
-use actix_web::{Error, HttpMessage as _};
+use actix_web::{Error, HttpMessage as _, HttpRequest};
 use escapement_security::{Principal, Role, TokenError};
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -54,16 +54,31 @@ impl Credential {
         self.shared.admission.check_again(&self.token)
     }
 
+    /// Checks that it is still valid, and that its holder has lost no grant.
+    async fn check_with_grants(&self) -> Result<(), TokenError> {
+        Box::pin(self.shared.admission.check_again_on_shards(&self.token, &self.grants)).await
+    }
+
     /// Resolves when it is no longer valid.
     async fn invalidated(self) -> TokenError {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if let Err(error) =
-                Box::pin(self.shared.admission.check_again_on_shards(&self.token, &self.grants)).await
-            {
+            if let Err(error) = self.check_with_grants().await {
                 return error;
             }
         }
+    }
+
+    /// Waits for a value on behalf of a request; `None` if its credential or a grant has ended meanwhile.
+    pub(crate) async fn while_valid<T>(request: &HttpRequest, waiting: impl Future<Output = T>) -> Option<T> {
+        let credential = request.extensions().get::<Self>()?.clone();
+        let value = tokio::select! {
+            biased;
+            value = waiting => value,
+            // `supervise` interrupts a read, with the reason.
+            _ = credential.clone().invalidated(), if !request.method().is_safe() => return None,
+        };
+        credential.check_with_grants().await.ok().map(|()| value)
     }
 
     /// Serves a request for as long as the credential is valid; `refusal` replaces a response that is

@@ -210,8 +210,7 @@ pub(super) async fn show(
     if is_csv {
         return Ok(crate::csv::file("tests").body(service.compute(caller, move || as_csv(&trend)).await));
     }
-    let name =
-        service.workflow_service().task_name(caller.tenant(), task).unwrap_or_else(|| DELETED_TASK.into());
+    let name = service.access_service().visible_name(caller, task).unwrap_or_else(|| DELETED_TASK.into());
     let latest = trend.runs.iter().rfind(|run| run.counts.is_some());
     let mut retry = None;
     if let Some((run, counts)) = latest.filter(|run| run.is_retained).and_then(|run| Some((run, run.counts?)))

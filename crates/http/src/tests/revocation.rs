@@ -132,6 +132,30 @@ async fn a_waiting_lease_ends_with_its_key_and_the_work_goes_to_the_next_worker(
 }
 
 #[actix_web::test]
+async fn a_start_that_waits_does_not_report_what_happens_after_a_revocation() {
+    tokio::time::pause();
+    for (revoked, ends) in [("/api/grants/ci", true), ("/api/grants/ci", false), ("/api/api-keys/ci", false)]
+    {
+        let api = Api::start_with(None);
+        let task = text(&api.create(queued("qa")).await, "id");
+        let key = api.key("ci", json!({ "roles": [] })).await;
+        let grant = json!({ "subject": "key:ci", "role": "runner", "labels": { "team": "qa" } });
+        api.send_as_admin(ApiRequest::of(Method::PUT, "/api/grants/ci").json(&grant)).await.expect(201);
+        let path = format!("/api/scheduled-tasks/{task}/run?wait=60s");
+        let mut waiting = pin!(api.send(ApiRequest::of(Method::POST, &path).token(&key)));
+        stays_open(waiting.as_mut()).await;
+
+        api.send_as_admin(ApiRequest::of(Method::DELETE, revoked)).await.expect(204);
+        if ends {
+            let id = text(&items(&api.get("/api/executions").await.expect(200))[0], "id");
+            api.post(&format!("/api/executions/{id}/cancel"), &Value::Null).await.expect(202);
+        }
+        let reply = timeout(CLOSES_WITHIN, waiting).await.expect("in time");
+        assert_eq!(reply.expect(202)["status"], "queued", "{revoked}");
+    }
+}
+
+#[actix_web::test]
 async fn a_body_that_is_held_back_until_after_the_revocation_is_not_executed() {
     tokio::time::pause();
     let api = Api::start_with(None);

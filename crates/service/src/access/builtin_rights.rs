@@ -14,10 +14,12 @@ use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, KeyLimits};
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::{Author, Definition};
 use escapement_formats::json::ValidationError;
-use escapement_security::{CustomRole, CustomRoles, Permission, Principal, Role};
+use escapement_security::{CustomRole, CustomRoles, Keys, Permission, Principal, Role};
 use serde_json::Value;
 
 use super::AccessService;
+use super::owner_grant::granted_labels;
+use super::scope::Scope;
 use crate::tasks::authorship::{is_privileged, key_of};
 
 /// A permission that an operation needs.
@@ -35,8 +37,7 @@ impl Need {
     /// part of it.
     fn check(&self, principal: &Principal) -> Result<(), String> {
         principal.may(self.permission).map_err(|denied| denied.to_string())?;
-        let is_limited = principal.limits.as_ref().is_some_and(|limits| limits.restricts_resources());
-        if is_limited && self.permission != Permission::Read {
+        if Scope::of(principal).limits().is_some() && self.permission != Permission::Read {
             return Err("this is not allowed for API keys that are limited to labels or queues".into());
         }
         Ok(())
@@ -113,12 +114,18 @@ fn role_with(permissions: impl Iterator<Item = Permission>) -> Role {
     Role::Custom(Arc::new(CustomRole { name: "task".into(), permissions: permissions.collect() }))
 }
 
+fn key_has(key: &ApiKey, permission: Permission, custom: &CustomRoles) -> bool {
+    key.roles.iter().any(|name| custom.named(name).is_ok_and(|role| role.has(permission)))
+}
+
 /// The data that determines the rights of one open execution.
 struct Origin {
     tenant: String,
     owner: Arc<str>,
     /// The owner, if that is an API key.
     key: Option<ApiKey>,
+    /// The labels of the grant through which the owner reads tasks.
+    granted_labels: Vec<Arc<str>>,
     definition: Definition,
 }
 
@@ -127,15 +134,17 @@ impl Origin {
         self.definition.author.as_deref()
     }
 
-    /// The owner as a principal with these roles, within the limits of both its key and the author.
+    /// The owner as a principal with these roles, within the limits of its key, its grant and the author.
     fn principal(&self, roles: Vec<Role>) -> Principal {
         let mut limits = self.key.as_ref().map(|key| key.limits.clone()).unwrap_or_default();
         // Calls name operations of the API, and a builtin makes none.
         limits.calls.clear();
         let reaches_tasks = !limits.restricts_resources() || limits.selects_tasks();
-        let is_own_key = |author: &Author| self.key.is_some() && author.subject == self.owner;
-        if let Some(author) = self.author().filter(|author| reaches_tasks && !is_own_key(author)) {
-            limits.labels.extend(author.labels.iter().cloned());
+        if reaches_tasks {
+            let editor = self.author().filter(|author| author.subject != self.owner);
+            limits.labels.extend(
+                editor.into_iter().flat_map(|editor| &editor.labels).chain(&self.granted_labels).cloned(),
+            );
         }
         let limits = (limits != KeyLimits::default()).then(|| Arc::new(limits));
         Principal { subject: self.owner.to_string(), tenant: self.tenant.clone(), roles, limits }
@@ -148,8 +157,8 @@ impl Origin {
         };
         let all = Permission::ALL.iter().copied();
         let Some(key) = &self.key else { return role_with(all.filter(|each| was_recorded(*each))) };
-        let roles: Vec<Role> = key.roles.iter().filter_map(|name| custom.named(name).ok()).collect();
-        role_with(all.filter(|each| roles.iter().any(|role| role.has(*each))))
+        let granted = (!self.granted_labels.is_empty()).then_some(Permission::Read);
+        role_with(all.filter(|each| key_has(key, *each, custom)).chain(granted))
     }
 
     /// The permissions that the saved parameters need, if they are granted permanently: it was checked when
@@ -169,7 +178,7 @@ impl AccessService<'_> {
         self,
         tenant: &str,
         owner: &str,
-        action: &Action,
+        definition: &Definition,
         pointer: &str,
     ) -> Vec<ValidationError> {
         let Some(key) = self.deps.machine.read(|replica| key_of(replica, tenant, owner).cloned()) else {
@@ -179,14 +188,17 @@ impl AccessService<'_> {
         let role = |name: &Arc<str>| {
             CustomRoles::default().named(name).unwrap_or_else(|_| role_with(Permission::ALL.iter().copied()))
         };
-        let roles = key.roles.iter().map(role).collect();
+        let previous = definition.author.as_deref();
+        let labels = self.deps.machine.read(|replica| granted_labels(replica, tenant, owner, previous));
+        let granted = (!labels.is_empty()).then(|| role_with(std::iter::once(Permission::Read)));
+        let roles = key.roles.iter().map(role).chain(granted).collect();
         let key = Principal {
             subject: owner.into(),
             tenant: tenant.into(),
             roles,
             limits: Some(key.limits.into()),
         };
-        let mut errors = missing_rights(&key, action, pointer);
+        let mut errors = missing_rights(&key, &definition.action, pointer);
         for error in &mut errors {
             error.detail.insert_str(0, &format!("not allowed for the task's owner `{owner}`: "));
         }
@@ -229,6 +241,7 @@ impl AccessService<'_> {
     }
 
     fn origin_of(self, execution: ExecutionId) -> Result<Origin, String> {
+        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
         self.deps.machine.read(|replica| {
             let open = replica.execution(execution).ok_or("the execution has ended")?;
             let owner = replica.task(open.tenant, open.task).ok_or("the task was deleted")?.owner.clone();
@@ -237,12 +250,14 @@ impl AccessService<'_> {
             if is_revoked || replica.security().is_disabled(open.tenant, &owner) {
                 return Err(format!("the task's owner `{owner}` is disabled or revoked"));
             }
-            Ok(Origin {
-                tenant: replica.tenant_name(open.tenant).map(ToString::to_string).unwrap_or_default(),
-                owner,
-                key,
-                definition: open.definition.open_definition().map_err(|error| error.to_string())?,
-            })
+
+            let tenant = replica.tenant_name(open.tenant).map(ToString::to_string).unwrap_or_default();
+            let definition = open.definition.open_definition().map_err(|error| error.to_string())?;
+            let granted_labels = match &key {
+                Some(key) if key_has(key, Permission::Read, &custom) => Vec::new(),
+                _ => granted_labels(replica, &tenant, &owner, definition.author.as_deref()),
+            };
+            Ok(Origin { tenant, owner, key, granted_labels, definition })
         })
     }
 }

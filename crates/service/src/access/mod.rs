@@ -5,12 +5,14 @@ pub(crate) mod approvers;
 pub(crate) mod builtin_rights;
 pub mod grants;
 pub mod input;
-pub(crate) mod key_limits;
+pub(crate) mod owner_grant;
 pub(crate) mod revoked_tokens;
+mod scope;
 pub(crate) mod steps;
 pub mod task_rights;
 pub(crate) mod tenants;
 pub(crate) mod users;
+mod visibility;
 
 crate::feature::feature_service! {
     /// API keys, grants, revoked tokens, disabled users and tenants.

@@ -6,15 +6,15 @@
 use escapement_domain::agent::Hosts;
 use escapement_domain::security::KeyLimits;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::state::Task;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal};
 
 use super::AccessService;
 use super::builtin_rights::missing_rights;
+use super::scope::Scope;
 use super::task_rights::OwnedTask;
 use crate::caller::Caller;
-use crate::tasks::authorship::borrowed_identity;
+use crate::tasks::authorship::{borrowed_identity, label_limit};
 
 /// What a caller does with a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,14 +78,14 @@ fn refused_hosts(
 }
 
 /// Whether every step of a task is within a key's host labels.
-pub(super) fn allows_hosts_of(limits: &KeyLimits, task: &Task) -> bool {
-    let is_within = |definition: Definition| {
-        let placed = placements(&definition);
+pub(super) fn allows_hosts_of(limits: &KeyLimits, task: OwnedTask<'_>) -> bool {
+    let is_within = |definition: &Definition| {
+        let placed = placements(definition);
         // A workflow of approvals has no hosts by which the key could select it.
         (!placed.is_empty() || !limits.labels.is_empty())
             && placed.iter().all(|(place, hosts)| beyond_host_labels(limits, place, *hosts).is_none())
     };
-    limits.host_labels.is_empty() || task.definition.open_definition().is_ok_and(is_within)
+    limits.host_labels.is_empty() || task.definition().as_deref().is_some_and(is_within)
 }
 
 impl AccessService<'_> {
@@ -101,16 +101,11 @@ impl AccessService<'_> {
         let (principal, action) = (&caller.principal, &definition.action);
         let error = |(place, detail)| ValidationError { pointer: format!("{pointer}{place}"), detail };
         let mut errors = Vec::new();
-        if let Some(limits) = principal.limits.as_ref().filter(|limits| limits.restricts_resources()) {
-            let task = OwnedTask::written(owner, definition);
-            if !limits.selects_tasks() || !limits.labels.iter().all(|label| task.has_label(label)) {
-                let verb = if usage == StepUse::Save { "write" } else { "run" };
-                let detail = format!(
-                    "this API key can only {verb} tasks with the labels {}",
-                    limits.labels.join(", ")
-                );
-                errors.push(error(("/labels".to_owned(), detail)));
-            }
+        if !Scope::of(principal).selects(OwnedTask::written(owner, definition)) {
+            let verb = if usage == StepUse::Save { "write" } else { "run" };
+            let labels = label_limit(principal).join(", ");
+            let detail = format!("this API key can only {verb} tasks with the labels {labels}");
+            errors.push(error(("/labels".to_owned(), detail)));
         }
         let mut placed = placements(definition);
         if placed.is_empty() {
@@ -129,11 +124,11 @@ impl AccessService<'_> {
         }
         let mut missing = missing_rights(principal, action, pointer);
         if missing.is_empty() && principal.subject != owner {
-            missing = self.rights_that_the_key_lacks(caller.tenant(), owner, action, pointer);
+            missing = self.rights_that_the_key_lacks(caller.tenant(), owner, definition, pointer);
         }
         errors.extend(missing);
         if crate::tasks::authorship::may_use_secrets(action) {
-            let user = self.secret_service().secret_user(caller, owner);
+            let user = self.secret_service().secret_user(caller, owner, definition.author.as_deref());
             errors.extend(self.secret_service().secrets_out_of_scope(
                 caller.tenant(),
                 &user,

@@ -1,11 +1,11 @@
-//! What a caller may do with one task: by their roles in the tenant, or by a grant on the task's labels.
+//! What a caller may do with one task, by their roles and grants and within their API key's limits.
 
 use std::borrow::Cow;
 
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::Task;
+use escapement_security::Permission;
 use escapement_security::grants::GrantedRole;
-use escapement_security::{Denied, Permission, Principal};
 
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -30,6 +30,14 @@ impl<'a> OwnedTask<'a> {
     /// A definition as the task of this owner.
     pub(crate) fn written(owner: &'a str, definition: &'a Definition) -> Self {
         Self { owner, labels: Labels::Written(definition) }
+    }
+
+    pub(super) fn definition(self) -> Option<Cow<'a, Definition>> {
+        match self.labels {
+            Labels::Stored(task) => task.definition.open_definition().ok().map(Cow::Owned),
+            Labels::Written(definition) => Some(Cow::Borrowed(definition)),
+            Labels::Unknown => None,
+        }
     }
 
     pub(super) fn has_label(self, label: &str) -> bool {
@@ -70,17 +78,6 @@ where
 }
 
 impl Caller {
-    /// The caller's grants that cover a task.
-    pub(crate) fn grants_on(&self, task: OwnedTask<'_>) -> impl Iterator<Item = &GrantedRole> {
-        self.principal.grants().filter(move |grant| grant.labels.iter().all(|label| task.has_label(label)))
-    }
-
-    /// Whether the caller reads only the tasks that their grants cover.
-    #[must_use]
-    pub fn has_only_grants(&self) -> bool {
-        self.principal.grants().next().is_some() && self.principal.may(Permission::Read).is_err()
-    }
-
     /// Requires a permission on at least some tasks. The operation must then check or filter each task.
     ///
     /// # Errors
@@ -89,29 +86,13 @@ impl Caller {
         Ok(self.principal.may_on_some_tasks(permission)?)
     }
 
-    /// The caller itself if its roles pass a check, or else confined to the first grant that covers all the tasks and
-    /// passes it.
-    pub(crate) fn acting_on(
-        &self,
-        tasks: &[OwnedTask<'_>],
-        check: impl Fn(&Principal) -> Result<(), Denied>,
-    ) -> Result<Cow<'_, Self>, ServiceError> {
-        let Err(denied) = check(&self.principal) else { return Ok(Cow::Borrowed(self)) };
-        let covers = |grant: &&GrantedRole| {
-            grant.labels.iter().all(|label| tasks.iter().all(|task| task.has_label(label)))
-        };
-        let mut confined = self.principal.grants().filter(covers).map(|grant| self.principal.using(grant));
-        let principal = confined.find(|principal| check(principal).is_ok()).ok_or(denied)?;
-        Ok(Cow::Owned(Self { principal, ..self.clone() }))
-    }
-
     /// Requires the right to change or delete a task.
     ///
     /// # Errors
     /// As [`Caller::may`].
     pub fn may_change_task<'a>(&self, task: impl Into<OwnedTask<'a>>) -> Result<(), ServiceError> {
         let task = task.into();
-        self.acting_on(&[task], |principal| principal.may_change(task.owner)).map(drop)
+        self.may_on(task, |principal| principal.may_change(task.owner))
     }
 
     /// Requires the right to run, pause and backfill a task, and to cancel and retry all its executions.
@@ -120,7 +101,7 @@ impl Caller {
     /// As [`Caller::may`].
     pub fn may_operate_task<'a>(&self, task: impl Into<OwnedTask<'a>>) -> Result<(), ServiceError> {
         let task = task.into();
-        self.acting_on(&[task], |principal| principal.may_operate(task.owner)).map(drop)
+        self.may_on(task, |principal| principal.may_operate(task.owner))
     }
 
     /// Requires the right to start a task manually.

@@ -54,7 +54,8 @@ impl<'a> ExecutionService<'a> {
             () = async { while leadership.changed().await.is_ok() {} } => return Ok(row),
         }
         self.await_folded(machine.applied()).await?;
-        let row = self.find_readable_execution(caller, row.id)?;
+        self.access_service().require_still_readable(caller, row.task)?;
+        let row = self.find_execution(caller, row.id)?;
         Ok(self.workflow_service().with_whole_item(&row).unwrap_or(row))
     }
 }

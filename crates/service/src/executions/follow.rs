@@ -114,7 +114,7 @@ impl OutputFollower {
     pub async fn next(&mut self) -> Result<Option<OutputUpdate>, ServiceError> {
         let mut quiet = Box::pin(tokio::time::sleep(KEEP_ALIVE));
         while !self.is_finished {
-            self.check_reach()?;
+            self.service.access_service().require_still_readable(&self.caller, self.row.task)?;
             let lines = self.read().await?;
             if !lines.is_empty() {
                 return Ok(Some(OutputUpdate::Lines(lines)));
@@ -131,15 +131,6 @@ impl OutputFollower {
             self.refresh()?;
         }
         Ok(None)
-    }
-
-    /// A task can lose the labels of a limited key while it is followed. A deleted one is followed to its
-    /// end.
-    fn check_reach(&self) -> Result<(), ServiceError> {
-        match self.service.task_service().find_task(self.caller.tenant(), self.row.task) {
-            Some(task) if !self.caller.reaches(&task) => Err(ServiceError::NoSuchExecution),
-            _ => Ok(()),
-        }
     }
 
     fn wanted(&self) -> impl DoubleEndedIterator<Item = &AttemptRow> {

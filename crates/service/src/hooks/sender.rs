@@ -12,6 +12,7 @@ use escapement_security::webhook::WebhookRequest;
 
 use super::delivery::DeliveryError;
 use super::input::{SENDER_BYTES_MAX, TYPE_BYTES_MAX};
+use crate::tasks::redaction::is_credential_name;
 
 const DELIVERY_ID_BYTES_MAX: usize = 256;
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -27,9 +28,8 @@ pub(super) struct Message {
 impl Message {
     pub(super) fn read(verify: Verification, request: WebhookRequest<'_>) -> Result<Self, DeliveryError> {
         let mut body = body_of(request)?;
-        if let (Verification::Slack(_), Json::Object(fields)) = (verify, &mut body) {
-            // Slack's older credential, which everyone who reads events would see.
-            fields.remove("token");
+        if matches!(verify, Verification::Slack(_)) {
+            drop_slack_credentials(&mut body);
         }
         let body_digest = Hash::of(request.body);
         let header = |name: &str| request.header(name).map(str::to_owned);
@@ -63,6 +63,19 @@ impl Message {
         check_line("delivery id", delivery_id.as_deref(), DELIVERY_ID_BYTES_MAX)?;
         check_line("event type", sender_type.as_deref(), TYPE_BYTES_MAX)?;
         Ok(Self { body, body_digest, delivery_id, sender_type })
+    }
+}
+
+/// Everyone who reads events would see them. A `response_url` lets its holder post in the channel.
+fn drop_slack_credentials(value: &mut Json) {
+    match value {
+        Json::Object(fields) => {
+            let is_credential = |name: &str| name == "response_url" || is_credential_name(name);
+            fields.retain(|name, value| !(matches!(value, Json::Text(_)) && is_credential(name)));
+            fields.values_mut().for_each(drop_slack_credentials);
+        }
+        Json::List(elements) => elements.iter_mut().for_each(drop_slack_credentials),
+        Json::Text(_) | Json::Plain(_) => {}
     }
 }
 
@@ -140,4 +153,27 @@ fn body_of(request: WebhookRequest<'_>) -> Result<Json, DeliveryError> {
         Err(error) => DeliveryError::Malformed(error),
         Ok(_) => DeliveryError::invalid("the body is not JSON".into()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::codec::Since;
+
+    use super::*;
+
+    #[test]
+    fn slacks_credentials_are_dropped_at_any_depth() {
+        for (sent, kept) in [
+            ("token=x&response_url=x&text=hi", r#"{"text":"hi"}"#),
+            (
+                r#"{"event":{"bot_access_token":"x","interactor":{"secret":"x"}}}"#,
+                r#"{"event":{"interactor":{}}}"#,
+            ),
+            (r#"payload={"response_urls":[{"response_url":"x","id":1}]}"#, r#"{"response_urls":[{"id":1}]}"#),
+        ] {
+            let request = WebhookRequest { headers: &[("Content-Type", FORM)], body: sent.as_bytes() };
+            let message = Message::read(Verification::Slack(Since), request).expect("valid");
+            assert_eq!(message.body.to_string(), kept);
+        }
+    }
 }

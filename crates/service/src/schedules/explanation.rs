@@ -163,7 +163,7 @@ impl<'a> ScheduleService<'a> {
                 Some(replica.calendars().get(tenant, name)?.calendar.mode)
             })
         };
-        wording::schedule(definition, mode, |task| self.workflow_service().task_name(caller.tenant(), task))
+        wording::schedule(definition, mode, |task| self.access_service().visible_name(caller, task))
     }
 
     /// Reads the events that determine an occurrence's outcome. If the task is unchanged and the result is

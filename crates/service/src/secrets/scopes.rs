@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use escapement_actors::machine::Machine;
 use escapement_domain::replica::Replica;
-use escapement_domain::security::{API_KEY_SUBJECT, SecretScope};
+use escapement_domain::security::SecretScope;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Author, Definition};
 use escapement_executor::SecretGuard;
@@ -16,6 +16,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, secrets_named};
 
 use super::SecretService;
+use crate::access::owner_grant::granted_labels;
 use crate::caller::Caller;
 use crate::tasks::authorship::{key_of, label_limit};
 use crate::tasks::redaction::texts;
@@ -65,9 +66,7 @@ fn check_stored(
             }
             check(&scope, author, name)
         }
-        // A user has labels only from the grant with which they saved the task.
-        Some(author) if !owner.starts_with(API_KEY_SUBJECT) => check(&scope, author, name),
-        None | Some(_) => check(&scope, &current_author(replica, tenant, owner), name),
+        None | Some(_) => check(&scope, &current_owner(replica, tenant, owner, author), name),
     }
 }
 
@@ -93,10 +92,15 @@ fn scope_of(replica: &Replica, tenant: &str, name: &str) -> SecretScope {
     secret.map(|secret| secret.scope.clone()).unwrap_or_default()
 }
 
-/// A subject with the current label limit of its API key, if it is one.
-fn current_author(replica: &Replica, tenant: &str, subject: &str) -> Author {
-    let labels = key_of(replica, tenant, subject).map(|key| key.limits.labels.clone());
-    Author { subject: subject.into(), labels: labels.unwrap_or_default(), permissions: Vec::new() }
+/// A task's owner, with the labels of its grant and the current label limit of its API key.
+fn current_owner(replica: &Replica, tenant: &str, owner: &str, author: Option<&Author>) -> Author {
+    let mut labels = key_of(replica, tenant, owner).map(|key| key.limits.labels.clone()).unwrap_or_default();
+    for label in granted_labels(replica, tenant, owner, author) {
+        if !labels.contains(&label) {
+            labels.push(label);
+        }
+    }
+    Author { subject: owner.into(), labels, permissions: Vec::new() }
 }
 
 /// Whether the caller could change any scope.
@@ -117,9 +121,12 @@ impl Caller {
 impl SecretService<'_> {
     /// The subject that must be in scope when the caller saves a task of this owner. An administrator of
     /// secrets saves on the owner's behalf, and so can edit a team's task without being listed.
-    pub(crate) fn secret_user(self, caller: &Caller, owner: &str) -> Author {
+    pub(crate) fn secret_user(self, caller: &Caller, owner: &str, previous: Option<&Author>) -> Author {
         if caller.principal.subject != owner && manages_secrets(caller) {
-            return self.deps.machine.read(|replica| current_author(replica, caller.tenant(), owner));
+            return self
+                .deps
+                .machine
+                .read(|replica| current_owner(replica, caller.tenant(), owner, previous));
         }
         caller.as_secret_user()
     }

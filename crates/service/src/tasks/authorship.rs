@@ -20,6 +20,7 @@ use escapement_security::{Permission, Principal, Reference, references};
 
 use super::TaskService;
 use super::redaction::texts;
+use crate::access::owner_grant::with_owner_grant;
 use crate::access::steps::StepUse;
 use crate::caller::Caller;
 
@@ -42,7 +43,7 @@ impl TaskService<'_> {
         pointer: &str,
     ) -> Result<(), Vec<ValidationError>> {
         let author = self.author_of(caller, &caller.principal.subject, definition, pointer)?;
-        definition.author = self.storable(author, &definition.action);
+        definition.author = self.storable(caller, &caller.principal.subject, author, definition);
         Ok(())
     }
 
@@ -80,7 +81,7 @@ impl TaskService<'_> {
             let before = present.author.as_ref().map_or(&[][..], |before| &before.permissions);
             author.permissions.retain(|permission| before.contains(permission));
         }
-        definition.author = self.storable(author, &definition.action);
+        definition.author = self.storable(caller, owner, author, definition);
         Ok(())
     }
 
@@ -100,7 +101,7 @@ impl TaskService<'_> {
         if !may_use_secrets(&definition.action) {
             return Ok(author);
         }
-        let user = self.secret_service().secret_user(caller, owner);
+        let user = self.secret_service().secret_user(caller, owner, definition.author.as_deref());
         // Most tasks need no author, and there may be millions of them.
         let is_implied = *user.subject == *owner && user.labels.is_empty();
         Ok(match author {
@@ -111,13 +112,23 @@ impl TaskService<'_> {
         })
     }
 
-    /// The author, unless the cluster still writes a format that has none.
-    fn storable(self, author: Option<Author>, action: &Action) -> Option<Box<Author>> {
-        let author = author?;
+    /// The author with the owner's grant, unless the cluster still writes a format that has no authors. `definition`
+    /// still has its previous author.
+    fn storable(
+        self,
+        caller: &Caller,
+        owner: &str,
+        author: Option<Author>,
+        definition: &Definition,
+    ) -> Option<Box<Author>> {
+        let previous = definition.author.as_deref();
+        let author =
+            self.deps.machine.read(|replica| with_owner_grant(replica, caller, owner, previous, author))?;
+
         let format = self.deps.machine.read(Replica::format);
         // The oldest format cannot hold these builtins either, so this is a new cluster about to adopt its
         // format.
-        let is_new_cluster = format == OLDEST && is_privileged(action);
+        let is_new_cluster = format == OLDEST && is_privileged(&definition.action);
         (Capability::Authorship.is_in(format) || is_new_cluster).then(|| Box::new(author))
     }
 }

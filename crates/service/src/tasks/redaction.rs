@@ -1,14 +1,14 @@
 //! Masks plaintext credentials in definitions from callers who may not change the task, and advises authors
 //! to use secrets.
 //!
-//! Credentials are recognised by header and variable names. Does not contain: credentials in bodies and
-//! arguments, which cannot be distinguished from other text.
+//! Credentials are recognised by the names of headers, variables, fields and options, and in URLs. The API and the
+//! differences that the command line prints use the same rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use escapement_documents::tasks::placed_actions;
-use escapement_domain::task::action::{Action, HttpAction};
-use escapement_domain::workflow::StepWork;
+use escapement_domain::task::action::Action;
+use escapement_domain::workflow::{Axis, StepWork};
 use escapement_formats::json::escaped;
 use escapement_security::references;
 use reqwest::Url;
@@ -61,109 +61,269 @@ fn named_values(action: &Action) -> Option<NamedValues<'_>> {
     }
 }
 
-fn named_values_of(action: &mut Action) -> Option<&mut BTreeMap<String, String>> {
-    match action {
-        Action::Http(call) => Some(&mut call.headers),
-        Action::Process(program) => Some(&mut program.env),
-        Action::Container(container, _) => Some(&mut container.env),
-        Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => None,
-    }
-}
-
 /// Whether a value is plaintext. A reference to a secret is not.
 fn is_plaintext(value: &str) -> bool {
     !value.is_empty() && value != HIDDEN && references(value).is_empty()
 }
 
 /// The action's URL with its password masked, if it has a plaintext one.
-fn hidden_url(call: &HttpAction) -> Option<String> {
-    let mut url = Url::parse(&call.url).ok().filter(|url| url.password().is_some())?;
+fn hidden_url(url: &str) -> Option<String> {
+    let mut url = Url::parse(url).ok().filter(|url| url.password().is_some())?;
     // Braces are percent-encoded in a parsed password.
     let password = url.password()?.replace("%7B", "{").replace("%7D", "}");
     is_plaintext(&password).then(|| url.set_password(Some(HIDDEN)).ok().map(|()| url.to_string()))?
 }
 
-/// The actions of a workflow's steps, with the steps' names; none for other actions.
-fn step_actions(action: &mut Action) -> impl Iterator<Item = (&str, &mut Action)> {
-    let steps = match action {
-        Action::Workflow { steps, .. } => steps.as_mut_slice(),
-        _ => &mut [],
+fn precedes_credential(word: &str) -> bool {
+    let word = word.trim_matches(['"', '\'']);
+    let name = word.strip_prefix("--").or(word.strip_suffix(':'));
+    ["Bearer", "Basic"].contains(&word)
+        || name.is_some_and(|name| !name.contains('=') && is_credential_name(name))
+}
+
+/// Hides the user and password in a URL of any scheme, unless they are references.
+fn hide_user(word: &str) -> String {
+    // A password may contain a slash, and a path an `@`.
+    let is_path = |user: &str| {
+        user.split_once('/').is_some_and(|(host, _)| {
+            !host.contains('@') && host.split_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
+        })
     };
-    steps.iter_mut().filter_map(|step| match &mut step.work {
-        StepWork::Action(action) => Some((step.name.as_str(), action)),
-        StepWork::Approval(_) | StepWork::Call(..) => None,
-    })
+    let parts = word.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
+    match parts {
+        Some((scheme, (user, rest))) if !user.ends_with("}}") && !is_path(user) => {
+            format!("{scheme}://{HIDDEN}@{rest}")
+        }
+        _ => word.to_owned(),
+    }
+}
+
+fn hide_words(text: &str) -> String {
+    let (mut shown, mut is_value) = (String::new(), false);
+    for piece in text.split_inclusive([' ', '\n', '?', '&', ';']) {
+        let word = piece.trim_end_matches([' ', '\n', '?', '&', ';']);
+        let assigned =
+            word.split_once('=').filter(|(name, _)| is_credential_name(name.trim_start_matches('-')));
+        match assigned {
+            _ if word.is_empty() || word.contains("{{") || precedes_credential(word) => {
+                shown += &hide_user(word)
+            }
+            Some((name, _)) => shown += &format!("{name}={HIDDEN}"),
+            None if is_value => shown += HIDDEN,
+            None => shown += &hide_user(word),
+        }
+        shown += &piece[word.len()..];
+        is_value = precedes_credential(word) || is_value && word.is_empty();
+    }
+    shown
+}
+
+fn hide_text(text: &str, is_credential: bool) -> String {
+    let is_template = text.starts_with("{{") && text.find("}}") == Some(text.len() - 2);
+    if is_credential && is_plaintext(text) && !is_template { HIDDEN.into() } else { hide_words(text) }
+}
+
+fn hide_value(value: &mut Value, is_credential: bool) {
+    match value {
+        Value::Object(fields) => {
+            fields.iter_mut().for_each(|(name, value)| hide_value(value, is_credential_name(name)))
+        }
+        Value::Array(items) => {
+            let mut is_value = false;
+            for item in items {
+                let precedes = item.as_str().is_some_and(precedes_credential);
+                hide_value(item, is_credential || is_value);
+                is_value = precedes;
+            }
+        }
+        Value::String(text) => *text = hide_text(text, is_credential),
+        _ => {}
+    }
+}
+
+/// How a string of an action is searched for credentials. The flag says that its name suggests one.
+#[derive(Clone, Copy)]
+enum Content {
+    Url,
+    Text(bool),
+    Json(bool),
+}
+
+impl Content {
+    /// The string with its credentials masked, if it has any.
+    fn masked(self, text: &str) -> Option<String> {
+        let masked = match self {
+            Self::Url => match hidden_url(text).as_deref().and_then(|url| url.split_once('@')) {
+                Some((user, rest)) => format!("{user}@{}", hide_words(rest)),
+                None => hide_words(text),
+            },
+            Self::Text(is_credential) => hide_text(text, is_credential),
+            Self::Json(is_credential) => {
+                // JSON with a number that is out of range cannot be searched.
+                let mut value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(HIDDEN));
+                hide_value(&mut value, is_credential);
+                value.to_string()
+            }
+        };
+        (masked != self.canonical(text)).then_some(masked)
+    }
+
+    /// A client may send JSON back in another spelling.
+    fn canonical(self, text: &str) -> String {
+        match self {
+            Self::Json(_) if let Ok(value) = serde_json::from_str::<Value>(text) => value.to_string(),
+            _ => text.to_owned(),
+        }
+    }
+}
+
+/// Receives a string with its place. That of an argument has the option before it, but no position.
+type Visitor<'a> = &'a mut dyn FnMut(&str, Content, &mut String);
+
+/// Visits every string of an action and of its steps that can hold a credential.
+fn visit(action: &mut Action, place: &str, visitor: Visitor<'_>) {
+    let mut field =
+        |name: &str, content: Content, text: &mut String| visitor(&format!("{place}/{name}"), content, text);
+    match action {
+        Action::Http(call) => {
+            field("url", Content::Url, &mut call.url);
+            call.body.iter_mut().for_each(|body| field("body", Content::Json(false), body));
+            visit_named("headers", &mut call.headers, Content::Text, &mut field);
+        }
+        Action::Process(program) => {
+            visit_arguments("args", &mut program.args, &mut field);
+            program.stdin.iter_mut().for_each(|stdin| field("stdin", Content::Text(false), stdin));
+            visit_named("env", &mut program.env, Content::Text, &mut field);
+        }
+        Action::Container(container, _) => {
+            visit_arguments("entrypoint", &mut container.entrypoint, &mut field);
+            visit_arguments("command", &mut container.command, &mut field);
+            visit_named("env", &mut container.env, Content::Text, &mut field);
+            if let Some(template) = container.kubernetes.as_mut().and_then(|job| job.template.as_mut()) {
+                field("kubernetes/template", Content::Json(false), template);
+            }
+        }
+        Action::Queue { payload, .. } => {
+            payload.iter_mut().for_each(|it| field("payload", Content::Json(false), it))
+        }
+        Action::Builtin { parameters, .. } => {
+            parameters.iter_mut().for_each(|it| field("parameters", Content::Json(false), it))
+        }
+        Action::Workflow { steps, .. } => {
+            for step in steps {
+                let within = |part: &str| format!("steps/{}/{part}", step.name);
+                visit_named(&within("if"), &mut step.condition, Content::Json, &mut field);
+                let axes = step.matrix.iter_mut().filter_map(|(name, axis)| match axis {
+                    Axis::Values(values) => Some((name, values)),
+                    Axis::From(_) => None,
+                });
+                visit_named(&within("matrix"), axes, Content::Json, &mut field);
+                match &mut step.work {
+                    StepWork::Action(action) => visit(action, &within("action"), &mut field),
+                    StepWork::Call(call, _) => visit_named(
+                        &within("call/parameters"),
+                        &mut call.parameters,
+                        Content::Json,
+                        &mut field,
+                    ),
+                    StepWork::Approval(_) => {}
+                }
+            }
+        }
+    }
+}
+
+fn visit_named<'a>(
+    field: &str,
+    values: impl IntoIterator<Item = (&'a String, &'a mut String)>,
+    content: fn(bool) -> Content,
+    visitor: Visitor<'_>,
+) {
+    for (name, value) in values {
+        visitor(&format!("{field}/{}", escaped(name)), content(is_credential_name(name)), value);
+    }
+}
+
+fn visit_arguments(field: &str, arguments: &mut [String], visitor: Visitor<'_>) {
+    let mut option: Option<String> = None;
+    for argument in arguments {
+        let next = precedes_credential(argument).then(|| format!("{field} ({argument})"));
+        visitor(option.as_deref().unwrap_or(field), Content::Text(option.is_some()), argument);
+        option = next;
+    }
 }
 
 /// Masks the plaintext credentials of an action and of its steps.
 pub(crate) fn conceal(action: &mut Action) {
-    step_actions(action).for_each(|(_, action)| conceal(action));
-    if let Action::Http(call) = action
-        && let Some(hidden) = hidden_url(call)
-    {
-        call.url = hidden;
-    }
-    let Some((_, values, is_secret)) = named_values(action) else { return };
-    let secret = |(name, value): &(&String, &String)| is_secret(name) && is_plaintext(value);
-    let names: Vec<String> = values.iter().filter(secret).map(|(name, _)| name.clone()).collect();
-    let Some(values) = named_values_of(action) else { return };
-    for name in names {
-        values.insert(name, HIDDEN.into());
-    }
+    visit(action, "", &mut |_, content, text| {
+        if let Some(masked) = content.masked(text) {
+            *text = masked;
+        }
+    });
 }
 
 /// Like `conceal`, for an action in an event's JSON.
 pub fn conceal_json(action: &mut Value) {
-    let steps = action.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
-    steps.filter_map(|(_, step)| step.get_mut("action")).for_each(conceal_json);
-    for (part, is_secret) in [("headers", is_secret_header as fn(&str) -> bool), ("env", is_secret_variable)]
-    {
-        let Some(values) = action.get_mut(part).and_then(Value::as_object_mut) else { continue };
-        for (name, value) in values {
-            if is_secret(name) && value.as_str().is_some_and(is_plaintext) {
-                *value = HIDDEN.into();
-            }
+    for (name, value) in action.as_object_mut().into_iter().flatten() {
+        match (name.as_str(), value) {
+            ("url", Value::String(url)) => *url = Content::Url.masked(url).unwrap_or_else(|| url.clone()),
+            ("steps", Value::Object(steps)) => steps.values_mut().for_each(conceal_json),
+            ("action", action) => conceal_json(action),
+            (_, value) => conceal_value(value),
         }
-    }
-    let url = action.get("url").and_then(Value::as_str).map(str::to_owned);
-    let call = url.map(|url| HttpAction {
-        method: String::new(),
-        url,
-        headers: BTreeMap::new(),
-        body: None,
-        completion: Default::default(),
-        junit: false,
-    });
-    if let Some(hidden) = call.as_ref().and_then(hidden_url) {
-        action["url"] = hidden.into();
     }
 }
 
-/// Restores masked values that a client sent back, from the stored action. Steps are matched by name.
+/// Masks the values of fields, options and assignments whose names suggest a credential, in any document.
+pub fn conceal_value(document: &mut Value) {
+    hide_value(document, false);
+}
+
+/// Restores masked strings that a client sent back unchanged, from the stored action. Steps are matched by name.
 pub(crate) fn restore(action: &mut Action, present: &Action) {
-    for (name, action) in step_actions(action) {
-        let before = present.steps().iter().find(|step| step.name == name);
-        if let Some(before) = before.and_then(|step| step.action()) {
-            restore(action, before);
+    let mut stored: BTreeMap<(String, String), VecDeque<String>> = BTreeMap::new();
+    visit(&mut present.clone(), "", &mut |place, content, text| {
+        // A header or variable may have been masked when it was exported, and refer to a secret by now.
+        let is_named = place.contains("/headers/") || place.contains("/env/");
+        for masked in content.masked(text).into_iter().chain(is_named.then(|| HIDDEN.into())) {
+            stored.entry((place.to_owned(), masked)).or_default().push_back(text.clone());
         }
-    }
-    if let (Action::Http(call), Action::Http(before)) = (&mut *action, present)
-        && hidden_url(before).as_ref() == Some(&call.url)
-    {
-        call.url.clone_from(&before.url);
-    }
-    let Some((_, before, _)) = named_values(present) else { return };
-    let before = before.clone();
-    for (name, value) in named_values_of(action).into_iter().flatten().filter(|(_, value)| *value == HIDDEN) {
-        if let Some(stored) = before.get(name) {
-            value.clone_from(stored);
+        // Earlier releases masked only the password.
+        if let Content::Url = content
+            && let Some(masked) = hidden_url(text)
+        {
+            stored.insert((place.to_owned(), masked), [text.clone()].into());
         }
-    }
+    });
+
+    visit(action, "", &mut |place, content, text| {
+        if text.contains(HIDDEN)
+            && let Some(original) =
+                stored.get_mut(&(place.to_owned(), content.canonical(text))).and_then(VecDeque::pop_front)
+        {
+            *text = original;
+        }
+    });
 }
 
-/// Returns a warning for each plaintext credential in an action and in its steps.
+/// Returns a warning for each plaintext credential in a header, variable or URL, and for each mask that was saved.
 pub(crate) fn plaintext_warnings(action: &Action) -> Vec<String> {
-    placed_actions(action).flat_map(|(place, action)| plaintext_warnings_at(&place, action)).collect()
+    let mut warnings: Vec<String> =
+        placed_actions(action).flat_map(|(place, action)| plaintext_warnings_at(&place, action)).collect();
+
+    visit(&mut action.clone(), "/action", &mut |place, content, text| {
+        // Asterisks are a mask only where other text would be masked.
+        const PROBE: &str = "mask-probe";
+        let masks = text.matches(HIDDEN).count();
+        if masks > 0
+            && content
+                .masked(&text.replace(HIDDEN, PROBE))
+                .is_some_and(|it| it.matches(PROBE).count() < masks)
+        {
+            warnings.push(format!("{place}: `{HIDDEN}` was saved in place of a credential; write the value, or {{{{secrets.NAME}}}}"));
+        }
+    });
+    warnings
 }
 
 fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
@@ -174,7 +334,7 @@ fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
         )
     };
     let url = match action {
-        Action::Http(call) if hidden_url(call).is_some() => Some(advice(format!("{place}/url"))),
+        Action::Http(call) if hidden_url(&call.url).is_some() => Some(advice(format!("{place}/url"))),
         _ => None,
     };
     let named = named_values(action).into_iter().flat_map(|(part, values, is_secret)| {
@@ -218,7 +378,7 @@ fn texts_at<'a>(place: &str, action: &'a Action) -> Vec<(String, &'a str)> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::task::action::ProcessAction;
+    use escapement_domain::task::action::{HttpAction, ProcessAction};
 
     use super::*;
 
@@ -261,6 +421,29 @@ mod tests {
         conceal(&mut action);
         let Action::Process(ProcessAction { env, .. }) = action else { panic!("a program") };
         assert_eq!(env.values().collect::<Vec<_>>(), ["", "***", "z", "***"]);
+    }
+
+    #[test]
+    fn masked_arguments_are_restored_after_a_move_and_reported_after_an_edit() {
+        let program = |args: &[&str]| {
+            let args = args.iter().map(|&argument| argument.into()).collect();
+            Action::Process(ProcessAction { args, ..ProcessAction::new("/bin/sh") })
+        };
+        let stored = program(&["--token", "a", "--password", "b", "TOKEN=c run"]);
+        let mut sent = program(&["*** hi", "--password", "***", "--token", "***", "TOKEN=*** walk"]);
+        restore(&mut sent, &stored);
+        assert_eq!(sent, program(&["*** hi", "--password", "b", "--token", "a", "TOKEN=*** walk"]));
+        assert_eq!(plaintext_warnings(&sent).len(), 1);
+    }
+
+    #[test]
+    fn paths_and_references_are_no_credentials() {
+        for text in
+            ["https://h:8/@scope/name", "https://h/a@b", "--token={{secrets.t}}", "{{parameters.token}}"]
+        {
+            assert_eq!(hide_words(text), text);
+        }
+        assert_eq!(hide_words("postgres://u:a/b@db/app"), "postgres://***@db/app");
     }
 
     #[test]

@@ -2,10 +2,8 @@
 
 use escapement_documents::tasks::{lift_finally, minimal_fields};
 use escapement_formats::yaml;
-use escapement_service::tasks::redaction::{conceal_json, is_credential_name};
+use escapement_service::tasks::redaction::conceal_value;
 use serde_json::{Value, json};
-
-const HIDDEN: &str = "***";
 
 /// The changed lines of a whole task or setting.
 pub(crate) fn definition_difference(before: &Value, after: &Value) -> Vec<String> {
@@ -27,10 +25,8 @@ pub(crate) fn action_difference(before: &Value, after: &Value) -> Vec<String> {
         Value::from(fields)
     };
     let shown = |action: &Value| {
-        let mut action = action.clone();
-        conceal_json(&mut action);
-        let mut document = minimal(action);
-        hide(&mut document, false);
+        let mut document = minimal(action.clone());
+        conceal_value(&mut document);
         document
     };
     let (old, mut new) = (shown(before), shown(after));
@@ -55,61 +51,6 @@ fn mark_hidden_changes([before, after, old]: [&Value; 3], new: &mut Value) {
         Value::String(text) if is_hidden_change => text.push_str(" (changed)"),
         _ => {}
     }
-}
-
-/// Hides the values of fields, options and assignments whose names suggest a credential.
-fn hide(value: &mut Value, is_credential: bool) {
-    match value {
-        Value::Object(fields) => {
-            fields.iter_mut().for_each(|(name, value)| hide(value, is_credential_name(name)))
-        }
-        Value::Array(items) => {
-            let mut is_value = is_credential;
-            for item in items {
-                hide(item, is_value);
-                is_value = is_credential || item.as_str().is_some_and(precedes_credential);
-            }
-        }
-        Value::String(text) if is_credential && !text.contains("{{") => *text = HIDDEN.into(),
-        Value::String(text) => *text = hide_words(text),
-        _ => {}
-    }
-}
-
-fn precedes_credential(word: &str) -> bool {
-    let word = word.trim_matches(['"', '\'']);
-    let name = word.strip_prefix("--").or(word.strip_suffix(':'));
-    ["Bearer", "Basic"].contains(&word)
-        || name.is_some_and(|name| !name.contains('=') && is_credential_name(name))
-}
-
-/// Hides the user and password in a URL of any scheme, unless they are references.
-fn hide_user(word: &str) -> String {
-    let parts = word.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
-    match parts {
-        Some((scheme, (user, rest))) if !user.ends_with("}}") => format!("{scheme}://{HIDDEN}@{rest}"),
-        _ => word.to_owned(),
-    }
-}
-
-fn hide_words(text: &str) -> String {
-    let (mut shown, mut is_value) = (String::new(), false);
-    for piece in text.split_inclusive([' ', '\n', '?', '&', ';']) {
-        let word = piece.trim_end_matches([' ', '\n', '?', '&', ';']);
-        let assigned =
-            word.split_once('=').filter(|(name, _)| is_credential_name(name.trim_start_matches('-')));
-        match assigned {
-            _ if word.is_empty() || word.contains("{{") || precedes_credential(word) => {
-                shown += &hide_user(word)
-            }
-            Some((name, _)) => shown += &format!("{name}={HIDDEN}"),
-            None if is_value => shown += HIDDEN,
-            None => shown += &hide_user(word),
-        }
-        shown += &piece[word.len()..];
-        is_value = precedes_credential(word) || is_value && word.is_empty();
-    }
-    shown
 }
 
 #[cfg(test)]

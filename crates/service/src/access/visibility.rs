@@ -1,47 +1,18 @@
-//! The scope of an API key that is limited to labels, host labels and queues, and of a user who has only grants.
-//! Anything outside it appears not to exist, like another tenant's objects.
-
-use std::sync::Arc;
+//! Applies a caller's [scopes](super::scope) to the tasks and executions that a request names by id.
 
 use escapement_boxed::boxed;
 use escapement_documents::tasks::TaskNames;
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::security::KeyLimits;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Step;
 use escapement_formats::json::ValidationError;
-use escapement_security::Permission;
 
 use super::AccessService;
-use super::steps::allows_hosts_of;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-
-impl Caller {
-    fn limits(&self) -> Option<&Arc<KeyLimits>> {
-        self.principal.limits.as_ref().filter(|limits| limits.restricts_resources())
-    }
-
-    /// Whether the caller's scope may exclude tasks.
-    pub(crate) fn is_limited(&self) -> bool {
-        self.limits().is_some() || self.has_only_grants()
-    }
-
-    /// Whether a task is in the caller's scope.
-    pub(crate) fn reaches(&self, task: &Task) -> bool {
-        self.limits().is_none_or(|limits| limits.allows_task(&task.rules) && allows_hosts_of(limits, task))
-            && (!self.has_only_grants()
-                || self.grants_on(task.into()).any(|grant| grant.has(Permission::Read)))
-    }
-
-    /// Whether a queue is in the caller's scope.
-    pub(crate) fn reaches_queue(&self, queue: &str) -> bool {
-        self.limits().is_none_or(|limits| limits.allows_queue(queue))
-    }
-}
 
 impl<'a> AccessService<'a> {
     /// Whether a task is in the caller's scope. A deleted task's labels are unknown, so it is outside any
@@ -53,11 +24,24 @@ impl<'a> AccessService<'a> {
 
     /// Requires the right to read a task, which may have been deleted. The state must be up to date.
     pub(crate) fn require_readable(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
-        if caller.has_only_grants() && !self.reaches_task(caller, task) {
-            Err(ServiceError::NoSuchTask)
-        } else {
-            Ok(())
+        if self.reaches_task(caller, task) { Ok(()) } else { Err(ServiceError::NoSuchTask) }
+    }
+
+    /// Checks again during a request that follows an execution, since its task can lose labels. The execution of a
+    /// deleted task is followed to its end.
+    pub(crate) fn require_still_readable(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
+        match self.task_service().find_task(caller.tenant(), task) {
+            Some(task) if !caller.reaches(&task) => Err(ServiceError::NoSuchExecution),
+            _ => Ok(()),
         }
+    }
+
+    /// The current name of a task, unless it was deleted or is hidden from the caller.
+    #[must_use]
+    pub fn visible_name(self, caller: &Caller, task: TaskId) -> Option<String> {
+        let task =
+            self.task_service().find_task(caller.tenant(), task).filter(|task| caller.reaches(task))?;
+        Some(task.definition.header().ok()?.name.to_owned())
     }
 
     /// Requires a task to be in the caller's scope.
