@@ -187,3 +187,20 @@ fn the_dashboard_asks_for_values_and_shows_them() {
     let page = browser.send("GET", started.header("location").expect("a redirect"), &headers[..1], None).body;
     assert!(page.contains("<h2>Parameters</h2>") && page.contains(": 4711"), "{page}");
 }
+
+#[test]
+fn task_run_joins_a_delayed_job_by_its_key() {
+    let development = Development::start();
+    let api = development.api();
+    api.create(&dump("dump"));
+    let cli = |line: &str| run_cli(&api, &words(line), None);
+
+    let first = cli("task run dump --key shelf-7 --delay 1h --priority 8 --output json").expect(0).json();
+    assert_eq!(first["priority"], 8);
+    let joined = cli("task run --label team=db --key shelf-7").expect(0);
+    assert!(joined.err.contains("joined dump#1"), "{joined:?}");
+    cli("task run dump --key shelf-7 --param days=1").expect(1);
+    let shown = cli("execution show dump#1").expect(0);
+    assert!(shown.out.contains("shelf-7") && shown.out.contains("delayed until"), "{shown:?}");
+    cli("task run dump --delay 50ms --wait").expect(0);
+}

@@ -14,6 +14,7 @@ use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::sealed::Sealed;
@@ -213,15 +214,15 @@ impl ExecutionRow {
         let in_time = self
             .fired_at
             .filter(|_| !matches!(self.occurrence, Occurrence::Backfill { .. } | Occurrence::Step { .. }));
-        // A step of a chain has its run's scheduled time, but is due only when it is fired.
-        let is_chain_step = matches!(self.occurrence, Occurrence::After { .. });
-        in_time.map(|fired| if is_chain_step { 0 } else { fired.since(self.scheduled_at).0 })
+        // A call or a step of a chain has its run's scheduled time, but is due only when it is fired.
+        let is_inherited = matches!(self.occurrence, Occurrence::After { .. } | Occurrence::Called { .. });
+        in_time.map(|fired| if is_inherited { 0 } else { fired.since(self.scheduled_at).0 })
     }
 
     /// Milliseconds from when it was due until its first attempt, which includes every wait. `None` for backfills and steps.
     #[must_use]
     pub fn start_delay_ms(&self) -> Option<u64> {
-        Some(self.lateness_ms()? + self.started_at?.since(self.fired_at?).0)
+        Some(self.lateness_ms()? + self.queue_time_ms()?)
     }
 
     /// How long it has run, or ran, without the time before a manual retry.
@@ -314,8 +315,9 @@ impl ExecutionRow {
                 row.number = NonZeroU64::new(*number);
                 row.retry_items = binding.as_ref().and_then(|binding| binding.retry_items.clone());
                 row.clock_ahead_ms = if lent.is_some() { 0 } else { header.ahead_ms };
-                row.reason = (*held && !execution.is_step()).then_some(Reason::Held);
                 row.bind(binding.as_ref(), header);
+                let is_by_policy = row.options().key.is_none() && row.options().delay.is_none();
+                row.reason = (*held && is_by_policy && !execution.is_step()).then_some(Reason::Held);
                 Some(row)
             }
             Event::TaskSkipped {
@@ -395,7 +397,7 @@ impl ExecutionRow {
     }
 
     /// Only rows with a binding record their requester, so that all others stay readable by older releases.
-    fn bind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
+    pub(super) fn bind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
         self.binding = binding.map(|binding| binding.abbreviated(header.sequence));
         let is_recorded =
             binding.is_some_and(|it| it.lent.is_none()) && !self.id.is_step() && !header.actor.is_empty();
@@ -424,6 +426,7 @@ impl ExecutionRow {
                 self.start(*attempt, AttemptWorker::of(holder), holder.token(sequence + token_offset), at);
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
+            Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(event, &record.header),
             Event::Agent(event, _) => {
                 if let Some(attempt) = self.running() {
                     attempt.worker.evolve(event, attempt.token);
@@ -452,7 +455,7 @@ impl ExecutionRow {
             }
             Event::TaskCancelRequested { cause, .. } => self.reason = Some(Reason::Cancelled(*cause)),
             Event::TaskReopened { task_version, attempts, binding, .. } => {
-                self.bind(binding.as_ref(), &record.header);
+                self.rebind(binding.as_ref(), &record.header);
                 // Unless it was resumed, it starts again with the task's current definition.
                 self.workflow.take_if(|workflow| !std::mem::take(&mut workflow.is_resuming));
                 self.reopen(*task_version, *attempts, at);

@@ -26,7 +26,7 @@ use escapement_domain::workflow::WorkflowEvent;
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
 use super::parameters::reference_to;
-use super::rollup::{LongestExecution, queue_time};
+use super::rollup::LongestExecution;
 use super::timers;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
@@ -122,7 +122,7 @@ impl Transition {
             task: row.task,
             id: row.id,
             queue_time_before,
-            queue_time: queue_time(row),
+            queue_time: row.queue_time_ms(),
             finished: LongestExecution::of(row),
         }
     }
@@ -219,7 +219,7 @@ impl Executions {
             entry.parameters_record = reference_to(record);
         }
         let before = Some(ExecutionMetrics::of(&entry.row));
-        let queue_time_before = queue_time(&entry.row);
+        let queue_time_before = entry.row.queue_time_ms();
         Arc::make_mut(&mut entry.row).evolve(record);
         let transition = Transition::to(&entry.row, before, queue_time_before);
         let after = &transition.after;

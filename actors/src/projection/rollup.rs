@@ -42,16 +42,11 @@ impl LongestExecution {
     }
 }
 
-/// The milliseconds that an execution waited for its first attempt.
-pub(super) fn queue_time(row: &ExecutionRow) -> Option<u64> {
-    Some(row.started_at?.since(row.fired_at?).0)
-}
-
 impl Rollup {
     /// Adds an execution.
     pub fn add(&mut self, row: &ExecutionRow) {
         self.metrics.add(&ExecutionMetrics::whole(row));
-        self.queue_times.replace(None, queue_time(row));
+        self.queue_times.replace(None, row.queue_time_ms());
         self.longest = self.longest.max(LongestExecution::of(row));
     }
 

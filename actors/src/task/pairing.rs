@@ -8,11 +8,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use escapement_domain::command::Request;
+use escapement_domain::start::StartRequest;
 use escapement_domain::task::rules::Requirement;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::proposing::Proposer;
+use super::proposing::{Proposer, is_manual_start};
 use super::router::Submit;
 use crate::intent::{Intent, Submission};
 use crate::queue_watch::{QueueKey, QueueWatch};
@@ -29,7 +30,15 @@ pub(super) struct LeasePairing {
 
 /// The queue to which a submission adds a job, if that is empty.
 fn empty_queue_of(proposer: &Proposer, Submission { client, intent }: &Submission) -> Option<QueueKey> {
-    let Intent::OfTask(task, Request::RunTask { .. } | Request::Workflow(..)) = intent else { return None };
+    let Intent::OfTask(task, request) = intent else { return None };
+    let queues_job = match request.start_request() {
+        Some(StartRequest::Run { jobs, .. }) => jobs.iter().any(|job| job.delay.is_none()),
+        _ => is_manual_start(request),
+    };
+    if !queues_job {
+        return None;
+    }
+
     proposer.machine().read(|replica| {
         let task = replica.task(replica.tenant_number(&client.tenant)?, *task)?;
         let Requirement::Queue(queue) = &task.rules.requirement else { return None };

@@ -71,7 +71,7 @@ pub(crate) struct ProblemBody<'a> {
     #[serde(skip_serializing_if = "<[FieldError]>::is_empty")]
     #[schema(required = false, value_type = Vec<FieldError>)]
     errors: &'a [FieldError],
-    /// With the code `timer_fired`: the execution of the timer.
+    /// With the code `timer_fired`: the execution of the timer. With `key_conflict`: the job that waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     execution_id: Option<String>,
 }

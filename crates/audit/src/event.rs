@@ -8,7 +8,7 @@ use escapement_domain::event::{
     AttemptEnded, CorrectionEvent, Distribution, Event, ReleaseCause, RequeueCause, SkipReason,
 };
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
-use escapement_domain::extension::EventExtension;
+use escapement_domain::extension::{AcceptedExtension, BindingExtension, EventExtension};
 use escapement_domain::legal_hold::LegalHoldEvent;
 use escapement_domain::response::{Accepted, CommandResponse};
 use serde_json::{Map, Value, json};
@@ -84,7 +84,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         }),
         Event::Change(event, _) => super::change::change_data(event),
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
-        Event::Extension(_) => json!({}),
+
         Event::WaitNoted(note, _) => super::change::wait_data(note),
         Event::Shard(event, _) => super::shard::shard_data(event),
         Event::Agent(event, _) => agent_data(event),
@@ -174,7 +174,15 @@ fn definition_data(event: &Event) -> Value {
 fn occurrence_data(event: &Event) -> Value {
     match event {
         Event::TaskScheduled {
-            task, execution, occurrence, scheduled_at, task_version, next, held, ..
+            task,
+            execution,
+            occurrence,
+            scheduled_at,
+            task_version,
+            next,
+            held,
+            binding,
+            ..
         } => json!({
             "task_id": task.to_string(),
             "execution_id": execution.to_string(),
@@ -183,7 +191,7 @@ fn occurrence_data(event: &Event) -> Value {
             "scheduled_at": scheduled_at.to_string(),
             "task_version": task_version,
             "next_fire_at": instant(*next),
-            "waits_for_an_earlier_one": *held && !execution.is_step(),
+            "waits_for_an_earlier_one": *held && !execution.is_step() && BindingExtension::of(binding.as_deref()).delay.is_none(),
         }),
         Event::TaskSkipped {
             task, execution, occurrence, scheduled_at, task_version, next, reason, ..
@@ -273,6 +281,7 @@ fn lifecycle_data(event: &Event) -> Value {
             "retry_after": retry_after.map(|delay| delay.to_string()),
         }),
         Event::TaskReleased { cause, .. } => release_cause(*cause),
+        Event::Extension(EventExtension::Start(event, _)) => super::start::start_data(event),
         Event::TaskRequeued { cause, .. } | Event::TaskLost { cause, .. } => requeue_cause(*cause),
         Event::TaskCompleted { ended, result, .. } => {
             json!({ "ended": attempt_ended(ended), "result": result.as_ref().map(sealed_text) })
@@ -372,7 +381,8 @@ fn attempt_ended(ended: &AttemptEnded) -> Value {
 fn response_data(response: &CommandResponse) -> Value {
     match &response.outcome {
         Err(rejection) => json!({ "rejected": rejection.to_string() }),
-        Ok(Accepted::Done) => json!("done"),
+        Ok(Accepted::Extension(AcceptedExtension::Started(jobs, _))) => super::start::started_jobs(jobs),
+        Ok(Accepted::Done | Accepted::Extension(_)) => json!("done"),
         Ok(Accepted::Task { task, version }) => json!({ "task_id": task.to_string(), "version": version }),
         Ok(Accepted::Tasks(tasks)) => {
             let items = tasks.iter().map(|task| match task {

@@ -38,6 +38,7 @@ mod replay;
 mod run;
 mod security;
 mod shard;
+mod start;
 mod tenant;
 mod verify;
 mod workflow;

@@ -94,7 +94,7 @@ pub struct Execution {
     /// measures up to the commit instead.
     #[schema(required = true)]
     pub lateness_ms: Option<u64>,
-    /// Milliseconds from when it was due to `started_at`. Absent for steps and backfills.
+    /// Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_delay_ms: Option<u64>,
     /// Milliseconds by which the leader's clock was ahead of most nodes' at the fire: by their clocks, it

@@ -59,13 +59,16 @@ pub struct StoredOutput {
 pub struct StartedExecutions {
     /// Their ids, in the order of the request.
     pub ids: Vec<String>,
+    /// For a request with options: whether each was already waiting with its key, so that no job was added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub joined: Vec<bool>,
 }
 
 impl StartedExecutions {
     /// Converts the ids.
     #[must_use]
     pub fn of(ids: &[ExecutionId]) -> Self {
-        Self { ids: ids.iter().map(ToString::to_string).collect() }
+        Self { ids: ids.iter().map(ToString::to_string).collect(), joined: Vec::new() }
     }
 }
 

@@ -1,6 +1,7 @@
 """Declarations, `sync` and timers."""
 
 import asyncio
+import contextlib
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
@@ -11,7 +12,8 @@ from uuid import UUID
 import pydantic
 import pytest
 
-from escapement import ApiError, App, SyncError, SyncResult, Timer, TimerFired
+from escapement import ApiError, App, Job, SyncError, SyncResult, Timer, TimerFired
+from escapement.testing import TestCluster
 from waiting import until
 
 
@@ -225,3 +227,20 @@ def ambiguous(ctx, value: date | str): ...
 def test_a_wrong_declaration_is_rejected(options, function, message):
     with pytest.raises((TypeError, ValueError), match=message):
         app_with("wrong", taken=nothing).task(**options)(function)
+
+
+@pytest.mark.parametrize("is_real", [True, False])
+def test_options_take_no_names_from_parameters(cluster, is_real):
+    app = App("options")
+
+    @app.task(trigger={"type": "manual"}, overlap="allow")
+    def refresh(ctx, key: int, priority: str = "low"): ...
+
+    app.sync()
+    with contextlib.nullcontext() if is_real else TestCluster(app):
+        first = refresh.with_options(key="a", delay=timedelta(hours=1), priority=0).run(key=7)
+        assert (first["key"], first["priority"], first["joined"], first["parameters"]["key"]) == ("a", 0, False, 7)
+        with pytest.raises(ApiError, match="key_conflict"):
+            refresh.run_many([Job({"key": 1}, key="b"), Job({"key": 8}, key="a")])
+        jobs = refresh.run_many([Job({"key": 7, "priority": "low"}, key="a"), Job({"key": 2}, key="b"), {"key": 3}])
+        assert (jobs[0]["id"], [job["joined"] for job in jobs]) == (first["id"], [True, False, False])

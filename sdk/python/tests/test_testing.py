@@ -5,7 +5,7 @@ from datetime import UTC, date, datetime, timedelta
 
 import pytest
 
-from escapement import ApiError, App, Cancelled, JobFailed, Timer, TimerFired
+from escapement import ApiError, App, Cancelled, Job, JobFailed, Timer, TimerFired
 from escapement.testing import TestCluster, TestContext
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
@@ -106,3 +106,19 @@ def test_waiting_for_a_result_runs_the_job_and_failures_are_raised(fake):
         bad.result()
     with pytest.raises(OverflowError):
         asyncio.run(fake.run_due_async())
+
+
+def test_jobs_run_by_their_delay_and_priority():
+    shelves, ran = App("shelves"), []
+
+    @shelves.task()
+    def refresh(ctx, n: int):
+        ran.append(n)
+
+    with TestCluster(shelves) as fake:
+        refresh.run_many([Job({"n": 1}, key="a", delay="1m"), {"n": 2}, Job({"n": 3}, priority=9)])
+        fake.advance("59s")
+        assert ran == [3, 2]
+        fake.advance("1s")
+        assert ran == [3, 2, 1]
+        assert not refresh.with_options(key="a").run(4)["joined"]

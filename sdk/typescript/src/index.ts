@@ -6,6 +6,7 @@ export type { components, operations, paths } from "./generated/api.js";
 export type { ParameterSchema } from "./parameters.js";
 export type { HasResult, Json, ResultOptions } from "./result.js";
 export type { SyncOptions, SyncResult } from "./sync.js";
+export type { JobOptions, RunManyOptions, RunOptions } from "./task.js";
 export type { CancelResult, Run, StartedJob, Task, TimerRequest, WriteOptions } from "./task.js";
 export * from "./verify.js";
 export type { FileSource } from "./worker/files.js";

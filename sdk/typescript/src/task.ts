@@ -13,7 +13,7 @@ const RUNS_PER_REQUEST_MAX = 1_000;
 const RUNS_BYTES_MAX = 160 * 1024;
 const FINAL_CODES = ["limit_reached", "quota_reached", "idempotency_key_reused"];
 
-type RunBody = { parameters: Record<string, unknown> | undefined };
+type RunBody = Schemas["RunRequest"] & { parameters: Record<string, unknown> | undefined };
 
 /** Resolves to the new execution. `result()` is on the promise, because an execution has a field of that name. */
 export type Run<Result> = Promise<Schemas["Execution"]> & HasResult<Result>;
@@ -21,6 +21,8 @@ export type Run<Result> = Promise<Schemas["Execution"]> & HasResult<Result>;
 export interface StartedJob<Result> extends HasResult<Result> {
   /** The id of the execution. */
   readonly id: string;
+  /** For a job with a key: whether it was already waiting, so that none was added. */
+  readonly joined?: boolean;
 }
 
 /** `parameters` may be omitted if all of them have defaults. */
@@ -40,6 +42,25 @@ export interface WriteOptions {
   /** Makes it safe to repeat the call. The SDK's own retries are safe without it. */
   idempotencyKey?: string;
 }
+
+export interface JobOptions {
+  /** While a job waits with this key, a start returns that job, or fails with `key_conflict` if its values differ. */
+  key?: string;
+  /** How long the job waits before it is queued, such as `30s`. */
+  delay?: string;
+  /** From 0 (lowest) to 9, in place of the task's priority. */
+  priority?: number;
+}
+
+export interface RunOptions extends JobOptions, WriteOptions {
+  /** Why the job runs despite enforced calendars. Only for administrators. */
+  overrideCalendar?: string;
+}
+
+/** Each option of a job is one value for all, or a function of its parameters. */
+export type RunManyOptions<Input> = WriteOptions & {
+  [Name in keyof JobOptions]: JobOptions[Name] | ((parameters: Input, index: number) => JobOptions[Name]);
+};
 
 /** Only `cancelled` guarantees that the timer never runs. */
 export type CancelResult = { status: "cancelled" } | { status: "fired"; executionId: string } | { status: "unknown" };
@@ -120,9 +141,13 @@ export class Task<
    *
    * @example const { id } = await add.run({ a: 1, b: 2 }); // does not wait for the job
    * @example const sum = await add.run({ a: 1, b: 2 }).result({ timeout: "30s" });
+   * @example const { joined } = await refresh.run({ shelf: 7 }, { key: "shelf-7", delay: "30s" });
    */
-  run(parameters: Input, options: WriteOptions = {}): Run<Result> {
-    const started = this.#runBody(parameters, options).then((body) => this.#runOne(body, options));
+  run(parameters: Input, options: RunOptions = {}): Run<Result> {
+    const { key, delay, priority, overrideCalendar, ...write } = options;
+    const started = this.#runBody(parameters, write).then((body) =>
+      this.#runOne({ parameters: body.parameters, key, delay, priority, override_calendar: overrideCalendar }, write),
+    );
     const result: Run<Result>["result"] = async (waiting) => this.#job((await started).id).result(waiting);
     return Object.assign(started, { result });
   }
@@ -133,32 +158,41 @@ export class Task<
    *
    * @throws TypeError unless the task's `overlap` is `allow`.
    */
-  async runMany(parameters: readonly Input[], options: WriteOptions = {}): Promise<StartedJob<Result>[]> {
+  async runMany(parameters: readonly Input[], options: RunManyOptions<Input> = {}): Promise<StartedJob<Result>[]> {
     if (this.definition.overlap !== "allow") throw new TypeError(`${this.name}: runMany needs overlap: "allow"`);
-    const key = headerOf(options)["Idempotency-Key"];
-    const keyOf = (suffix: string) => ({ idempotencyKey: key && `${key}:${suffix}` });
+    const { key, delay, priority, ...write } = options;
+    const prefix = headerOf(write)["Idempotency-Key"];
+    const keyOf = (suffix: string) => ({ idempotencyKey: prefix && `${prefix}:${suffix}` });
     const bodies: RunBody[] = [];
-    for (const values of parameters) bodies.push(await this.#runBody(values, options));
-    const ids: string[] = [];
-    while (ids.length < bodies.length) {
-      const runs = chunkAt(bodies, ids.length);
-      const started = await this.#runBulk(runs, keyOf(`from-${ids.length}`));
-      ids.push(...(started ?? []));
+    for (const [index, values] of parameters.entries()) {
+      bodies.push({
+        parameters: (await this.#runBody(values, write)).parameters,
+        key: typeof key === "function" ? key(values, index) : key,
+        delay: typeof delay === "function" ? delay(values, index) : delay,
+        priority: typeof priority === "function" ? priority(values, index) : priority,
+      });
+    }
+
+    const jobs: StartedJob<Result>[] = [];
+    while (jobs.length < bodies.length) {
+      const runs = chunkAt(bodies, jobs.length);
+      const started = await this.#runBulk(runs, keyOf(`from-${jobs.length}`));
+      started?.ids.forEach((id, index) => jobs.push(this.#job(id, started.joined?.[index])));
       for (const body of started ? [] : runs) {
-        const execution = await this.#runOne(body, keyOf(`${ids.length}`));
+        const execution = await this.#runOne(body, keyOf(`${jobs.length}`));
         // An older node skips starts when its queue is full, and still responds with a success.
         if (execution.status === "skipped") throw new JobFailedError(execution);
-        ids.push(execution.id);
+        jobs.push(this.#job(execution.id, execution.joined ?? false));
       }
     }
-    return ids.map((id) => this.#job(id));
+    return jobs;
   }
 
-  #job(id: string): StartedJob<Result> {
-    return { id, result: (options) => waitForResult(this.cluster(), id, options) };
+  #job(id: string, joined = false): StartedJob<Result> {
+    return { id, joined, result: (options) => waitForResult(this.cluster(), id, options) };
   }
 
-  async #runBody(parameters: unknown, options: WriteOptions): Promise<RunBody> {
+  async #runBody(parameters: unknown, options: WriteOptions): Promise<Pick<RunBody, "parameters">> {
     return { parameters: await this.parameters.encode(parameters, options.idempotencyKey !== undefined) };
   }
 
@@ -167,7 +201,7 @@ export class Task<
     const { client, post } = this.cluster();
     const key = header["Idempotency-Key"];
     // `fetch` sends a body through a stream, which is slow. A caller's key must always come with the same body.
-    const isEmpty = key === undefined && JSON.stringify(body.parameters ?? {}) === "{}";
+    const isEmpty = key === undefined && ["{}", '{"parameters":{}}'].includes(JSON.stringify(body));
     return this.#withId(async (id) => {
       const direct = post?.(`/api/scheduled-tasks/${id}/run`, key, isEmpty ? undefined : body);
       if (direct) return (await direct) as Schemas["Execution"];
@@ -176,14 +210,13 @@ export class Task<
   }
 
   /** Returns `undefined` if the cluster has no bulk start. */
-  async #runBulk(runs: RunBody[], options: WriteOptions): Promise<string[] | undefined> {
+  async #runBulk(runs: RunBody[], options: WriteOptions): Promise<Schemas["StartedExecutions"] | undefined> {
     const header = headerOf(options);
     try {
-      const { ids } = await this.#withId((id) => {
+      return await this.#withId((id) => {
         const request = { params: { path: { id }, header }, body: { runs } };
         return unwrap(this.cluster().client.POST("/api/scheduled-tasks/{id}/runs", request));
       });
-      return ids;
     } catch (error) {
       if (error instanceof ApiError && isBulkUnsupported(error)) return undefined;
       throw error;

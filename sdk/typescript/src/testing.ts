@@ -1,17 +1,18 @@
 // Tests without a server: `@escapement/sdk/testing`.
 import { randomUUID } from "node:crypto";
-import { format } from "node:util";
+import { format, isDeepStrictEqual } from "node:util";
 import { INTERNALS, type App } from "./app.js";
 import { connect, type Schemas } from "./client.js";
 import { JobStopped, type StopReason } from "./errors.js";
 import { durationMs } from "./options.js";
-import type { Task } from "./task.js";
+import type { JobOptions, Task } from "./task.js";
 import { readJobFile, type JobFile } from "./worker/files.js";
 import { progressOf, type Context } from "./worker/job.js";
 import type { Progress } from "./worker/messages.js";
 
 /** Ends `runDue()` if jobs keep starting each other. */
 const JOBS_PER_INSTANT_MAX = 100_000;
+const PRIORITY_DEFAULT = 5;
 const ROUTE = /^\/api\/(?:scheduled-tasks(?:\/by-name)?|(executions))\/([^/]+)(?:\/(runs?|timers)(?:\/([^/]+))?)?$/;
 
 type Values = Record<string, unknown>;
@@ -75,6 +76,9 @@ export interface TestJob {
   result: unknown;
   /** The handler's exception. */
   error?: unknown;
+  readonly key?: string;
+  readonly delayedUntil?: Date;
+  readonly priority?: number;
 }
 
 export interface TestTimer {
@@ -99,6 +103,7 @@ export class TestCluster {
   readonly #app: App;
   readonly #jobs = new Map<string, TestJob>();
   readonly #timers = new Map<string, PendingTimer>();
+  readonly #lastWithKey = new Map<string, TestJob>();
   readonly #responses = new Map<string, Response>();
   #now: number;
 
@@ -141,11 +146,11 @@ export class TestCluster {
       for (const timer of this.#pending()) {
         if (timer.at.getTime() > this.#now) break;
         this.#timers.delete(`${timer.taskName}/${timer.key}`);
-        this.#start(timer.taskName, timer.parameters, timer);
+        this.#jobs.set(timer.executionId, this.#newJob(timer.taskName, timer.parameters, timer));
       }
-      const queued = this.jobs().filter((job) => job.status === "queued");
+      const queued = this.jobs().filter((job) => job.status === "queued" && !this.#isDelayed(job));
       if (queued.length === 0) return;
-      for (const job of queued) {
+      for (const job of queued.toSorted((a, b) => this.#boost(b) - this.#boost(a))) {
         // An earlier job may have run this one, by waiting for its result.
         if (job.status !== "queued") continue;
         if (!(await this.#run(job))) throw job.error;
@@ -156,12 +161,14 @@ export class TestCluster {
     throw new Error("jobs keep starting each other without a delay");
   }
 
-  /** Moves the clock by a duration such as `30m`, or by milliseconds, and calls `runDue()` at each timer on the way. */
+  /** Moves the clock by a duration such as `30m`, or by milliseconds, and calls `runDue()` whenever work is due. */
   async advance(duration: string | number): Promise<void> {
     const end = this.#now + durationMs("duration", duration);
     await this.runDue();
     while (this.#now < end) {
-      this.#now = Math.min(this.#pending()[0]?.at.getTime() ?? end, end);
+      const next = Math.min(this.#pending()[0]?.at.getTime() ?? end, end);
+      const delayed = this.jobs().filter((job) => this.#isDelayed(job));
+      this.#now = delayed.reduce((first, job) => Math.min(first, Number(job.delayedUntil)), next);
       await this.runDue();
     }
   }
@@ -182,13 +189,45 @@ export class TestCluster {
     return timers.toSorted((a, b) => a.at.getTime() - b.at.getTime());
   }
 
-  #start(taskName: string, parameters: Values = {}, timer?: PendingTimer): TestJob {
+  #isDelayed({ delayedUntil }: TestJob): boolean {
+    return delayedUntil !== undefined && delayedUntil.getTime() > this.#now;
+  }
+
+  /** A job's priority relative to that of its task. */
+  #boost({ taskName, priority }: TestJob): number {
+    return priority === undefined ? 0 : priority - (this.#declared(taskName).definition.priority ?? PRIORITY_DEFAULT);
+  }
+
+  /** Starts all jobs or none. */
+  #start(taskName: string, runs: (JobOptions & { parameters?: Values })[], isBulk: boolean): Response {
+    const declared = Object.entries(this.#declared(taskName).parameters.declared ?? {});
+    const valuesOf = ({ parameters }: TestJob) =>
+      declared.map(([name, schema]) => (name in parameters ? parameters[name] : schema.default));
+    const keyed = new Map<string, TestJob>();
+    const started = [];
+    for (const { parameters, key, delay, priority } of runs) {
+      const delayedUntil = delay === undefined ? undefined : new Date(this.#now + durationMs("delay", delay));
+      const fresh = { ...this.#newJob(taskName, parameters), key, delayedUntil, priority };
+      const slot = `${taskName}/${key}`;
+      const last = key === undefined ? undefined : (keyed.get(slot) ?? this.#lastWithKey.get(slot));
+      const job = last?.status === "queued" ? last : fresh;
+      if (!isDeepStrictEqual(valuesOf(job), valuesOf(fresh))) return problem(409, "key_conflict", job.id);
+      if (key !== undefined) keyed.set(slot, job);
+      started.push({ job, joined: job !== fresh });
+    }
+
+    for (const [slot, job] of keyed) this.#lastWithKey.set(slot, job);
+    for (const { job } of started) this.#jobs.set(job.id, job);
+    const [first] = started;
+    if (first && !isBulk) return Response.json({ ...executionOf(first.job), joined: first.joined });
+    return Response.json({ ids: started.map(({ job }) => job.id), joined: started.map(({ joined }) => joined) });
+  }
+
+  #newJob(taskName: string, parameters: Values = {}, timer?: PendingTimer): TestJob {
     const id = timer?.executionId ?? randomUUID();
     const scheduledAt = timer?.at ?? this.now;
     const ctx = testContext({ executionId: id, taskName, scheduledAt, timerKey: timer?.key ?? null });
-    const job: TestJob = { id, taskName, parameters, ctx, status: "queued", result: null };
-    this.#jobs.set(id, job);
-    return job;
+    return { id, taskName, parameters, ctx, status: "queued", result: null };
   }
 
   #invoke(taskName: string, ctx: Context, given: Values): unknown {
@@ -236,9 +275,9 @@ export class TestCluster {
         case "GET task":
           return Response.json({ ...this.#declared(name).definition, id: name });
         case "POST run":
-          return Response.json(executionOf(this.#start(name, body.parameters)));
+          return this.#start(name, [body], false);
         case "POST runs":
-          return Response.json({ ids: body.runs.map((run: TimerBody) => this.#start(name, run.parameters).id) });
+          return this.#start(name, body.runs, true);
         case "GET timers":
           return Response.json({ items: this.#pending(name).map(timerOf) });
         case "POST timers/KEY": {
@@ -295,7 +334,9 @@ function timerOf({ key, taskName, at, parameters, executionId, firstSetAt }: Pen
   return { key, task_id: taskName, parameters, execution_id: executionId, set_by: "test", ...times };
 }
 
-function executionOf({ id, taskName, parameters, ctx, status, result, error }: TestJob): Partial<Schemas["Execution"]> {
+function executionOf(job: TestJob): Partial<Schemas["Execution"]> {
+  const { id, taskName, parameters, ctx, status, result, error, key, priority } = job;
+  const start = { parameters, key, priority, delayed_until: job.delayedUntil?.toISOString() };
   const task = { task_id: taskName, task_name: taskName, scheduled_at: ctx.scheduledAt.toISOString() };
-  return { id, ...task, parameters, status, result, error: status === "failed" ? String(error) : null, attempts: [] };
+  return { id, ...task, ...start, status, result, error: status === "failed" ? String(error) : null, attempts: [] };
 }

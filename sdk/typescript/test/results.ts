@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { App, JobFailure, unwrap } from "@escapement/sdk";
+import { TestCluster } from "@escapement/sdk/testing";
 import { z } from "zod";
 import { cancel, client, noop, olderNode, read, startWorker } from "./harness.js";
 
@@ -14,6 +15,20 @@ export function resultTests() {
     assert.equal((await task.run({}, { idempotencyKey: "middleware" })).id, first.id);
     assert.deepEqual(paths, ["/api/scheduled-tasks/{id}/run"]);
   });
+
+  for (const kind of ["real", "test"]) {
+    it(`starts with a key share a job in a ${kind} cluster`, async () => {
+      const app = new App(`options-${kind}`);
+      const task = app.task("a", { parameters: z.object({ key: z.int().default(1) }) }, noop);
+      const fake = kind === "test" ? new TestCluster(app) : void (await app.sync());
+      const first = await task.run({}, { key: "1", delay: "1h", priority: 0 });
+      assert.deepEqual([first.key, first.priority, first.joined], ["1", 0, false]);
+      await assert.rejects(task.run({ key: 2 }, { key: "1" }), { code: "key_conflict" });
+      const jobs = await task.runMany([{ key: 1 }, { key: 2 }], { key: ({ key }) => `${key}`, delay: "1h" });
+      assert.deepEqual([jobs[0]?.id, jobs.map((job) => job.joined)], [first.id, [true, false]]);
+      fake?.close();
+    });
+  }
 
   for (const node of ["current", "older"]) {
     it(`results and failures are awaited through a node that is ${node}`, async (t) => {

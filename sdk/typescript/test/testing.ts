@@ -30,6 +30,16 @@ export function testingTests() {
     await assert.rejects(cluster.call(mail, { order: 7 }, ctx), { reason: "cancelled" });
   });
 
+  it("a delayed job runs by the test's clock, and frees its key", async () => {
+    const { mail, cluster } = shop();
+    await mail.run({ order: 7 }, { key: "a", delay: "1m" });
+    await cluster.advance("59s");
+    assert.equal((await mail.run({ order: 7 }, { key: "a" })).joined, true);
+    await cluster.advance("1s");
+    await mail.run({ order: 8 }, { key: "a" });
+    assert.deepEqual(cluster.jobs().map((job) => job.status), ["succeeded", "queued"]);
+  });
+
   it("timers are debounced, cancelled and fired by the test's clock", async () => {
     const { mail, remind, cluster } = shop();
     const timer = { key: "order/7", delay: "30m", maxDelay: "40m", parameters: { order: 7 } };

@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 51] = [
+const DESCRIPTIONS: [(&str, &str); 53] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
@@ -41,6 +41,8 @@ const DESCRIPTIONS: [(&str, &str); 51] = [
     ("ApprovalRejected", "The record's actor rejected an approval. The next event fails the step."),
     ("ArtifactRead", "The actor downloaded an artifact of an execution. Repeats are counted together."),
     ("OutputRead", "The actor read the output of an execution. Repeats are counted together."),
+    ("CalendarClosed", "An enforced calendar forbids work, at least until `until`."),
+    ("CalendarOpened", "An enforced calendar allows work, at least until `until`."),
     ("ChannelReencrypted", "A notification's channel was encrypted with another master key."),
     ("HookReencrypted", "A hook's credentials were encrypted with another master key."),
     ("LimitDeleted", "A concurrency limit was deleted."),

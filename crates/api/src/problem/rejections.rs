@@ -7,6 +7,7 @@ use escapement_domain::extension::RejectionExtension;
 use escapement_domain::hook::HookRejection;
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::ShardRejection;
+use escapement_domain::start::StartRejection;
 use escapement_domain::timer::TimerRejection;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_responses::problem::Subcode;
@@ -92,10 +93,7 @@ impl From<Rejection> for Problem {
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
-            Rejection::Extension(RejectionExtension::MemoryFull(..)) => {
-                unprocessable("quota_reached", "Memory limit reached")
-            }
-            Rejection::Extension(_) => unprocessable("rejected", "Request rejected"),
+            Rejection::Extension(rejection) => Self::of_extension(rejection, &detail),
             Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
             Rejection::ChangeRefused { pointer, cause, .. } => {
                 Self::from((**cause).clone()).at_pointer(pointer)
@@ -117,6 +115,27 @@ impl From<Rejection> for Problem {
 }
 
 impl Problem {
+    fn of_extension(rejection: &RejectionExtension, detail: &str) -> Self {
+        let unprocessable = |code, title| Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail);
+        match rejection {
+            RejectionExtension::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
+            RejectionExtension::Start(rejection, _) => Self::of_start(rejection, detail),
+            _ => unprocessable("rejected", "Request rejected"),
+        }
+    }
+
+    fn of_start(rejection: &StartRejection, detail: &str) -> Self {
+        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, detail);
+        match rejection {
+            StartRejection::Calendar(..) => conflict("calendar_closed", "Calendar closed"),
+            StartRejection::KeyConflict(_, execution) => {
+                Self { execution: Some(Box::new(*execution)), ..conflict("key_conflict", "Key conflict") }
+            }
+            StartRejection::RepeatedKey(_) => conflict("key_conflict", "Key conflict"),
+            _ => conflict("rejected", "Request rejected"),
+        }
+    }
+
     fn of_agent(rejection: &AgentRejection, detail: &str) -> Self {
         let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, detail);
         match rejection {

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use escapement_actors::projection::lent;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
-use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::extension::{BindingExtension, EventExtension};
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::record::Record;
+use escapement_domain::start::{NewJob, StartEvent, StartRequest};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{WorkflowEvent, WorkflowRequest};
+use escapement_domain::workflow::WorkflowEvent;
 
 use super::SchedulingState;
 use super::outcomes::Outcomes;
@@ -51,8 +52,16 @@ pub(super) enum Input {
     Request(Option<CommandId>, Box<Request>),
 }
 
+impl Input {
+    fn request(&self) -> Option<&Request> {
+        if let Self::Request(_, request) = self { Some(request) } else { None }
+    }
+}
+
 #[derive(Debug)]
 struct OpenWork {
+    /// The position of its manual start among the inputs.
+    input: Option<usize>,
     key: WorkKey,
     work: Work,
     opened_at: Timestamp,
@@ -185,13 +194,12 @@ impl Recording {
                 if !matches!(occurrence, Occurrence::Manual(_) | Occurrence::Timer { .. }) {
                     return;
                 }
-                let request = match binding.as_ref().and_then(|binding| binding.parameters.clone()) {
-                    Some(parameters) => {
-                        Request::Workflow(WorkflowRequest::Run { task: *task, parameters }, Since)
-                    }
-                    None => Request::RunTask { task: *task },
-                };
-                (None, request)
+                let options = BindingExtension::of(binding.as_deref());
+                let mut job = NewJob::new(binding.as_ref().and_then(|binding| binding.parameters.clone()));
+                job.key.clone_from(&options.key);
+                job.delay = options.delay;
+                job.priority = options.priority;
+                (None, StartRequest::Run { task: *task, jobs: vec![job], override_reason: None }.into())
             }
             Event::EventPublished { event, name, payload, .. } => {
                 (Some(*event), Request::PublishEvent { name: name.clone(), payload: payload.clone() })
@@ -224,11 +232,54 @@ impl Recording {
             Event::Placement(PlacementEvent::BreakerClosed { target, execution: None }) => {
                 (None, Request::SetBreaker { target: target.clone(), open: false })
             }
+            Event::Extension(EventExtension::Start(event, _)) => {
+                return self.take_start(event, record.header.at);
+            }
             Event::TaskReopened { .. } => return self.omit("manual retries"),
             Event::TaskPriorityChanged { .. } => return self.omit("manual changes of priority"),
             _ => return,
         };
         self.inputs.push((record.header.at, Input::Request(command, Box::new(request))));
+    }
+
+    fn take_start(&mut self, event: &StartEvent, at: Timestamp) {
+        let request = match event {
+            StartEvent::Held(task) => {
+                let terms = self.inputs.iter().rev().find_map(|(_, input)| match input.request()? {
+                    Request::PauseTask { task: paused, terms } if paused == task => Some(terms.clone()),
+                    _ => None,
+                });
+                StartRequest::Hold(*task, terms.unwrap_or_default())
+            }
+            // Under a proposal, the first job may no longer be waiting.
+            StartEvent::Joined(task, id) => {
+                let Some((_, jobs)) = self.start_of(*id) else { return };
+                StartRequest::Run { task: *task, jobs, override_reason: None }
+            }
+            StartEvent::Overridden(task, id, reason) => {
+                let Some((position, jobs)) = self.start_of(*id).filter(|it| self.inputs[it.0].0 == at) else {
+                    // A call inherits the override of its run.
+                    if !self.open.get(id).is_some_and(|open| open.keeps_result && open.opened_at == at) {
+                        self.omit("overrides of calendars for waiting executions");
+                    }
+                    return;
+                };
+                let start = StartRequest::Run { task: *task, jobs, override_reason: Some(reason.clone()) };
+                self.inputs[position].1 = Input::Request(None, Box::new(start.into()));
+                return;
+            }
+            _ => return,
+        };
+        self.inputs.push((at, Input::Request(None, Box::new(request.into()))));
+    }
+
+    /// The position and the job of the input that started an open execution.
+    fn start_of(&self, id: ExecutionId) -> Option<(usize, Vec<NewJob>)> {
+        let position = self.open.get(&id)?.input?;
+        let StartRequest::Run { jobs, .. } = self.inputs[position].1.request()?.start_request()? else {
+            return None;
+        };
+        Some((position, jobs.clone()))
     }
 
     fn take_attempt(&mut self, record: &Record) {
@@ -254,6 +305,7 @@ impl Recording {
             self.open.insert(
                 id,
                 OpenWork {
+                    input: matches!(occurrence, Occurrence::Manual(_)).then(|| self.inputs.len() - 1),
                     key,
                     work,
                     opened_at: at,

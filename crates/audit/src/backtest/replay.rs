@@ -13,6 +13,7 @@ use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::start::StartRequest;
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::{Rules, Timing};
@@ -216,11 +217,13 @@ impl<'a> Replay<'a> {
             Input::Set(subject, _) if self.proposal.contains_key(subject) => {}
             Input::Set(subject, value) => self.set_or_note(subject, value.as_ref()),
             Input::Request(command, request) => {
-                if let Request::PauseTask { task, .. } | Request::ResumeTask { task } = **request {
+                if let (&(Request::PauseTask { task, .. } | Request::ResumeTask { task }), _)
+                | (_, Some(&StartRequest::Hold(task, _))) = (&**request, request.start_request())
+                {
                     if matches!(self.proposal.get(&Subject::Task(task)), Some(Proposed::Task(_, Some(_)))) {
                         return;
                     }
-                    if matches!(**request, Request::PauseTask { .. }) {
+                    if !matches!(**request, Request::ResumeTask { .. }) {
                         self.cluster.leader.settle(TENANT, task);
                     }
                 }

@@ -15,6 +15,7 @@ use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId,
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::response::Accepted;
+use escapement_domain::start::{NewJob, StartRequest};
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::Rules;
 use escapement_domain::task::sealed::Sealed;
@@ -264,6 +265,14 @@ impl World {
                 Request::PublishEvent { name: "push".into(), payload: Sealed::in_clear(b"{}".into()) };
             self.plan(self.draw(number / 2, 80_000_000) + number % 2 * 50, Due::Request(event));
             self.plan(self.draw(number, 86_400_000), Due::Request(Request::RunTask { task: id_of("adhoc") }));
+        }
+        // The second start joins the first.
+        for after in [30_000_000, 30_001_000] {
+            let mut job = NewJob::new(None);
+            job.key = Some("a".into());
+            job.delay = Some(Span::minutes(7));
+            let start = StartRequest::Run { task: id_of("adhoc"), jobs: vec![job], override_reason: None };
+            self.plan(after, Due::Request(start.into()));
         }
         self.plan(
             40_000_000,

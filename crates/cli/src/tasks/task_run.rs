@@ -8,10 +8,14 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
+use escapement_client::screen::exact_time;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_documents::tasks::typed_value;
 use escapement_domain::json::Json;
+use escapement_domain::timestamp::Span;
+use escapement_formats::duration;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
 use serde_json::Value;
@@ -37,6 +41,18 @@ pub(crate) struct RunOptions {
     /// A value for a parameter, converted to the type of its schema; JSON for a list or an object
     #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     parameters: Vec<(String, String)>,
+    /// Share the job that waits with this key and the same values; if one runs, wait behind it
+    #[arg(long)]
+    key: Option<String>,
+    /// Queue the job after this delay, such as 30s
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    delay: Option<Span>,
+    /// From 0 (lowest) to 9 (highest), in place of the task's priority
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=9))]
+    priority: Option<u8>,
+    /// Run despite enforced calendars, and record this reason; for administrators
+    #[arg(long, value_name = "REASON")]
+    override_calendar: Option<String>,
     /// Wait until the execution ends, and exit with 0 only if it succeeded
     #[arg(long)]
     wait: bool,
@@ -74,7 +90,7 @@ impl RunOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let given = by_name(&self.parameters)?;
         let waits = self.wait || self.follow;
-        if given.is_empty() && !waits {
+        if given.is_empty() && !waits && self.options().is_empty() {
             return self.tasks.run(&TaskOperation::Run, client, screen).await;
         }
         let Some(task) = &self.tasks.task else { return self.run_labelled(&given, client, screen).await };
@@ -83,12 +99,43 @@ impl RunOptions {
         if !given.is_empty() {
             declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
         }
-        let response = start(task, &declared, &given, client).await?;
+        let response = self.start(task, &declared, &given, client).await?;
+        note_options(&response, screen)?;
         if !waits {
             return TaskOperation::Run.print(task, "", &response, screen);
         }
         let logs = self.logs_of(&response)?;
         wait_for(response, logs, client, screen).await
+    }
+
+    /// The request's fields other than `parameters`. An older node rejects them even if they are null.
+    fn options(&self) -> BTreeMap<String, Json> {
+        let options = [
+            ("key", self.key.clone().map(Json::Text)),
+            ("delay", self.delay.map(|delay| Json::Text(delay.to_string()))),
+            ("priority", self.priority.map(|priority| Json::Plain(priority.to_string()))),
+            ("override_calendar", self.override_calendar.clone().map(Json::Text)),
+        ];
+        options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    }
+
+    /// Values that the task does not declare are sent too, so that the node names them.
+    async fn start(
+        &self,
+        task: ResolvedTask,
+        declared: &BTreeMap<String, Value>,
+        given: &BTreeMap<&str, &str>,
+        client: &Client,
+    ) -> Result<ApiResponse, Failure> {
+        let mut fields = self.options();
+        if !given.is_empty() {
+            fields.insert("parameters".into(), typed_values(declared, given));
+        }
+        let mut request = Request::post(task.path(&["run"])).with_fresh_key()?;
+        if !fields.is_empty() {
+            request = request.body(Json::Object(fields).to_string());
+        }
+        client.execute(&request).await
     }
 
     fn logs_of(&self, started: &ApiResponse) -> Result<Option<LogsOptions>, Failure> {
@@ -119,7 +166,7 @@ impl RunOptions {
             let declared = &task.definition.parameters;
             let mut own = given.clone();
             own.retain(|name, _| declared.contains_key(*name));
-            match start(ResolvedTask(id_of(task)?), declared, &own, client).await {
+            match self.start(ResolvedTask(id_of(task)?), declared, &own, client).await {
                 Ok(response) => started.push(response),
                 Err(failure @ Failure::Refused(_)) => outcomes.add_refusal(task, &failure),
                 Err(failure) => return Err(failure),
@@ -127,6 +174,7 @@ impl RunOptions {
         }
         let mut unsuccessful = tasks.len() - started.len();
         for mut response in started {
+            note_options(&response, screen)?;
             if waits {
                 announce(&response)?;
                 let logs = self.logs_of(&response)?;
@@ -206,18 +254,17 @@ async fn await_end(
     Ok(latest)
 }
 
-/// Values that the task does not declare are sent too, so that the node names them.
-async fn start(
-    task: ResolvedTask,
-    declared: &BTreeMap<String, Value>,
-    given: &BTreeMap<&str, &str>,
-    client: &Client,
-) -> Result<ApiResponse, Failure> {
-    let mut request = Request::post(task.path(&["run"])).with_fresh_key()?;
-    if !given.is_empty() {
-        request = request.body(format!(r#"{{"parameters":{}}}"#, typed_values(declared, given)));
+/// Says that a start has returned an existing job, and until when its job is delayed.
+fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failure> {
+    let job = visible(&started.parse::<Execution>()?.run_label()).to_string();
+    let options: ExecutionExtension = started.parse()?;
+    if options.joined == Some(true) {
+        note(&format!("joined {job}, which already waits with this key; it keeps its delay and priority"));
     }
-    client.execute(&request).await
+    if options.delayed_until.is_some() {
+        note(&format!("{job} is delayed until {}", exact_time(&options.delayed_until, screen.zone)));
+    }
+    Ok(())
 }
 
 fn announce(started: &ApiResponse) -> Result<(), Failure> {

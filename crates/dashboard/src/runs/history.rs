@@ -7,6 +7,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::WorkflowEvent;
 use escapement_service::read_models::{AttemptWorker, ExecutionRow, StreamPage};
@@ -106,8 +107,28 @@ fn add_start(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut(Timest
         }
     };
     add(at, heading.into(), detail);
-    if let Some(waited) = row.started_at.map(|start| start.since(at)).filter(|waited| *waited >= WAIT_MIN) {
-        add(at, format!("Waited {}", format_duration(waited)), " for its first attempt".into());
+    if let Some(key) = &row.options().key {
+        add(
+            at,
+            "Key".into(),
+            format!(" `{key}`, requested by {}", Vec::from_iter(row.requesters()).join(", ")),
+        );
+    }
+    if let Some(until) = row.delayed_until() {
+        add(at, "Delayed".into(), format!(" until {until}"));
+    }
+    // The event also has the actor and the time, but may not be among those that were read.
+    let is_override = |it: &Record| matches!(it.event.start_event(), Some(StartEvent::Overridden(_, id, _)) if *id == row.id);
+    let is_listed = records.iter().any(|it| is_override(it) && !it.header.actor.is_empty());
+    if let Some(reason) = row.options().override_reason.as_ref().filter(|_| !is_listed) {
+        add(at, "Calendars overridden".into(), format!(": {reason}"));
+    }
+    if let Some(waited) = row.queue_time_ms().map(Span).filter(|waited| *waited >= WAIT_MIN) {
+        add(
+            row.delayed_until().unwrap_or(at),
+            format!("Waited {}", format_duration(waited)),
+            " for its first attempt".into(),
+        );
     }
 }
 
@@ -130,6 +151,9 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
             Event::TaskReopened { .. } if is_own => {
                 is_cancelling = false;
                 ("Retried", String::new())
+            }
+            event if is_own && let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => {
+                ("Calendars overridden", format!(": {reason}"))
             }
             Event::TaskPriorityChanged { priority, .. } if is_own => {
                 ("Priority changed", format!(" to {priority}"))

@@ -10,7 +10,7 @@ use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::trigger::Trigger;
 use escapement_executor::{ParameterSchema, check_schema_cost, count_patterns};
 use escapement_formats::json::{
-    Encode, Field, Node, Shape, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
+    Encode, Field, Node, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -214,69 +214,6 @@ fn source(from: &str, trigger: &Trigger, task_names: &TaskNames) -> Result<Strin
             ))
         }
     }
-}
-
-/// The body of a manual start.
-#[derive(Debug, ToSchema)]
-pub struct RunRequest {
-    /// Values for the task's parameters, by name. Omitted ones get their defaults.
-    #[schema(value_type = Option<Object>, example = json!({ "database": "crm" }))]
-    pub parameters: Option<Value>,
-}
-
-/// The body of a bulk start.
-#[derive(Debug, ToSchema)]
-#[non_exhaustive]
-pub struct BulkRunRequest {
-    /// 1 to 1,000 starts.
-    pub runs: Vec<RunRequest>,
-}
-
-/// Validates the body of a bulk start. Returns what [`run_values`] does for each start.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn bulk_run_values(
-    parameters: &BTreeMap<String, Parameter>,
-    body: Node<'_>,
-) -> Result<Vec<Option<String>>, Vec<ValidationError>> {
-    escapement_formats::json::read::document(body, |body, errors| {
-        let mut fields = body.object(errors)?;
-        let list = fields.required("runs", errors);
-        fields.finish("a bulk start", errors);
-        let runs = list?.elements_up_to(escapement_domain::limits::STARTS_PER_COMMAND_MAX, "runs", errors)?;
-        if runs.is_empty() {
-            errors.add("/runs", "at least one start is required");
-        }
-        let mut all = Vec::new();
-        for run in runs {
-            match run_values(parameters, Some(run.node)) {
-                Ok(values) => all.push(values),
-                Err(faults) => {
-                    faults.into_iter().for_each(|it| errors.add(run.pointer.clone() + &it.pointer, it.detail))
-                }
-            }
-        }
-        Some(all)
-    })
-}
-
-/// Validates the body of a manual start. Returns the given values as a JSON object, unless there are none.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn run_values(
-    parameters: &BTreeMap<String, Parameter>,
-    body: Option<Node<'_>>,
-) -> Result<Option<String>, Vec<ValidationError>> {
-    let mut errors = ValidationErrors::default();
-    let body = body.filter(|body| body.shape() != Shape::Null).map(|body| Field::new(body, ""));
-    let mut values = None;
-    if let Some(mut fields) = body.as_ref().and_then(|body| body.object(&mut errors)) {
-        values = fields.take("parameters").map(|field| field.node);
-        fields.finish("a manual start", &mut errors);
-    }
-    if errors.is_empty() { parameter_values(parameters, values) } else { Err(errors.into_vec()) }
 }
 
 /// Validates the field `parameters` of a request. Returns the given values as a JSON object, unless there are none.

@@ -87,7 +87,7 @@ impl AlertRule {
             AlertMetric::StartDelay => row.start_delay_ms(),
             AlertMetric::Duration | AlertMetric::RunningTime if row.status != Status::Succeeded => None,
             AlertMetric::Duration | AlertMetric::RunningTime => Some(row.final_duration()?.0),
-            AlertMetric::QueueTime => Some(row.started_at?.since(row.fired_at?).0),
+            AlertMetric::QueueTime => row.queue_time_ms(),
             AlertMetric::DiskFree
             | AlertMetric::DiskFullIn
             | AlertMetric::QueueLength

@@ -9,6 +9,7 @@ use escapement_domain::extension::EventExtension;
 use escapement_domain::memory::MemoryEvent;
 use escapement_domain::record::Record;
 use escapement_domain::security::SecurityEvent;
+use escapement_domain::start::StartEvent;
 use escapement_domain::workflow::WorkflowEvent;
 
 /// Why an event happened; empty if it does not say.
@@ -79,6 +80,7 @@ pub(super) fn reason(record: &Record) -> String {
             MemoryEvent::High(pressure) => format!("{pressure}; see `escapement quota memory`"),
             _ => String::new(),
         },
+        event if let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => reason.to_string(),
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),
     }

@@ -246,7 +246,7 @@ impl<'a> Translator<'a> {
             | Occurrence::Monitor { .. } => return,
         };
         let started_at = record.event.lent().map_or(record.header.at, |lent| lent.handled_at);
-        let lateness = started_at.since(row.scheduled_at.plus(jitter));
+        let lateness = started_at.since(row.due_at().plus(jitter));
         let subject = Subject::of_task(task, Kind::Late);
         if lateness >= self.rule.late_after && self.rule.notifies_on(LATE) {
             let rounded =

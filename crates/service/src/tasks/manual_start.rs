@@ -1,17 +1,21 @@
-//! Starts a task manually, with values for its parameters.
+//! Starts a task manually, singly or in bulk, with values for its parameters and with options.
 
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{bulk_run_values, run_values};
+use escapement_documents::tasks::ManualStart;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::Occurrence;
+use escapement_domain::extension::AcceptedExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::backlog::job_occurrence;
 use escapement_domain::response::Accepted;
+use escapement_domain::start::{StartRequest, Way};
 use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::state::Task;
 use escapement_domain::workflow::WorkflowRequest;
 use escapement_formats::json::{Node, ValidationError};
 
@@ -21,11 +25,23 @@ use crate::error::ServiceError;
 use crate::offloading::are_slow_values;
 use crate::read_models::ExecutionRow;
 
+/// The executions of a manual or bulk start.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct StartedJobs {
+    /// The first of them.
+    pub first: Arc<ExecutionRow>,
+    /// Their IDs, in the order of the request.
+    pub ids: Vec<ExecutionId>,
+    /// Whether each was already waiting with its key. Empty for a start without options.
+    pub joined: Vec<bool>,
+}
+
 impl<'a> TaskService<'a> {
-    /// As [`TaskService::run_task`]. `body` is the request, such as `{"parameters": {"database": "crm"}}`.
+    /// As [`TaskService::start_job`], and returns only the execution.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] if a value is missing, unknown or rejected by its schema.
+    /// As [`TaskService::start_job`].
     #[boxed('a)]
     pub async fn run_task_with(
         self,
@@ -33,6 +49,34 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         body: Option<Node<'_>>,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        Ok(self.start_job(caller, id, body).await?.first)
+    }
+
+    /// As [`TaskService::start_jobs`], and returns only the IDs.
+    ///
+    /// # Errors
+    /// As [`TaskService::start_jobs`].
+    #[boxed('a)]
+    pub async fn run_task_many(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        body: Node<'_>,
+    ) -> Result<Vec<ExecutionId>, ServiceError> {
+        Ok(self.start_jobs(caller, id, body).await?.ids)
+    }
+
+    /// Starts a task. `body` is the request, such as `{"parameters": {"database": "crm"}, "key": "crm"}`.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if an option is invalid, or a value is missing, unknown or rejected by its schema.
+    #[boxed('a)]
+    pub async fn start_job(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        body: Option<Node<'_>>,
+    ) -> Result<StartedJobs, ServiceError> {
         let mut checked = self.check_run(caller, id, body).await;
         // This node may not have applied the change that declared a parameter yet.
         if matches!(checked, Err(ServiceError::Invalid { .. }))
@@ -41,35 +85,23 @@ impl<'a> TaskService<'a> {
             self.barrier().await?;
             checked = self.check_run(caller, id, body).await;
         }
-        let request = match checked? {
-            None => Request::RunTask { task: id },
-            Some(values) => {
-                let parameters = Sealed::in_clear(values.into_bytes());
-                Request::Workflow(WorkflowRequest::Run { task: id, parameters }, Since)
-            }
-        };
-        let committed = self.execute(caller, Intent::OfTask(id, request)).await?;
-        let Accepted::Execution { execution, .. } = committed.accepted else {
-            return Err(ServiceError::internal("unexpected response to a run command"));
-        };
-        self.recorded_execution(caller, committed.index, execution).await
+        self.submit_start(caller, id, checked?, Way::Manual).await
     }
 
-    /// Starts all jobs of a request or none, and returns their executions in order. `body` is such as
-    /// `{"runs": [{"parameters": {"to": "ann"}}]}`.
+    /// Starts all jobs of a request or none. `body` is such as `{"runs": [{"parameters": {"to": "ann"}}]}`.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] if a value is invalid, or if the task does not take jobs.
+    /// [`ServiceError::Invalid`] if an option or a value is invalid, or if the task does not take jobs.
     #[boxed('a)]
-    pub async fn run_task_many(
+    pub async fn start_jobs(
         self,
         caller: &Caller,
         id: TaskId,
         body: Node<'_>,
-    ) -> Result<Vec<ExecutionId>, ServiceError> {
+    ) -> Result<StartedJobs, ServiceError> {
         self.barrier().await?;
         let task = self.require_task(caller, id).await?;
-        caller.may_start_task(&task)?;
+        caller.may_start(Way::Bulk, &task)?;
         if !task.takes_jobs() || task.is_metered() {
             let detail = match task.takes_jobs() {
                 true => "the task's definition is too large for a bulk start: start its jobs singly",
@@ -79,25 +111,11 @@ impl<'a> TaskService<'a> {
                 faults: vec![ValidationError { pointer: String::new(), detail: detail.into() }],
             });
         }
+
         let declared = task.definition.open_definition()?.parameters;
-        let values = self.validate(caller, body, true, move |body| bulk_run_values(&declared, body)).await;
-        // As in a single start, the history must name the requester of a runner's executions.
-        let empty = caller.may_operate_task(&task).is_err().then(|| "{}".to_owned());
-        let sealed = |values: Option<String>| Some(Sealed::in_clear(values.or(empty.clone())?.into_bytes()));
-        let parameters: Vec<_> =
-            values.map_err(|faults| ServiceError::Invalid { faults })?.into_iter().map(sealed).collect();
-        let count = parameters.len();
-        let request =
-            Request::Workflow(WorkflowRequest::RunMany { task: id, parameters, since: Since }, Since);
-        let committed = self.execute(caller, Intent::OfTask(id, request)).await?;
-        let unexpected = || ServiceError::internal("unexpected response to a run command");
-        let Accepted::Execution { execution, .. } = committed.accepted else { return Err(unexpected()) };
-        // The response may be that of an earlier command with the same idempotency key.
-        let first = self.recorded_execution(caller, committed.index, execution).await?;
-        let Occurrence::Manual(command) = first.occurrence else { return Err(unexpected()) };
-        Ok((0..count)
-            .map(|it| ExecutionId::of(id, job_occurrence(command, it), first.scheduled_at))
-            .collect())
+        let start = self.validate(caller, body, true, move |body| ManualStart::bulk(&declared, body)).await;
+        let start = start.map_err(|faults| ServiceError::Invalid { faults })?;
+        self.submit_start(caller, id, authorized(caller, &task, start)?, Way::Bulk).await
     }
 
     async fn check_run(
@@ -105,20 +123,94 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         id: TaskId,
         body: Option<Node<'_>>,
-    ) -> Result<Option<String>, ServiceError> {
+    ) -> Result<ManualStart, ServiceError> {
         let task = self.require_task(caller, id).await?;
-        caller.may_start_task(&task)?;
+        caller.may_start(Way::Manual, &task)?;
+
         let definition = task.rules.has_parameters.then(|| task.definition.open_definition()).transpose()?;
         let parameters = definition.map(|definition| definition.parameters).unwrap_or_default();
-        let values = match body {
-            None => run_values(&parameters, None),
+        let start = match body {
+            None => ManualStart::single(&parameters, None),
             Some(body) => {
                 let is_slow = are_slow_values(&parameters, body);
-                self.validate(caller, body, is_slow, move |body| run_values(&parameters, Some(body))).await
+                self.validate(caller, body, is_slow, move |body| ManualStart::single(&parameters, Some(body)))
+                    .await
             }
         };
-        let values = values.map_err(|faults| ServiceError::Invalid { faults })?;
-        // The history names the requester of an execution that has values, and a runner may retry only their own.
-        Ok(values.or_else(|| caller.may_operate_task(&task).is_err().then(|| "{}".into())))
+        authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)
+    }
+
+    async fn submit_start(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        start: ManualStart,
+        way: Way,
+    ) -> Result<StartedJobs, ServiceError> {
+        let count = start.jobs.len();
+        let request = if start.has_options() {
+            self.require(
+                Capability::StartRules,
+                "starts with `key`, `delay`, `priority` or `override_calendar`",
+            )
+            .await?;
+            StartRequest::Run { task, jobs: start.jobs, override_reason: start.override_reason }.into()
+        } else {
+            plain_request(task, start, way)
+        };
+        let committed = self.execute(caller, Intent::OfTask(task, request)).await?;
+
+        let unexpected = || ServiceError::internal("unexpected response to a run command");
+        let (mut ids, joined): (Vec<_>, Vec<_>) = match committed.accepted {
+            Accepted::Execution { execution, .. } => (vec![execution], Vec::new()),
+            Accepted::Extension(AcceptedExtension::Started(jobs, _)) => {
+                jobs.iter().map(|job| (job.execution, job.is_joined)).unzip()
+            }
+            _ => return Err(unexpected()),
+        };
+        let first =
+            self.recorded_execution(caller, committed.index, *ids.first().ok_or_else(unexpected)?).await?;
+
+        // Without options, the response names only the first job. Its command may be an earlier one with the same idempotency key.
+        let Occurrence::Manual(command) = first.occurrence else { return Err(unexpected()) };
+        let rest = ids.len()..count;
+        ids.extend(rest.map(|it| ExecutionId::of(task, job_occurrence(command, it), first.scheduled_at)));
+        Ok(StartedJobs { first, ids, joined })
+    }
+}
+
+/// Checks the options of a caller who may start the task.
+fn authorized(caller: &Caller, task: &Task, mut start: ManualStart) -> Result<ManualStart, ServiceError> {
+    if start.override_reason.is_some() {
+        caller.may_override_calendars()?;
+    }
+    let is_runner = caller.may_operate_task(task).is_err();
+    let priority = task.rules.priority;
+    if is_runner && start.jobs.iter().any(|job| job.priority > Some(priority)) {
+        let reason = format!("a runner cannot start a job above its task's priority, which is {priority}");
+        return Err(ServiceError::Forbidden { reason });
+    }
+
+    // The history names the requester of an execution that has values, and a runner may retry only their own.
+    if is_runner || start.override_reason.is_some() {
+        for job in &mut start.jobs {
+            job.parameters.get_or_insert_with(|| Sealed::in_clear(b"{}".to_vec()));
+        }
+    }
+    Ok(start)
+}
+
+/// The request of a start without options, which older formats have too.
+fn plain_request(task: TaskId, start: ManualStart, way: Way) -> Request {
+    let mut values = start.jobs.into_iter().map(|job| job.parameters);
+    if way == Way::Bulk {
+        return Request::Workflow(
+            WorkflowRequest::RunMany { task, parameters: values.collect(), since: Since },
+            Since,
+        );
+    }
+    match values.next().flatten() {
+        Some(parameters) => Request::Workflow(WorkflowRequest::Run { task, parameters }, Since),
+        None => Request::RunTask { task },
     }
 }

@@ -18,7 +18,7 @@ from ._errors import (
 )
 from ._started import StartedJob
 from ._sync import SyncResult
-from ._task import Task, Timer
+from ._task import Job, Task, TaskWithOptions, Timer
 from ._verification import IdTokenClaims, IdTokenVerifier, verify_notification
 
 __all__ = [
@@ -32,12 +32,14 @@ __all__ = [
     "Failure",
     "IdTokenClaims",
     "IdTokenVerifier",
+    "Job",
     "JobFailed",
     "PermanentError",
     "StartedJob",
     "SyncError",
     "SyncResult",
     "Task",
+    "TaskWithOptions",
     "Timer",
     "TimerFired",
     "Unreachable",

@@ -473,6 +473,14 @@ class Operations:
         return Call("POST", "/api/executions/{id}/output", {"id": id}, body=body)
 
     @Operation
+    def override_calendar(self, id: str, body: m.CalendarOverride, *,
+        idempotency_key: str | None = None) -> Call[m.Execution]:
+        """Lets a waiting execution, and the tasks that it calls, run despite enforced calendars. It does not lift a
+        hold."""
+        return Call("POST", "/api/executions/{id}/override-calendar", {"id": id},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
     def report_progress(self, id: str, body: m.ProgressReport) -> Call[m.Execution]:
         """Reports an attempt's progress."""
         return Call("POST", "/api/executions/{id}/progress", {"id": id}, body=body)
@@ -486,11 +494,11 @@ class Operations:
             body=body)
 
     @Operation
-    def retry_execution(self, id: str, *, force: bool | None = None, wait: str | None = None,
-        idempotency_key: str | None = None) -> Call[m.Execution]:
+    def retry_execution(self, id: str, body: m.ExecutionRetry | None = None, *, force: bool | None = None,
+        wait: str | None = None, idempotency_key: str | None = None) -> Call[m.Execution]:
         """Retries an execution that has ended."""
         return Call("POST", "/api/executions/{id}/retry", {"id": id}, query={"force": force, "wait": wait},
-            headers={"Idempotency-Key": idempotency_key})
+            headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
     def list_execution_tests(self, id: str, *, status: m.TestStatus | None = None, limit: int | None = None,
@@ -862,6 +870,20 @@ class Operations:
         return Call("POST", "/api/scheduled-tasks/by-name/{name}/plan", {"name": name}, body=body)
 
     @Operation
+    def run_task_by_name(self, name: str, body: m.RunRequest | None = None, *, wait: str | None = None,
+        idempotency_key: str | None = None) -> Call[m.Execution]:
+        """Runs a task by name. Its overlap policy applies."""
+        return Call("POST", "/api/scheduled-tasks/by-name/{name}/run", {"name": name}, query={"wait": wait},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
+    def run_task_many_by_name(self, name: str, body: m.BulkRunRequest, *,
+        idempotency_key: str | None = None) -> Call[m.StartedExecutions]:
+        """Starts up to 1,000 jobs of a task with `overlap: allow` by its name: all or none."""
+        return Call("POST", "/api/scheduled-tasks/by-name/{name}/runs", {"name": name},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
     def list_timers_by_name(self, name: str, *, limit: int | None = None, cursor: str | None = None,
         consistency: str | None = None) -> Call[m.ListTimer]:
         """Lists a task's pending timers in the order in which they fire."""
@@ -913,8 +935,8 @@ class Operations:
     @Operation
     def update_task(self, id: str, body: m.TaskDefinition, *, if_match: str | None = None,
         idempotency_key: str | None = None) -> Call[m.Task]:
-        """Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is
-        unchanged."""
+        """Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is unchanged.
+        It does not resume a task that is held."""
         return Call("PUT", "/api/scheduled-tasks/{id}", {"id": id}, headers={"If-Match": if_match,
             "Idempotency-Key": idempotency_key}, body=body)
 

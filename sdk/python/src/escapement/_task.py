@@ -95,6 +95,40 @@ class Timer:
         return body
 
 
+@dataclass(frozen=True)
+class Job:
+    """An item for `Task.run_many`, with options as in `Task.with_options`."""
+
+    parameters: Mapping[str, Any] = field(default_factory=dict)
+    _: KW_ONLY
+    key: str | None = None
+    delay: Duration | None = None
+    priority: int | None = None
+
+    def _options(self) -> Any:
+        delay = None if self.delay is None else duration_text(self.delay)
+        options = {"key": self.key, "delay": delay, "priority": self.priority}
+        # An older node rejects these fields even if they are null.
+        return {name: value for name, value in options.items() if value is not None}
+
+
+class TaskWithOptions(Generic[P, R]):
+    """The result of `Task.with_options`."""
+
+    def __init__(self, task: Task[P, R], options: models.RunRequest, idempotency_key: str | None) -> None:
+        self._task = task
+        self._options = options
+        self._idempotency_key = idempotency_key
+
+    def run(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
+        """`Task.run` with the options. The job's `joined` is true if it was already waiting with the key."""
+        return self._task._run(self._task._run_body(*args, **kwargs) | self._options, self._idempotency_key)
+
+    async def run_async(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
+        """`run` for asyncio."""
+        return await asyncio.to_thread(self.run, *args, **kwargs)
+
+
 class Task(Generic[P, R]):
     """A function that `App.task` declared. Calling it runs the function directly, without the cluster."""
 
@@ -175,25 +209,46 @@ class Task(Generic[P, R]):
 
         >>> add.run(1, 2).result(timeout=10)
         """
-        body = self._run_body(*args, **kwargs)
-        return StartedJob(self, self._with_id(lambda task_id: self.app.client.run_task(task_id, body)))
+        return self._run(self._run_body(*args, **kwargs), None)
 
     async def run_async(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
         """`run` for asyncio."""
         return await asyncio.to_thread(self.run, *args, **kwargs)
 
+    def with_options(
+        self,
+        *,
+        key: str | None = None,
+        delay: Duration | None = None,
+        priority: int | None = None,
+        override_calendar: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> TaskWithOptions[P, R]:
+        """Gives options to a start, apart from the task's parameters, which may have the same names.
+
+        >>> refresh.with_options(key="shelf-7", delay="30s").run(shelf=7)
+
+        While a job waits with the key, `run` returns that job. If its values differ, `run` raises `ApiError` with the
+        code `key_conflict`.
+        """
+        options = Job(key=key, delay=delay, priority=priority)._options()
+        if override_calendar is not None:
+            options["override_calendar"] = override_calendar
+        return TaskWithOptions(self, options, idempotency_key)
+
     def run_many(
-        self, parameters: Iterable[Mapping[str, Any]], *, idempotency_key: str | None = None
+        self, parameters: Iterable[Mapping[str, Any] | Job], *, idempotency_key: str | None = None
     ) -> list[StartedJob[R]]:
-        """Queues an execution for each mapping of parameters, in order. Of their fields, only `id` is certain.
+        """Queues an execution for each mapping of parameters or `Job`, in order.
 
         >>> send.run_many({"to": address} for address in addresses)
 
+        Of their fields, only `id` is certain, and `joined` for a job with a key.
         Each request of up to 1,000 is atomic. If one fails, the error's `started` has the jobs before it.
         Repeating the call with the same `idempotency_key` starts only the rest.
         """
         # A value that cannot be encoded must raise before the first job starts.
-        chunks = list(_chunks([self._run_body(**one) for one in parameters]))
+        chunks = list(_chunks([self._item_body(one) for one in parameters]))
         started: list[StartedJob[R]] = []
         try:
             task_id = self._id() if chunks else ""
@@ -208,7 +263,7 @@ class Task(Generic[P, R]):
         return started
 
     async def run_many_async(
-        self, parameters: Iterable[Mapping[str, Any]], *, idempotency_key: str | None = None
+        self, parameters: Iterable[Mapping[str, Any] | Job], *, idempotency_key: str | None = None
     ) -> list[StartedJob[R]]:
         """`run_many` for asyncio."""
         return await asyncio.to_thread(self.run_many, parameters, idempotency_key=idempotency_key)
@@ -233,6 +288,13 @@ class Task(Generic[P, R]):
         _, *parameters = self._signature.bind_partial(None, *args, **kwargs).arguments.items()
         return {"parameters": dict(parameters)}
 
+    def _item_body(self, item: Mapping[str, Any] | Job) -> Any:
+        return self._run_body(**item.parameters) | item._options() if isinstance(item, Job) else self._run_body(**item)
+
+    def _run(self, body: models.RunRequest, idempotency_key: str | None) -> StartedJob[R]:
+        start = self.app.client.run_task
+        return StartedJob(self, self._with_id(lambda task_id: start(task_id, body, idempotency_key=idempotency_key)))
+
     def _id(self) -> str:
         return self._creating(lambda: self.app.client.get_task_by_name(self.name, consistency="linearizable"))["id"]
 
@@ -251,12 +313,14 @@ class Task(Generic[P, R]):
 
     def _start(self, task_id: str, runs: list[Any], key: str | None) -> Iterator[Mapping[str, Any]]:
         try:
-            ids = self.app.client.run_task_many(task_id, {"runs": runs}, idempotency_key=key)["ids"]
+            started = self.app.client.run_task_many(task_id, {"runs": runs}, idempotency_key=key)
         except ApiError as error:
             if self.definition.get("overlap") != "allow" or not _lacks_bulk_start(error):
                 raise
         else:
-            yield from ({"id": execution_id} for execution_id in ids)
+            joined = started.get("joined")
+            for index, execution_id in enumerate(started["ids"]):
+                yield {"id": execution_id, "joined": joined[index]} if joined else {"id": execution_id}
             return
         for index, run in enumerate(runs):
             execution = self.app.client.run_task(task_id, run, idempotency_key=key and f"{key}:{index}")

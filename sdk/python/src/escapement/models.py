@@ -71,14 +71,18 @@ BulkItemResult = TypedDict("BulkItemResult", {"code": NotRequired[str | None], "
     "errors": NotRequired["list[FieldError]"], "id": NotRequired[str | None], "index": int, "status": int,
     "version": NotRequired[int | None]})
 BulkResult = TypedDict("BulkResult", {"created": int, "failed": int, "items": "list[BulkItemResult]"})
-BulkRunRequest = TypedDict("BulkRunRequest", {"runs": "list[RunRequest]"})
+BulkRunRequest = TypedDict("BulkRunRequest", {"override_calendar": NotRequired[str | None], "runs": "list[RunRequest]"})
 BulkTimer = TypedDict("BulkTimer", {"at": NotRequired[str | None], "in": NotRequired[str | None], "key": str,
     "max_delay": NotRequired[str | None], "parameters": NotRequired[Any]})
 Calendar = TypedDict("Calendar", {"days": NotRequired[list[str]], "description": NotRequired[str],
-    "mode": NotRequired["CalendarMode"], "timezone": NotRequired[str | None], "windows": NotRequired[list[str]],
-    "name": str, "tasks": int, "updated_at": str, "version": int})
+    "enforce": NotRequired[bool], "mode": NotRequired["CalendarMode"], "timezone": NotRequired[str | None],
+    "windows": NotRequired[list[str]], "name": str, "state": NotRequired["CalendarState"], "tasks": int,
+    "updated_at": str, "version": int, "warnings": NotRequired[list[str]]})
 CalendarDefinition = TypedDict("CalendarDefinition", {"days": NotRequired[list[str]], "description": NotRequired[str],
-    "mode": NotRequired["CalendarMode"], "timezone": NotRequired[str | None], "windows": NotRequired[list[str]]})
+    "enforce": NotRequired[bool], "mode": NotRequired["CalendarMode"], "timezone": NotRequired[str | None],
+    "windows": NotRequired[list[str]]})
+CalendarOverride = TypedDict("CalendarOverride", {"reason": str})
+CalendarState = TypedDict("CalendarState", {"open": bool, "until": str})
 Chain = TypedDict("Chain", {"hash": str, "let_go_hash": str, "let_go_seq": int, "number": int, "seq": int,
     "tenant": str})
 ChainCheckpoint = TypedDict("ChainCheckpoint", {"events": int, "hash": str, "let_go": int, "number": int, "root": str,
@@ -135,15 +139,19 @@ ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None]
 ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[LeasedJob]", "reports": "list[ReportResult]"})
 Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
-    "clock_ahead_ms": int | None, "correlation_id": str, "duration_ms": NotRequired[int | None], "error": str | None,
-    "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
-    "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None, "number": NotRequired[int | None],
+    "clock_ahead_ms": int | None, "correlation_id": str, "delayed_until": NotRequired[str | None],
+    "duration_ms": NotRequired[int | None], "error": str | None, "finished_at": str | None, "fired_at": str | None,
+    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
+    "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
+    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
     "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
-    "result": Any, "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
-    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
-    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
-    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None})
+    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None, "round": int | None,
+    "run_id": str, "scheduled_at": str, "start_delay_ms": NotRequired[int | None], "started_at": str | None,
+    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
+    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
+    "waiting_for": str | None})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
+ExecutionRetry = TypedDict("ExecutionRetry", {"override_calendar": NotRequired[str | None]})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
     "state": str, "task_id": str, "timezone": str, "waits_for": "list[Wait]"})
 FailingTask = TypedDict("FailingTask", {"acknowledged_by": str | None, "acknowledged_until": str | None,
@@ -205,15 +213,18 @@ LeaseRequest = TypedDict("LeaseRequest", {"lease": NotRequired[str | None], "max
     "wait": NotRequired[str | None], "worker": str})
 Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
-    "clock_ahead_ms": int | None, "correlation_id": str, "duration_ms": NotRequired[int | None], "error": str | None,
-    "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
-    "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None, "number": NotRequired[int | None],
+    "clock_ahead_ms": int | None, "correlation_id": str, "delayed_until": NotRequired[str | None],
+    "duration_ms": NotRequired[int | None], "error": str | None, "finished_at": str | None, "fired_at": str | None,
+    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
+    "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
+    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
     "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
-    "result": Any, "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
-    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
-    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
-    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int,
-    "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
+    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None, "round": int | None,
+    "run_id": str, "scheduled_at": str, "start_delay_ms": NotRequired[int | None], "started_at": str | None,
+    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
+    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
+    "waiting_for": str | None, "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
+    "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
     "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
@@ -329,7 +340,9 @@ PagerdutyChannel = TypedDict("PagerdutyChannel", {"routing_key": str, "type": Li
     "url": NotRequired[str | None]})
 PastAlert = TypedDict("PastAlert", {"execution_id": str | None, "from": str, "reason": str, "task_id": str | None,
     "to": str})
-Pause = TypedDict("Pause", {"reason": NotRequired[str | None], "until": NotRequired[str | None]})
+Pause = TypedDict("Pause", {"hold": NotRequired[bool], "reason": NotRequired[str | None],
+    "until": NotRequired[str | None]})
+PauseEffect = TypedDict("PauseEffect", {"continuing": int, "held": int})
 PerKey = TypedDict("PerKey", {"max_concurrent": NotRequired[int | None], "parameter": str,
     "rate": NotRequired[str | None]})
 PingAddress = TypedDict("PingAddress", {"url": str, "uuid_url": str | None})
@@ -391,8 +404,11 @@ RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "rule": str
     "timezone": NotRequired[str], "type": Literal['rrule']})
 Run = TypedDict("Run", {"finished_at": str | None, "id": str, "started_at": str | None, "status": "RunStanding",
     "steps": "list[Step]", "task_id": str})
-RunRequest = TypedDict("RunRequest", {"parameters": NotRequired[dict[str, Any] | None]})
-RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None]})
+RunRequest = TypedDict("RunRequest", {"delay": NotRequired[str | None], "key": NotRequired[str | None],
+    "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
+    "priority": NotRequired[int | None]})
+RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None],
+    "override_calendar": NotRequired[str | None]})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
 Secret = TypedDict("Secret", {"allow": NotRequired["SecretScope | None"], "name": str, "updated_at": str,
     "updated_by": str, "version": int})
@@ -403,7 +419,7 @@ ServerSentEvent = TypedDict("ServerSentEvent", {"data": str, "event": NotRequire
 Shard = TypedDict("Shard", {"name": str, "problem": str | None})
 SlackChannel = TypedDict("SlackChannel", {"type": Literal['slack'], "url": str})
 Spread = TypedDict("Spread", {"max": int, "p50": int, "p90": int, "p99": int})
-StartedExecutions = TypedDict("StartedExecutions", {"ids": list[str]})
+StartedExecutions = TypedDict("StartedExecutions", {"ids": list[str], "joined": NotRequired[list[bool]]})
 Statistics = TypedDict("Statistics", {"from": str, "step": str | None, "steps": "list[TimeStep]",
     "tasks": "list[TaskFigures]", "tasks_left_out": int | None, "to": str, "total": "Figures"})
 Step = TypedDict("Step", {"after": list[str], "called_execution_id": NotRequired[str | None], "error": str | None,
@@ -421,20 +437,20 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "circuit_breaker": NotRequired["CircuitBreaker | None"], "created_at": str, "deadline": NotRequired[str | None],
     "delete_after": NotRequired[str | None], "delivery": NotRequired["Delivery"], "description": NotRequired[str],
     "end_at": NotRequired[str | None], "execution_timeout": NotRequired[str | None], "failures_in_a_row": int,
-    "hosts": NotRequired["TaskHosts | None"], "id": str, "inputs": NotRequired[dict[str, str]],
-    "jitter": NotRequired[str], "keep_executions": NotRequired[str | None], "kind": NotRequired["Kind"],
-    "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
+    "hold": NotRequired["TaskHold"], "hosts": NotRequired["TaskHosts | None"], "id": str,
+    "inputs": NotRequired[dict[str, str]], "jitter": NotRequired[str], "keep_executions": NotRequired[str | None],
+    "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
     "loan": NotRequired["TaskLoan | None"], "lost_after": NotRequired[str | None],
     "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
     "name": str, "next_fire_at": str | None, "next_timer_at": NotRequired[str | None],
     "no_loan_reason": NotRequired[str | None], "notify": NotRequired[list[str]], "offline": NotRequired[str | None],
     "overlap": NotRequired["Overlap"], "owner": str, "parameters": NotRequired["TaskParameters"],
-    "pause_after_failures": NotRequired[int | None], "pause_reason": str | None, "paused_until": str | None,
-    "pending_timers": NotRequired[int | None], "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int],
-    "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"],
-    "start_at": NotRequired[str | None], "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str],
-    "title": NotRequired[str | None], "trigger": "Trigger", "updated_at": str, "version": int,
-    "warnings": NotRequired[list[str]]})
+    "pause_after_failures": NotRequired[int | None], "pause_effect": NotRequired["PauseEffect"],
+    "pause_reason": str | None, "paused_until": str | None, "pending_timers": NotRequired[int | None],
+    "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int], "queue_timeout": NotRequired[str | None],
+    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
+    "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str], "title": NotRequired[str | None],
+    "trigger": "Trigger", "updated_at": str, "version": int, "warnings": NotRequired[list[str]]})
 TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
@@ -452,6 +468,7 @@ TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": N
     "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
     "state": NotRequired["State"], "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger"})
 TaskFigures = TypedDict("TaskFigures", {"figures": "Figures", "task_id": str, "task_name": str | None})
+TaskHold = TypedDict("TaskHold", {"calendar": NotRequired[str | None], "reason": str, "until": NotRequired[str | None]})
 TaskHosts = TypedDict("TaskHosts", {"batch": NotRequired[list[Any] | None], "if_offline": NotRequired["IfOffline"],
     "match": NotRequired[dict[str, str]], "names": NotRequired[list[str] | None], "run": NotRequired["RunOn"],
     "stop_after_failures": NotRequired[int | None], "wait": NotRequired[str | None]})
@@ -501,7 +518,8 @@ Told = TypedDict("Told", {"at": str, "error": str | None, "messages": int})
 Undecryptable = TypedDict("Undecryptable", {"kind": str, "name": str, "reason": str, "tenant": str})
 UndeliveredMessage = TypedDict("UndeliveredMessage", {"abandoned_at": str, "count": int, "destination": "Destination",
     "error": str, "event": str, "number": int, "title": str})
-Undo = TypedDict("Undo", {"notes": list[str], "parts": "list[ChangePart]", "suppressed": "list[SuppressedOccurrences]"})
+Undo = TypedDict("Undo", {"is_backfill_incomplete": NotRequired[bool], "notes": list[str], "parts": "list[ChangePart]",
+    "suppressed": "list[SuppressedOccurrences]", "warnings": NotRequired[list[str]]})
 UpcomingFire = TypedDict("UpcomingFire", {"at": str, "kind": "Kind", "name": str, "task_id": str})
 UserToDisable = TypedDict("UserToDisable", {"subject": str})
 Wait = TypedDict("Wait", {"detail": str, "execution_id": str | None, "reason": str})

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import heapq
 import inspect
 import uuid
-from collections import deque
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -24,6 +24,7 @@ __all__ = ["TestCluster", "TestContext", "TestJob", "TestTimer"]
 T = TypeVar("T")
 # Ends `run_due` if jobs keep starting each other.
 JOBS_PER_INSTANT_MAX = 100_000
+PRIORITY_DEFAULT = 5
 _caller_loop: ContextVar[asyncio.AbstractEventLoop | None] = ContextVar("escapement.testing.loop", default=None)
 
 
@@ -92,6 +93,12 @@ class TestJob:
     status: Status = "queued"
     result: Any = None
     error: Exception | None = None
+    key: str | None = None
+    delayed_until: datetime | None = None
+    priority: int | None = None
+
+
+_Queued = tuple[int, int, TestJob]
 
 
 @dataclass(frozen=True)
@@ -128,7 +135,10 @@ class TestCluster:
         self._app = app
         self._client = _Client(self)
         self._jobs: dict[str, TestJob] = {}
-        self._queue: deque[TestJob] = deque()
+        # Heaps: by the priority relative to the task's, and by time. The position among all jobs breaks ties.
+        self._queue: list[_Queued] = []
+        self._delayed: list[tuple[datetime, _Queued]] = []
+        self._last_with_key: dict[tuple[str, str], TestJob] = {}
         self._timers: dict[tuple[str, str], TestTimer] = {}
 
     def __enter__(self) -> Self:
@@ -149,25 +159,27 @@ class TestCluster:
 
     def run_due(self) -> None:
         """Runs the queued jobs and due timers, and those that they start. Raises the first exception of a handler."""
+        while self._delayed and self._delayed[0][0] <= self.now:
+            heapq.heappush(self._queue, heapq.heappop(self._delayed)[1])
         for _ in range(JOBS_PER_INSTANT_MAX + len(self._queue)):
             if not self._queue:
                 self._fire_timers()
             if not self._queue:
                 return
-            job = self._queue.popleft()
+            job = heapq.heappop(self._queue)[-1]
             # Code that waits for a result has run that job already.
             if job.status == "queued" and (error := self._run(job)):
                 raise error
         raise RuntimeError("jobs keep starting each other without a delay")
 
     def advance(self, duration: Duration) -> None:
-        """Moves the clock, and calls `run_due` at the time of each timer on the way."""
+        """Moves the clock, and calls `run_due` at the time of each timer and delayed job on the way."""
         end = self.now + to_timedelta(duration)
         if end < self.now:
             raise ValueError("the clock cannot go back")
         self.run_due()
         while self.now < end:
-            self.now = min([end, *(timer.at for timer in self._timers.values())])
+            self.now = min([end, *(at for at, _ in self._delayed[:1]), *(timer.at for timer in self._timers.values())])
             self.run_due()
 
     async def run_due_async(self) -> None:
@@ -189,25 +201,60 @@ class TestCluster:
         for timer in self.timers():
             if timer.at <= self.now:
                 del self._timers[timer.task_name, timer.key]
-                self._start(timer.task_name, timer.parameters, timer)
+                self._add(self._new_job(timer.task_name, timer.parameters, timer))
 
-    def _start(self, name: str, parameters: dict[str, Any], timer: TestTimer | None = None) -> TestJob:
+    def _new_job(self, name: str, parameters: dict[str, Any], timer: TestTimer | None = None) -> TestJob:
         ctx = TestContext(
             execution_id=timer.execution_id if timer else None,
             task_name=name,
             scheduled_at=timer.at if timer else self.now,
             timer_key=timer.key if timer else None,
         )
+        ctx.execution["parameters"] = values = self._defaults(name, ctx) | parameters
+        return TestJob(ctx.execution_id, name, values, ctx)
+
+    def _defaults(self, name: str, ctx: TestContext) -> dict[str, Any]:
         values = {}
         for parameter, (schema, _) in self._app.tasks[name].parameters.items():
             if schema.get("from") == "/scheduled_at":
                 values[parameter] = ctx.execution["scheduled_at"]
             elif "default" in schema:
                 values[parameter] = schema["default"]
-        ctx.execution["parameters"] = values = values | parameters
-        job = self._jobs[ctx.execution_id] = TestJob(ctx.execution_id, name, values, ctx)
-        self._queue.append(job)
-        return job
+        return values
+
+    def _add(self, job: TestJob) -> None:
+        self._jobs[job.id] = job
+        usual = self._app.tasks[job.task_name].definition.get("priority", PRIORITY_DEFAULT)
+        queued = (0 if job.priority is None else usual - job.priority, len(self._jobs), job)
+        if job.delayed_until:
+            heapq.heappush(self._delayed, (job.delayed_until, queued))
+        else:
+            heapq.heappush(self._queue, queued)
+
+    def _start(self, name: str, runs: list[Any]) -> list[tuple[TestJob, bool]]:
+        """Starts all jobs or none. Returns each, and whether it was already waiting."""
+        started = []
+        keyed: dict[tuple[str, str], TestJob] = {}
+        for run in runs:
+            given = self._client.values(name, run)
+            job = self._new_job(name, given)
+            job.key, job.priority = run.get("key"), run.get("priority")
+            if delay := to_timedelta(run.get("delay", 0)):
+                job.delayed_until = self.now + delay
+            shared = job
+            if job.key is not None:
+                last = self._last_with_key.get((name, job.key), job)
+                shared = keyed.setdefault((name, job.key), last if last.status == "queued" else job)
+                if shared.parameters != self._defaults(name, shared.ctx) | given:
+                    detail = f"a job waits with the key {job.key} and other values"
+                    raise ApiError(409, {"code": "key_conflict", "detail": detail, "execution_id": shared.id})
+            started.append((shared, shared is not job))
+
+        self._last_with_key |= keyed
+        for job, is_joined in started:
+            if not is_joined:
+                self._add(job)
+        return started
 
     def _run(self, job: TestJob) -> Exception | None:
         task = self._app.tasks[job.task_name]
@@ -262,13 +309,22 @@ class _Client:
         return {**self.cluster._app.tasks[name].definition, "id": name}
 
     def run_task(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
-        return self.once(name, idempotency_key, lambda: _execution(self.cluster._start(name, self.values(name, body))))
+        def respond() -> Any:
+            [(job, is_joined)] = self.cluster._start(name, [body])
+            return _execution(job) | {"joined": is_joined}
+
+        return self.once(name, idempotency_key, respond)
 
     def run_task_many(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
         if self.cluster._app.tasks[name].definition.get("overlap") != "allow":
             raise _invalid({"": "a bulk start needs a task with `overlap: allow`"})
-        runs = [self.values(name, run) for run in body["runs"]]
-        return self.once(name, idempotency_key, lambda: {"ids": [self.cluster._start(name, run).id for run in runs]})
+
+        def respond() -> Any:
+            started = self.cluster._start(name, body["runs"])
+            has_options = any(run.keys() - {"parameters"} for run in body["runs"])
+            return {"ids": [job.id for job, _ in started], "joined": [joined for _, joined in started if has_options]}
+
+        return self.once(name, idempotency_key, respond)
 
     def new_timer(self, name: str, key: str, body: Any) -> TestTimer:
         if self.cluster._app.tasks[name].definition["trigger"]["type"] != "timer":
@@ -332,6 +388,7 @@ def _await(result: Awaitable[T]) -> T:
 
 def _execution(job: TestJob) -> Execution:
     fields = {name: value for name, value in job.ctx.execution.items() if name in Execution.__annotations__}
+    fields |= {"key": job.key, "delayed_until": to_json(job.delayed_until), "priority": job.priority}
     error = error_text(job.error) if job.error else None
     return cast(Execution, fields | {"status": job.status, "result": job.result, "error": error})
 

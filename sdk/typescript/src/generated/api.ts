@@ -1353,6 +1353,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/executions/{id}/override-calendar": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Lets a waiting execution, and the tasks that it calls, run despite enforced calendars. It does not lift a hold.
+         * @description Requires `calendars.manage` (granted by the role `admin`).
+         */
+        post: operations["override_calendar"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/executions/{id}/progress": {
         parameters: {
             query?: never;
@@ -2406,6 +2426,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/by-name/{name}/run": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Runs a task by name. Its overlap policy applies.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["run_task_by_name"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/by-name/{name}/runs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Starts up to 1,000 jobs of a task with `overlap: allow` by its name: all or none.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["run_task_many_by_name"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/by-name/{name}/timers": {
         parameters: {
             query?: never;
@@ -2508,7 +2568,7 @@ export interface paths {
         get: operations["get_task"];
         /**
          * Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is
-         *     unchanged.
+         *     unchanged. It does not resume a task that is held.
          * @description Requires `tasks.change` (granted by the role `admin`); for the caller's own tasks, `tasks.change-own` (granted by the role `editor`).
          */
         put: operations["update_task"];
@@ -4057,6 +4117,8 @@ export interface components {
         };
         /** @description The body of a bulk start. */
         BulkRunRequest: {
+            /** @description Why the jobs run despite enforced calendars. Only for administrators. */
+            override_calendar?: string | null;
             /** @description 1 to 1,000 starts. */
             runs: components["schemas"]["RunRequest"][];
         };
@@ -4083,6 +4145,8 @@ export interface components {
              * @example de-holidays
              */
             name: string;
+            /** @description Present if the calendar is enforced. */
+            state?: components["schemas"]["CalendarState"];
             /**
              * Format: int64
              * @description Number of tasks that reference it.
@@ -4095,6 +4159,8 @@ export interface components {
              * @description The version: starts at 1 and increases with each change.
              */
             version: number;
+            /** @description In the response to a put: probable mistakes, and hosts that the change has not reached. */
+            warnings?: string[];
         };
         /** @description The definition of a calendar. */
         CalendarDefinition: {
@@ -4109,18 +4175,24 @@ export interface components {
             days?: string[];
             /** @description A human-readable description. */
             description?: string;
+            /**
+             * @description Whether it applies to every start, and not only to schedules: at forbidden times, manual starts and retries
+             *     are refused, and other work waits. Default: false.
+             */
+            enforce?: boolean;
             /** @description Whether tasks are excluded from the covered times or restricted to them. Default: `exclude`. */
             mode?: components["schemas"]["CalendarMode"];
             /**
              * @description The IANA time zone of the days, and of windows without their own. If null, each task's own time
-             *     zone applies.
+             *     zone applies, or UTC if the calendar is enforced.
              */
             timezone?: string | null;
             /**
-             * @description Weekly or daily windows, with an exclusive end. A window may have its own time zone.
+             * @description Weekly, daily or dated windows, with an exclusive end. A window may have its own time zone.
              * @example [
              *       "Sat 22:00-Sun 04:00 Europe/Paris",
-             *       "22:00-04:00"
+             *       "22:00-04:00",
+             *       "2027-11-25T18:00/2027-11-30T06:00"
              *     ]
              */
             windows?: string[];
@@ -4130,6 +4202,18 @@ export interface components {
          * @enum {string}
          */
         CalendarMode: "exclude" | "only";
+        /** @description Why an execution runs despite enforced calendars. */
+        CalendarOverride: {
+            /** @description The reason, for the audit log. */
+            reason: string;
+        };
+        /** @description The present state of an enforced calendar. */
+        CalendarState: {
+            /** @description Whether it allows work. */
+            open: boolean;
+            /** @description It stays so at least until this time. A change is looked for about a year ahead. */
+            until: string;
+        };
         /** @description The head of a tenant's hash chain. */
         Chain: {
             /** @description The hash of the last event, which covers all earlier events. */
@@ -4735,6 +4819,8 @@ export interface components {
             clock_ahead_ms: number | null;
             /** @description The request that the execution originates from. */
             correlation_id: string;
+            /** @description The end of the delay with which it was started. Absent in leases. */
+            delayed_until?: string | null;
             /**
              * Format: int64
              * @description Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
@@ -4759,6 +4845,10 @@ export interface components {
             id: string;
             /** @description Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists. */
             is_workflow: boolean;
+            /** @description In the response to a start with options: whether it was already waiting with that key, so that no job was added. */
+            joined?: boolean | null;
+            /** @description The key with which it was started. Absent in leases. */
+            key?: string | null;
             /**
              * Format: int64
              * @description Milliseconds from `scheduled_at` to `fired_at`. The leader's metric `escapement_lateness_seconds`
@@ -4777,6 +4867,8 @@ export interface components {
              * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
              */
             number?: number | null;
+            /** @description Why it may run despite enforced calendars. Absent in leases. */
+            override_calendar?: string | null;
             /** @description The values of its task's parameters. Those of a step are in the execution of its run. */
             parameters: Record<string, unknown> | null;
             /**
@@ -4787,6 +4879,8 @@ export interface components {
             progress: components["schemas"]["Progress"] | null;
             /** @description Why the execution waited for an earlier one, or was skipped, cancelled, lost or abandoned. */
             reason: string | null;
+            /** @description For a manual start with options: who started, joined or last retried it. Absent in leases. */
+            requesters?: string[];
             /** @description The result. */
             result: unknown;
             /** @description The items last reported as failed. They are passed to the next attempt. */
@@ -4805,7 +4899,7 @@ export interface components {
             scheduled_at: string;
             /**
              * Format: int64
-             * @description Milliseconds from when it was due to `started_at`. Absent for steps and backfills.
+             * @description Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
              */
             start_delay_ms?: number | null;
             /** @description When its first attempt was granted. */
@@ -4844,6 +4938,11 @@ export interface components {
              * @description The priority, from 0 (lowest) to 9.
              */
             priority: number;
+        };
+        /** @description The options of a retry. */
+        ExecutionRetry: {
+            /** @description The reason for running despite enforced calendars. It requires the role `admin`, and is recorded. */
+            override_calendar?: string | null;
         };
         /** @description An explanation of a task's schedule and state. */
         Explanation: {
@@ -5926,6 +6025,8 @@ export interface components {
                  * @example de-holidays
                  */
                 name: string;
+                /** @description Present if the calendar is enforced. */
+                state?: components["schemas"]["CalendarState"];
                 /**
                  * Format: int64
                  * @description Number of tasks that reference it.
@@ -5938,6 +6039,8 @@ export interface components {
                  * @description The version: starts at 1 and increases with each change.
                  */
                 version: number;
+                /** @description In the response to a put: probable mistakes, and hosts that the change has not reached. */
+                warnings?: string[];
             })[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -6035,6 +6138,8 @@ export interface components {
                 clock_ahead_ms: number | null;
                 /** @description The request that the execution originates from. */
                 correlation_id: string;
+                /** @description The end of the delay with which it was started. Absent in leases. */
+                delayed_until?: string | null;
                 /**
                  * Format: int64
                  * @description Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
@@ -6059,6 +6164,10 @@ export interface components {
                 id: string;
                 /** @description Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists. */
                 is_workflow: boolean;
+                /** @description In the response to a start with options: whether it was already waiting with that key, so that no job was added. */
+                joined?: boolean | null;
+                /** @description The key with which it was started. Absent in leases. */
+                key?: string | null;
                 /**
                  * Format: int64
                  * @description Milliseconds from `scheduled_at` to `fired_at`. The leader's metric `escapement_lateness_seconds`
@@ -6077,6 +6186,8 @@ export interface components {
                  * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
                  */
                 number?: number | null;
+                /** @description Why it may run despite enforced calendars. Absent in leases. */
+                override_calendar?: string | null;
                 /** @description The values of its task's parameters. Those of a step are in the execution of its run. */
                 parameters: Record<string, unknown> | null;
                 /**
@@ -6087,6 +6198,8 @@ export interface components {
                 progress: components["schemas"]["Progress"] | null;
                 /** @description Why the execution waited for an earlier one, or was skipped, cancelled, lost or abandoned. */
                 reason: string | null;
+                /** @description For a manual start with options: who started, joined or last retried it. Absent in leases. */
+                requesters?: string[];
                 /** @description The result. */
                 result: unknown;
                 /** @description The items last reported as failed. They are passed to the next attempt. */
@@ -6105,7 +6218,7 @@ export interface components {
                 scheduled_at: string;
                 /**
                  * Format: int64
-                 * @description Milliseconds from when it was due to `started_at`. Absent for steps and backfills.
+                 * @description Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
                  */
                 start_delay_ms?: number | null;
                 /** @description When its first attempt was granted. */
@@ -7353,10 +7466,22 @@ export interface components {
         };
         /** @description For how long a task is paused, and why. */
         Pause: {
+            /**
+             * @description Whether queued and newly started executions also wait until the task is resumed. Those that have begun go on.
+             *     Default: false, which does not lift an earlier hold.
+             */
+            hold?: boolean;
             /** @description A human-readable explanation. */
             reason?: string | null;
             /** @description When the task resumes automatically. If omitted, it stays paused until resumed manually. */
             until?: string | null;
+        };
+        /** @description What a pause does to the open executions of its task. */
+        PauseEffect: {
+            /** @description How many still run: under a hold those that have begun, and otherwise all. */
+            continuing: number;
+            /** @description How many wait until the task is resumed. */
+            held: number;
         };
         /** @description Limits on the executions of a task that have the same value of a parameter. */
         PerKey: {
@@ -7451,7 +7576,7 @@ export interface components {
             detail: string;
             /** @description The invalid fields. */
             errors?: components["schemas"]["FieldError"][];
-            /** @description With the code `timer_fired`: the execution of the timer. */
+            /** @description With the code `timer_fired`: the execution of the timer. With `key_conflict`: the job that waits. */
             execution_id?: string | null;
             /**
              * Format: int32
@@ -8000,8 +8125,22 @@ export interface components {
         RunOn: "one" | "each";
         /** @description The body of a manual start. */
         RunRequest: {
+            /** @description How long the job waits before it is queued, such as `30s`. At most `366d`. */
+            delay?: string | null;
+            /**
+             * @description Up to 256 bytes. While a job of the task waits with this key, a start with the same values returns that job. While
+             *     one runs, the next waits for it.
+             */
+            key?: string | null;
+            /** @description Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead. */
+            override_calendar?: string | null;
             /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
             parameters?: Record<string, unknown> | null;
+            /**
+             * Format: int32
+             * @description From 0 (lowest) to 9. Default: that of the task. A higher one needs the right to operate the task.
+             */
+            priority?: number | null;
         };
         /** @description Where a run of a workflow continues. */
         RunRetry: {
@@ -8009,6 +8148,8 @@ export interface components {
             failed_cases?: boolean | null;
             /** @description The step to repeat, with all that follow it. Without it, the run continues from what failed. */
             from?: string | null;
+            /** @description The reason for running despite enforced calendars. It requires the role `admin`, and is recorded. */
+            override_calendar?: string | null;
         };
         /**
          * @description The status of a run.
@@ -8117,6 +8258,8 @@ export interface components {
         StartedExecutions: {
             /** @description Their ids, in the order of the request. */
             ids: string[];
+            /** @description For a request with options: whether each was already waiting with its key, so that no job was added. */
+            joined?: boolean[];
         };
         /**
          * @description Whether a task fires.
@@ -8247,7 +8390,10 @@ export interface components {
         Task: {
             /** @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`. */
             action: components["schemas"]["Action"];
-            /** @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it. */
+            /**
+             * @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it.
+             *     An enforced calendar restricts every start, with any trigger.
+             */
             calendars?: string[];
             circuit_breaker?: components["schemas"]["CircuitBreaker"] | null;
             /** @description When it was created. */
@@ -8277,6 +8423,8 @@ export interface components {
              * @description The number of consecutive executions that failed permanently.
              */
             failures_in_a_row: number;
+            /** @description Present while the task is held, or frozen by an enforced calendar. */
+            hold?: components["schemas"]["TaskHold"];
             hosts?: components["schemas"]["TaskHosts"] | null;
             /**
              * Format: uuid
@@ -8356,6 +8504,8 @@ export interface components {
              * @description The task is paused after this many consecutive executions have failed permanently.
              */
             pause_after_failures?: number | null;
+            /** @description Present in the response to a pause. */
+            pause_effect?: components["schemas"]["PauseEffect"];
             /** @description Why it is paused, if it is. */
             pause_reason: string | null;
             /** @description When the task resumes automatically, if set. */
@@ -8431,7 +8581,10 @@ export interface components {
         TaskDefinition: {
             /** @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`. */
             action: components["schemas"]["Action"];
-            /** @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it. */
+            /**
+             * @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it.
+             *     An enforced calendar restricts every start, with any trigger.
+             */
             calendars?: string[];
             circuit_breaker?: components["schemas"]["CircuitBreaker"] | null;
             /**
@@ -8556,6 +8709,15 @@ export interface components {
             task_id: string;
             /** @description Its name; null if it was deleted. */
             task_name: string | null;
+        };
+        /** @description Why the executions of a task do not begin. */
+        TaskHold: {
+            /** @description The calendar's name. */
+            calendar?: string | null;
+            /** @description `held` for a pause with a hold, or else `calendar` for an enforced calendar. */
+            reason: string;
+            /** @description The calendar forbids the task at least until this time. */
+            until?: string | null;
         };
         /** @description The hosts that run an action. Without `match` and `names`, every agent matches. */
         TaskHosts: {
@@ -9040,12 +9202,16 @@ export interface components {
         };
         /** @description What an undo did, or would do. */
         Undo: {
+            /** @description Whether a requested backfill was refused, or lacks occurrences that may not have run. The notes say why. */
+            is_backfill_incomplete?: boolean;
             /** @description What cannot be brought back. */
             notes: string[];
             /** @description What is reverted; nothing if the change has been undone already. */
             parts: components["schemas"]["ChangePart"][];
             /** @description The occurrences that did not run because of the change, and have not run since. */
             suppressed: components["schemas"]["SuppressedOccurrences"][];
+            /** @description The callers, pending timers and queued jobs that the undo breaks. */
+            warnings?: string[];
         };
         /** @description An upcoming fire. */
         UpcomingFire: {
@@ -9079,6 +9245,7 @@ export interface components {
              * @description `instant`, `due`, `trigger`, `suppressed`, `paused`, `finished`, `no_worker` or `owner_disabled`; for
              *     an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`. With
              *     `hosts`, also `host_unknown`, `host_offline`, `host_drained`, `host_not_allowed` or `hosts_busy`.
+             *     Both can wait for `held` or `calendar`, and a job for `delay`, `key` or `handed_back`.
              */
             reason: string;
         };
@@ -12295,6 +12462,55 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    override_calendar: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CalendarOverride"];
+            };
+        };
+        responses: {
+            /** @description The execution */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The execution has begun or ended, or is a step */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     report_progress: {
         parameters: {
             query?: never;
@@ -12435,7 +12651,11 @@ export interface operations {
             };
             cookie?: never;
         };
-        requestBody?: never;
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ExecutionRetry"] | null;
+            };
+        };
         responses: {
             /** @description The execution is queued again */
             202: {
@@ -12446,7 +12666,7 @@ export interface operations {
                     "application/json": components["schemas"]["Execution"];
                 };
             };
-            /** @description The execution succeeded, has not ended, or was skipped by its condition */
+            /** @description The execution succeeded, has not ended, or was skipped by its condition, or an enforced calendar forbids it */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -14967,6 +15187,127 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    run_task_by_name: {
+        parameters: {
+            query?: {
+                /** @description Responds when the execution has ended, or after this duration, up to `1m` */
+                wait?: string;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        /** @description Values for the task's parameters, and options */
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["RunRequest"] | null;
+            };
+        };
+        responses: {
+            /** @description The execution */
+            202: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name, a key waits with other values, or a calendar forbids the start */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or the task has too many open executions */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    run_task_many_by_name: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BulkRunRequest"];
+            };
+        };
+        responses: {
+            /** @description The executions */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StartedExecutions"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name, a key waits with other values, or a calendar forbids the start */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or the task has too many open executions */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     list_timers_by_name: {
         parameters: {
             query?: {
@@ -15723,7 +16064,7 @@ export interface operations {
             };
             cookie?: never;
         };
-        /** @description The end time and the reason */
+        /** @description The end time, the reason, and whether to hold its executions */
         requestBody?: {
             content: {
                 "application/json": components["schemas"]["Pause"] | null;
@@ -15954,7 +16295,7 @@ export interface operations {
             };
             cookie?: never;
         };
-        /** @description Values for the task's parameters */
+        /** @description Values for the task's parameters, and options */
         requestBody?: {
             content: {
                 "application/json": components["schemas"]["RunRequest"] | null;
@@ -15973,6 +16314,15 @@ export interface operations {
             };
             /** @description Task not found */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A key waits with other values, or a calendar forbids the start */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -16022,6 +16372,15 @@ export interface operations {
             };
             /** @description Task not found */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A key waits with other values, or a calendar forbids the start */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -1,28 +1,20 @@
 //! Handlers for timers. Each operation has two routes: by the id of the task, and by its name.
 
 use actix_web::HttpResponse;
-use escapement_domain::identifier::TaskId;
 use escapement_domain::timer::TimerId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::timers::{Timer, TimersSet};
-use escapement_service::Caller;
 use escapement_service::timers::TimerCounts;
 use escapement_service::timers::input::{BulkTimer, TimerSetting};
 
 use crate::cursor::Listing;
+use crate::handlers::tasks::by_name::task_of;
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
 use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
-
-async fn task_of(call: &Call, caller: &Caller) -> Result<TaskId, Problem> {
-    if call.segment("name").is_empty() {
-        return call.task();
-    }
-    Ok(call.service.task_service().task_named(caller, &call.text_segment("name")).await?)
-}
 
 fn position_of(timer: TimerId) -> Vec<u8> {
     [timer.at.0.to_be_bytes(), timer.sequence.to_be_bytes()].concat()

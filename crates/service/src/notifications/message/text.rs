@@ -223,6 +223,7 @@ fn verb_phrase(event: &str) -> &str {
         "AgentUnblocked" => "can start work again",
         "ShardUnconfirmed" => "did not respond after a cold start",
         "ShardConfirmed" => "has responded",
+        "CalendarOverridden" => "was allowed to run despite its calendars",
         "MemoryHigh" => "is near its memory limit",
         "MemoryRecovered" => "is no longer near its memory limit",
         "AttemptUnreachable" => "is out of contact",

@@ -1,0 +1,74 @@
+//! The part of an execution's row that tells how it was started: its key, delay, requesters and override.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::extension::BindingExtension;
+use escapement_domain::record::RecordHeader;
+use escapement_domain::start::StartEvent;
+use escapement_domain::timestamp::Timestamp;
+
+use super::execution::ExecutionRow;
+
+impl ExecutionRow {
+    /// The options with which it was started. Unlike the state, the row keeps a delay that has passed.
+    #[must_use]
+    pub fn options(&self) -> &BindingExtension {
+        BindingExtension::of(self.binding.as_deref())
+    }
+
+    /// The end of its delay, if it was started with one.
+    #[must_use]
+    pub fn delayed_until(&self) -> Option<Timestamp> {
+        Some(self.scheduled_at.plus(self.options().delay?))
+    }
+
+    /// When it was meant to start. A call has the scheduled time of its run, but is due only when it is made.
+    #[must_use]
+    pub fn due_at(&self) -> Timestamp {
+        let called_at = self.fired_at.filter(|_| matches!(self.occurrence, Occurrence::Called { .. }));
+        called_at.or(self.delayed_until()).unwrap_or(self.scheduled_at)
+    }
+
+    /// Milliseconds that it waited for its first attempt, after its delay.
+    #[must_use]
+    pub fn queue_time_ms(&self) -> Option<u64> {
+        Some(self.started_at?.since(self.delayed_until().or(self.fired_at)?).0)
+    }
+
+    /// Who started or last retried it, if that is recorded, and all whose starts share it by its key.
+    #[must_use]
+    pub fn requesters(&self) -> BTreeSet<&str> {
+        let keyed = self.binding.iter().filter(|binding| binding.extension.key.is_some());
+        keyed.flat_map(|binding| &binding.requesters).chain(&self.requested_by).map(|name| &**name).collect()
+    }
+
+    pub(super) fn evolve_start(&mut self, event: &StartEvent, header: &RecordHeader) {
+        match event {
+            StartEvent::Joined(..) => {
+                // A retry replaces `requested_by`, and keeps the binding.
+                let first = self.requested_by.clone();
+                self.binding_mut().requesters.extend(first.into_iter().chain([header.actor.clone()]));
+            }
+            StartEvent::Overridden(_, _, reason) => {
+                self.binding_mut().extension.change(|options| options.override_reason = Some(reason.clone()));
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes the binding of a retry. That has no delay, so the row keeps the part of its own that has passed.
+    pub(super) fn rebind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
+        let delay = self.options().delay.map(|delay| delay.min(header.at.since(self.scheduled_at)));
+        self.bind(binding, header);
+        if delay.is_some() {
+            self.binding_mut().extension.change(|options| options.delay = delay);
+        }
+    }
+
+    fn binding_mut(&mut self) -> &mut Binding {
+        Arc::make_mut(self.binding.get_or_insert_default())
+    }
+}

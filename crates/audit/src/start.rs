@@ -1,0 +1,22 @@
+//! The events about starts, holds and enforced calendars as JSON.
+
+use escapement_domain::start::{StartEvent, StartedJob};
+use serde_json::{Value, json};
+
+/// The fields of an event, other than the IDs of its task and its execution.
+pub(crate) fn start_data(event: &StartEvent) -> Value {
+    match event {
+        StartEvent::Calendar(name, state) => json!({ "calendar": name, "until": state.until.to_string() }),
+        StartEvent::Overridden(_, _, reason) => json!({ "reason": reason }),
+        StartEvent::CatchUp(_, backfill) => json!({ "backfill_id": backfill.to_string() }),
+        StartEvent::HoldsApplied(Some(execution)) => json!({ "held_execution_id": execution.to_string() }),
+        _ => Value::Null,
+    }
+}
+
+/// The response to a start with options.
+pub(crate) fn started_jobs(jobs: &[StartedJob]) -> Value {
+    let jobs =
+        jobs.iter().map(|job| json!({ "execution_id": job.execution.to_string(), "joined": job.is_joined }));
+    json!({ "started": jobs.collect::<Vec<Value>>() })
+}

@@ -1,0 +1,182 @@
+//! Reads the bodies of manual and bulk starts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_domain::limits::{PRIORITY_MAX, STARTS_PER_COMMAND_MAX};
+use escapement_domain::start::{DELAY_MAX, KEY_BYTES_MAX, NewJob, REASON_BYTES_MAX};
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::timestamp::Span;
+use escapement_formats::json::{Fields, Node, Shape, ValidationError, ValidationErrors, read};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::parameter_values;
+
+/// The body of a manual start.
+#[derive(Debug, ToSchema)]
+pub struct RunRequest {
+    /// Values for the task's parameters, by name. Omitted ones get their defaults.
+    #[schema(value_type = Option<Object>, example = json!({ "database": "crm" }))]
+    pub parameters: Option<Value>,
+}
+
+/// The fields that [`RunRequest`] has gained since release 0.3.0.
+#[derive(Debug, ToSchema)]
+#[non_exhaustive]
+pub struct RunRequestExtension {
+    /// Up to 256 bytes. While a job of the task waits with this key, a start with the same values returns that job. While
+    /// one runs, the next waits for it.
+    pub key: Option<String>,
+    /// How long the job waits before it is queued, such as `30s`. At most `366d`.
+    pub delay: Option<String>,
+    /// From 0 (lowest) to 9. Default: that of the task. A higher one needs the right to operate the task.
+    #[schema(minimum = 0, maximum = 9)]
+    pub priority: Option<u8>,
+    /// Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead.
+    pub override_calendar: Option<String>,
+}
+
+/// The body of a bulk start.
+#[derive(Debug, ToSchema)]
+#[non_exhaustive]
+pub struct BulkRunRequest {
+    /// 1 to 1,000 starts.
+    pub runs: Vec<RunRequest>,
+    /// Why the jobs run despite enforced calendars. Only for administrators.
+    pub override_calendar: Option<String>,
+}
+
+/// A validated manual or bulk start.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ManualStart {
+    /// At least one job.
+    pub jobs: Vec<NewJob>,
+    /// Why they run despite enforced calendars.
+    pub override_reason: Option<Arc<str>>,
+}
+
+impl ManualStart {
+    /// Validates the body of a manual start.
+    ///
+    /// # Errors
+    /// All validation errors, at least one.
+    pub fn single(
+        parameters: &BTreeMap<String, Parameter>,
+        body: Option<Node<'_>>,
+    ) -> Result<Self, Vec<ValidationError>> {
+        let Some(body) = body.filter(|body| body.shape() != Shape::Null) else {
+            return Ok(Self {
+                jobs: vec![NewJob::new(sealed_values(parameters, None)?)],
+                override_reason: None,
+            });
+        };
+        read::document(body, |body, errors| {
+            let mut fields = body.object(errors)?;
+            let override_reason = override_reason(&mut fields, errors);
+            Some(Self { jobs: vec![read_job(parameters, Some(fields), "", errors)], override_reason })
+        })
+    }
+
+    /// Validates the body of a bulk start.
+    ///
+    /// # Errors
+    /// All validation errors, at least one.
+    pub fn bulk(
+        parameters: &BTreeMap<String, Parameter>,
+        body: Node<'_>,
+    ) -> Result<Self, Vec<ValidationError>> {
+        read::document(body, |body, errors| {
+            let mut fields = body.object(errors)?;
+            let list = fields.required("runs", errors);
+            let override_reason = override_reason(&mut fields, errors);
+            fields.finish("a bulk start", errors);
+
+            let runs = list?.elements_up_to(STARTS_PER_COMMAND_MAX, "runs", errors)?;
+            if runs.is_empty() {
+                errors.add("/runs", "at least one start is required");
+            }
+            let jobs = runs.iter().filter_map(|run| {
+                let fields = if run.node.shape() == Shape::Null { None } else { Some(run.object(errors)?) };
+                Some(read_job(parameters, fields, &run.pointer, errors))
+            });
+            Some(Self { jobs: jobs.collect(), override_reason })
+        })
+    }
+
+    /// Whether it has more than values.
+    #[must_use]
+    pub fn has_options(&self) -> bool {
+        self.override_reason.is_some()
+            || self.jobs.iter().any(|job| job.key.is_some() || job.delay.is_some() || job.priority.is_some())
+    }
+
+    fn into_values(self) -> impl Iterator<Item = Option<String>> {
+        self.jobs.into_iter().map(|job| job.parameters?.text().map(str::to_owned))
+    }
+}
+
+fn override_reason(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Arc<str>> {
+    fields.read("override_calendar", errors, read::line(REASON_BYTES_MAX)).map(Arc::from)
+}
+
+fn sealed_values(
+    parameters: &BTreeMap<String, Parameter>,
+    values: Option<Node<'_>>,
+) -> Result<Option<Sealed>, Vec<ValidationError>> {
+    Ok(parameter_values(parameters, values)?.map(|values| Sealed::in_clear(values.into_bytes())))
+}
+
+/// The result is valid only if no error was added.
+fn read_job(
+    parameters: &BTreeMap<String, Parameter>,
+    fields: Option<Fields<'_>>,
+    pointer: &str,
+    errors: &mut ValidationErrors,
+) -> NewJob {
+    let earlier_errors = errors.len();
+    let mut job = NewJob::default();
+    let mut values = None;
+    if let Some(mut fields) = fields {
+        values = fields.take("parameters").map(|field| field.node);
+        job.key = fields.read("key", errors, read::line(KEY_BYTES_MAX)).map(Arc::from);
+        job.delay = fields.read("delay", errors, read::span(Span::ZERO..=DELAY_MAX));
+        job.priority = fields.read("priority", errors, read::integer(0..=PRIORITY_MAX));
+        fields.finish(if pointer.is_empty() { "a manual start" } else { "a job of a bulk start" }, errors);
+    }
+
+    // A misplaced value would also be reported as missing.
+    if errors.len() == earlier_errors {
+        match sealed_values(parameters, values) {
+            Ok(values) => job.parameters = values,
+            Err(invalid) => {
+                invalid.into_iter().for_each(|it| errors.add(format!("{pointer}{}", it.pointer), it.detail))
+            }
+        }
+    }
+    job
+}
+
+/// As [`ManualStart::bulk`]. Returns what [`run_values`] does for each start.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn bulk_run_values(
+    parameters: &BTreeMap<String, Parameter>,
+    body: Node<'_>,
+) -> Result<Vec<Option<String>>, Vec<ValidationError>> {
+    Ok(ManualStart::bulk(parameters, body)?.into_values().collect())
+}
+
+/// As [`ManualStart::single`]. Returns only the given values as a JSON object, unless there are none.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn run_values(
+    parameters: &BTreeMap<String, Parameter>,
+    body: Option<Node<'_>>,
+) -> Result<Option<String>, Vec<ValidationError>> {
+    Ok(ManualStart::single(parameters, body)?.into_values().next().flatten())
+}

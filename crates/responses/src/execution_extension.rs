@@ -1,0 +1,60 @@
+//! The fields that an execution's response has gained since release 0.3.0, whose [`Execution`] cannot grow.
+
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::sparse_box::Sparse as _;
+use escapement_service::read_models::ExecutionRow;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::executions::Execution;
+
+/// Later fields of an [`Execution`]. A client reads both from the same JSON object.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ExecutionExtension {
+    /// The key with which it was started. Absent in leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The end of the delay with which it was started. Absent in leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delayed_until: Option<String>,
+    /// For a manual start with options: who started, joined or last retried it. Absent in leases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub requesters: Vec<String>,
+    /// Why it may run despite enforced calendars. Absent in leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub override_calendar: Option<String>,
+    /// In the response to a start with options: whether it was already waiting with that key, so that no job was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<bool>,
+}
+
+/// An execution with all of its fields.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct ExtendedExecution {
+    /// Those of release 0.3.0.
+    #[serde(flatten)]
+    pub execution: Execution,
+    /// The later ones.
+    #[serde(flatten)]
+    pub extension: ExecutionExtension,
+}
+
+impl Execution {
+    /// Adds the later fields from its row.
+    #[must_use]
+    pub fn extended(self, row: &ExecutionRow) -> ExtendedExecution {
+        let options = row.options();
+        let mut extension = ExecutionExtension {
+            key: options.key.as_deref().map(str::to_owned),
+            delayed_until: row.delayed_until().map(|until| until.to_string()),
+            override_calendar: options.override_reason.as_deref().map(str::to_owned),
+            ..ExecutionExtension::default()
+        };
+        if !options.is_none() && matches!(row.occurrence, Occurrence::Manual(_)) {
+            extension.requesters = row.requesters().into_iter().map(str::to_owned).collect();
+        }
+        ExtendedExecution { execution: self, extension }
+    }
+}
