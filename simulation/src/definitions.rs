@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::deadline::Deadline;
+use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
@@ -214,7 +215,14 @@ pub fn draw_calendar(rng: &mut SimRng, now: Timestamp) -> Calendar {
     let window =
         Window { weekly: false, from: minute(from), to: minute(from + length), timezone: Some("UTC".into()) };
     let mode = if rng.per_mille(800) { CalendarMode::Exclude } else { CalendarMode::Only };
-    Calendar { description: String::new(), mode, timezone: None, days: Vec::new(), windows: vec![window] }
+    Calendar {
+        description: String::new(),
+        mode,
+        timezone: None,
+        days: Vec::new(),
+        windows: vec![window],
+        extension: CalendarExtension::default(),
+    }
 }
 
 pub(crate) fn overlap(rng: &mut SimRng) -> Overlap {

@@ -15,7 +15,8 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use escapement_service::TaskState;
 
-use crate::profile::Settings;
+use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS, Settings};
+use crate::starts::StartCall;
 use crate::timers::{TimerCall, TimerKey, TimerReply};
 
 pub use crate::released::in_evidence::*;
@@ -83,6 +84,8 @@ pub enum ClientRequest {
     Workflow(WorkflowChange),
     /// Set, cancel or read a timer.
     Timer(TimerKey, TimerCall),
+    /// Start, hold or restore the work of a task.
+    Start(TaskId, StartCall),
 }
 
 /// An action on a run of a workflow.
@@ -371,6 +374,28 @@ impl Evidence {
     #[must_use]
     pub fn committed_at(&self, record: &Record) -> u64 {
         self.committed.get(&record.header.log_index).copied().unwrap_or(0)
+    }
+
+    /// The request with a record's correlation id.
+    pub(crate) fn request_of(&self, record: &Record) -> Option<&ClientRequest> {
+        let number: usize = record.header.correlation_id.parse().ok()?;
+        Some(&self.operations.get(number)?.wish)
+    }
+
+    /// Whether a record belongs to a start that asked to override calendars.
+    pub(crate) fn is_override(&self, record: &Record) -> bool {
+        record.header.command.is_some()
+            && matches!(
+                self.request_of(record),
+                Some(ClientRequest::Start(_, StartCall::Run { is_override: true, .. }))
+            )
+    }
+
+    /// Whether a record was committed later after `due`, in simulated ms, than the faults excuse.
+    pub(crate) fn is_late(&self, record: &Record, due: i64) -> bool {
+        let at = self.committed_at(record).cast_signed();
+        at - due > LATENESS_MS && !self.disturbed(due, at)
+            || at - due > LATENESS_WITH_QUORUM_MS && self.had_quorum(due, at)
     }
 
     /// Converts a timestamp to simulated ms, which is negative before the start.

@@ -23,6 +23,7 @@ mod released;
 pub mod rng;
 pub mod run;
 mod shards;
+pub mod starts;
 pub mod timers;
 pub mod trace;
 pub mod watchdog;

@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 62] = [
+    pub const ALL: [(&str, Self); 68] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -92,6 +92,12 @@ impl Plant {
         ("freed-key", Self::Program(Bug::FreedKey)),
         ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
         ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),
+        ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),
+        ("overlapping-call", Self::Defect(Defect::OverlappingCall)),
+        ("ignored-hold", Self::Defect(Defect::IgnoredHold)),
+        ("ignored-calendar", Self::Defect(Defect::IgnoredCalendar)),
+        ("ignored-job-key", Self::Defect(Defect::IgnoredJobKey)),
+        ("repeated-catch-up", Self::Defect(Defect::RepeatedCatchUp)),
     ];
 }
 

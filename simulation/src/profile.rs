@@ -40,11 +40,13 @@ pub enum Profile {
     Shards,
     /// All kinds of fault, while the nodes are upgraded under jobs, workflows and timers.
     Upgrade,
+    /// All kinds of fault, while work starts in every way under holds, enforced calendars and quotas.
+    Starts,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -61,6 +63,7 @@ impl Profile {
         Self::Timers,
         Self::Shards,
         Self::Upgrade,
+        Self::Starts,
     ];
 
     /// Its name.
@@ -83,6 +86,7 @@ impl Profile {
             Self::Timers => "timers",
             Self::Shards => "shards",
             Self::Upgrade => "upgrade",
+            Self::Starts => "starts",
         }
     }
 
@@ -156,7 +160,7 @@ impl Profile {
             Self::Storm => storm,
             Self::Shards => Settings { clients: 0, fault_gap_ms: 12_000, ..storm },
             Self::Timers => Settings { clients: 0, ..storm },
-            Self::Notifications | Self::Agents | Self::Offline | Self::Upgrade => {
+            Self::Notifications | Self::Agents | Self::Offline | Self::Upgrade | Self::Starts => {
                 Settings { clients: 0, fault_gap_ms: 9_000, ..storm }
             }
             Self::Workflows => Settings { clients: 1, fault_gap_ms: 9_000, ..storm },

@@ -3,7 +3,7 @@
 use escapement_domain::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, Evidence, OperationOutcome, Violation};
-use crate::invariants::{self, Judgement, hosts, loans, notified, shards, timers, workflows};
+use crate::invariants::{self, Judgement, hosts, loans, notified, shards, starts, timers, workflows};
 use crate::notifications::NotificationEvidence;
 use crate::plants::Planted;
 use crate::profile::Profile;
@@ -101,6 +101,12 @@ fn conclude(
     if profile.has_timers() {
         violations.extend(timers::violations(&evidence));
         shortfalls.extend(timers::shortfalls(&evidence));
+    }
+    if profile == Profile::Starts {
+        violations.extend(starts::violations(&evidence));
+        violations.extend(workflows::violations(&evidence));
+        violations.extend(timers::violations(&evidence));
+        shortfalls.extend(starts::shortfalls(&evidence));
     }
     if profile.has_agents() {
         violations.extend(hosts::violations(&evidence));

@@ -20,7 +20,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let planted = Planted::with(plant).expect("the tests are built with the feature");
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
-        Profile::Notifications | Profile::Shards => 10_000,
+        Profile::Notifications | Profile::Shards | Profile::Starts => 10_000,
         Profile::Workflows | Profile::Timers | Profile::Upgrade => 20_000,
         Profile::Offline => 40_000,
         // The other bugs of agents need faults of hosts.
@@ -482,4 +482,40 @@ fn a_backlog_that_outlives_its_task_is_found() {
 #[ignore = "long"]
 fn an_upgrade_that_forgets_responses_is_found() {
     check_found(Plant::Defect(Defect::ForgetfulUpgrade), Profile::Upgrade, 2, &["remembered"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_skip_without_a_record_is_found() {
+    check_found(Plant::Defect(Defect::UnrecordedSkip), Profile::Starts, 1, &["delivered"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_call_beside_its_task_is_found() {
+    check_found(Plant::Defect(Defect::OverlappingCall), Profile::Starts, 1, &["alone"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn work_under_a_hold_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredHold), Profile::Starts, 1, &["held"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn work_in_an_enforced_window_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredCalendar), Profile::Starts, 2, &["enforced"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_second_waiting_job_with_one_key_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredJobKey), Profile::Starts, 1, &["job-key"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn an_occurrence_that_is_caught_up_twice_is_found() {
+    check_found(Plant::Defect(Defect::RepeatedCatchUp), Profile::Starts, 1, &["restored-once"]);
 }

@@ -100,6 +100,12 @@ fn timer_seeds_pass() {
     check_passes(Profile::Timers);
 }
 
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn start_seeds_pass() {
+    check_seed_passes(Profile::Starts, 2, 6_000);
+}
+
 /// This also covers the workloads and invariants of `workflows` and `timers`.
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]

@@ -14,13 +14,14 @@ use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::workflow::WorkflowEvent;
 use escapement_service::ServiceError;
 
-use super::effects::{Effects, effects, unexpected_effect};
+use super::effects::{Effects, effects, settles_job, unexpected_effect};
 use super::task_history::TaskHistories;
 use crate::evidence::{
     AdmissionChange, ClientRequest, ClientResponse, Evidence, Missing, Operation, OperationOutcome,
     WorkflowChange,
 };
 use crate::profile::SKEW_MS;
+use crate::starts::StartCall;
 
 /// The data that operations are checked against.
 struct OperationChecker<'a> {
@@ -267,6 +268,16 @@ fn check_present(
         (ClientRequest::RunMany(..), ClientResponse::Executions(jobs)) => {
             effects.iter().filter_map(|record| record.event.execution()).eq(jobs.iter().copied())
         }
+        (ClientRequest::Start(_, StartCall::Run { jobs, .. }), ClientResponse::Executions(started)) => {
+            let outcomes = effects.iter().map(|record| &record.event).filter(|event| settles_job(event));
+            jobs.len() == started.len() && outcomes.filter_map(Event::execution).eq(started.iter().copied())
+        }
+        (ClientRequest::Start(_, StartCall::Override(_)), ClientResponse::Changed) => !effects.is_empty(),
+        (ClientRequest::Start(task, StartCall::Undo { .. }), ClientResponse::Changed) => {
+            let mut segments =
+                checker.histories.get(&(tenant, *task)).into_iter().flat_map(|it| &it.segments);
+            segments.nth(1).is_some_and(|restored| restored.from <= operation.answered)
+        }
         (ClientRequest::Publish(_), ClientResponse::Published(id)) => {
             has(&|record| matches!(record, Event::EventPublished { event, .. } if event == id))
         }
@@ -305,7 +316,8 @@ fn check_present(
         (ClientRequest::Hold(change), _) => {
             resources.has_change(tenant, operation, change, done, !effects.is_empty())
         }
-        (ClientRequest::Pause(task), ClientResponse::Task(_)) => {
+        (ClientRequest::Pause(task), ClientResponse::Task(_))
+        | (ClientRequest::Start(task, StartCall::Hold), ClientResponse::Changed) => {
             !effects.is_empty() || held_during(phases(task), operation, &true)
         }
         (ClientRequest::Resume(task), ClientResponse::Task(_)) => {
@@ -344,7 +356,10 @@ fn missing(checker: &OperationChecker<'_>, operation: &Operation, what: Missing)
     let was_there = |task: &TaskId| {
         checker.histories.get(&(tenant, *task)).is_some_and(|history| {
             let created = history.segments.first().is_some_and(|first| before(first.from));
-            created && history.deleted.is_none_or(|at| at > operation.answered)
+            created
+                && history
+                    .deletion_at(operation.issued.saturating_sub(1))
+                    .is_none_or(|at| at > operation.answered)
         })
     };
     let check_present = match (&operation.wish, what) {
@@ -356,10 +371,13 @@ fn missing(checker: &OperationChecker<'_>, operation: &Operation, what: Missing)
             | ClientRequest::Run(task)
             | ClientRequest::RunMany(task, _)
             | ClientRequest::Timer((task, _), _)
+            | ClientRequest::Start(task, _)
             | ClientRequest::ChangeOccurrence(task, ..)
             | ClientRequest::Backfill(task, ..),
             Missing::Task,
         ) => was_there(task),
+        // The start was accepted, and left no record.
+        (ClientRequest::Start(_, StartCall::Run { .. }), Missing::Execution) => true,
         (ClientRequest::Cancel(execution) | ClientRequest::Retry(execution), Missing::Task) => {
             checker.resources.created_at.get(execution).is_some_and(|(_, task)| was_there(task))
         }

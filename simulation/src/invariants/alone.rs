@@ -4,11 +4,16 @@
 //! Exceptions: manual retries and backfills never wait, executions created while overlap was allowed
 //! continue, and held executions are released once it is allowed. The recorded cause of each release is
 //! checked too. A host reports lent occurrences in its own time, so *lent-alone* checks those by the witness alone.
+//!
+//! From format 24, calls and catch-ups take turns too. Turns go by priority and arrival, and only a call, an execution with an
+//! override, or one that has begun may overtake.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use escapement_domain::event::{Event, ReleaseCause};
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Overlap;
 
 use super::overlap::ran_until;
@@ -21,13 +26,13 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut models = TaskModels::default();
     let mut running: BTreeMap<TaskId, BTreeMap<ExecutionId, OpenExecution>> = BTreeMap::new();
     let mut grants: BTreeMap<(ExecutionId, u64), OpenExecution> = BTreeMap::new();
-    // The log entries in which executions ended, and in which tasks were last changed to allow overlap.
+    // The log entries in which executions ended, and in which tasks last had another reason for a release.
     let mut ended: BTreeMap<ExecutionId, (TaskId, u64)> = BTreeMap::new();
     let mut changed: BTreeMap<TaskId, u64> = BTreeMap::new();
     for record in &evidence.records {
         match &record.event {
             Event::TaskStarted { task, execution, holder, .. } => {
-                let open = models.of(record).and_then(|model| model.open.get(execution)).copied();
+                let open = models.of(record).and_then(|model| model.open.get(execution)).cloned();
                 let Some(open) = open else { continue };
                 let beside = running.entry(*task).or_default();
                 for (other, held) in beside.iter().filter(|(_, held)| exclude(&open, held)) {
@@ -35,7 +40,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                         "execution {execution} of task {task} started while {other} was running: {open:?}, {held:?}"
                     ));
                 }
-                beside.insert(*execution, open);
+                beside.insert(*execution, open.clone());
                 grants.insert((*execution, holder.token(record.header.sequence)), open);
             }
             Event::TaskReleased { execution, task, cause } => {
@@ -73,11 +78,57 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
             Event::TaskUpdated { task, rules, .. } if rules.overlap == Overlap::Allow => {
                 changed.insert(*task, record.header.log_index);
             }
+            event
+                if let Some(StartEvent::Yielded(task, _) | StartEvent::DelayEnded(task, _)) =
+                    event.start_event() =>
+            {
+                changed.insert(*task, record.header.log_index);
+            }
             _ => {}
         }
         models.follow(record);
     }
     found.extend(overlapping_attempts(evidence, &grants));
+    found.extend(wrong_turns(evidence));
+    found
+}
+
+/// Finds the releases that are out of order, and the executions that yield for no reason.
+fn wrong_turns(evidence: &Evidence) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut models = TaskModels::default();
+    for neighbours in evidence.records.windows(2) {
+        let [previous, record] = neighbours else { continue };
+        models.follow(previous);
+        let Some((task, id)) = models.of(record).zip(record.event.execution()) else { continue };
+        let Some(open) = task.open.get(&id) else { continue };
+
+        let yields = |event: &Event| matches!(event.start_event(), Some(StartEvent::Yielded(..)));
+        let is_exclusive = task.rules.overlap != Overlap::Allow;
+        let rank = |it: &OpenExecution| {
+            (it.has_begun(), it.options.priority.unwrap_or(task.rules.priority), Reverse(it.arrival))
+        };
+        let may_overtake = |it: &OpenExecution| {
+            models.has_start_rules()
+                && (it.is_call() || !it.obeys_calendars() && models.is_frozen(record.header.tenant, task))
+        };
+        let is_ahead = |other: &OpenExecution| !other.held && other.turn != open.turn;
+        let is_right = match (&previous.event, &record.event) {
+            (before, Event::TaskReleased { .. }) if is_exclusive => {
+                may_overtake(open)
+                    || !yields(before) && task.competing().all(|other| rank(other) <= rank(open))
+            }
+            (_, event) if !yields(event) => true,
+            (Event::TaskReopened { execution, .. }, _) if *execution == id => {
+                task.with_key_of(&open.options).any(is_ahead)
+                    || is_exclusive && open.is_call() && task.competing().any(is_ahead)
+            }
+            _ => is_exclusive && task.competing().any(|other| other.held && may_overtake(other)),
+        };
+        if !is_right {
+            found.push(format!("execution {id} got {} out of turn: {:?}", record.event.name(), task.open));
+        }
+    }
     found
 }
 

@@ -9,6 +9,7 @@ use escapement_domain::event::{Distribution, Event};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{CommandId, TaskId, TenantId};
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
@@ -20,6 +21,7 @@ use crate::evidence::{ClientRequest, Evidence};
 /// A task's recorded state at one moment.
 struct Listener {
     definition: Definition,
+    /// Whether it is paused without a hold.
     paused: bool,
     runs: u32,
 }
@@ -122,6 +124,7 @@ fn follow(tasks: &mut BTreeMap<(TenantId, TaskId), Listener>, record: &Record) {
                     listener.definition = read(definition).unwrap_or(listener.definition.clone());
                 }
                 Event::TaskPaused { .. } => listener.paused = true,
+                _ if matches!(event.start_event(), Some(StartEvent::Held(_))) => listener.paused = false,
                 Event::TaskResumed { .. } => listener.paused = false,
                 Event::TaskScheduled { occurrence, .. }
                     if !matches!(

@@ -10,6 +10,7 @@ use escapement_domain::event::{Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::state::{Holder, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Delivery;
 use escapement_domain::workflow::WorkflowEvent;
 
@@ -129,6 +130,9 @@ impl ExecutionModel {
             && matches!(record.event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. });
         let (next, is_legal) = match &record.event {
             Event::TaskReleased { .. } => (Stage::Queued, before == Stage::Held),
+            event if matches!(event.start_event(), Some(StartEvent::Yielded(..))) => {
+                (Stage::Held, before == Stage::Queued)
+            }
             Event::TaskStarted { holder, .. } if holder.lent().is_some() => {
                 (Stage::Granted, before == Stage::Lent)
             }

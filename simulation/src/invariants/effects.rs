@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use escapement_domain::event::{Event, PlacementEvent, RunEvent};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
+use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timer::TimerEvent;
 use escapement_domain::workflow::WorkflowEvent;
 
 use crate::definitions::{CALENDAR, EVENT, FILTER_FIELD, QUEUE};
 use crate::evidence::{AdmissionChange, ClientRequest, Evidence, Operation, WorkflowChange};
+use crate::starts::StartCall;
 use crate::timers::TimerCall;
 
 /// The records that client commands caused, by correlation id.
@@ -48,7 +51,13 @@ pub(super) fn effects(evidence: &Evidence) -> Effects<'_> {
         Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
             record.header.command.is_some() && matches!(occurrence, Occurrence::Manual(_))
         }
-        _ => false,
+        event => {
+            record.header.command.is_some()
+                && matches!(
+                    event.start_event(),
+                    Some(StartEvent::Held(_) | StartEvent::Joined(..) | StartEvent::Overridden(..))
+                )
+        }
     };
     for record in evidence.records.iter().filter(is_from_client) {
         effects.entry(record.header.correlation_id.to_string()).or_default().push(record);
@@ -148,11 +157,39 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
             ClientRequest::Timer((requested, name), TimerCall::Cancel),
             Event::Timer(TimerEvent::Cancelled { task, key, .. }, _),
         ) => (requested, name) == (task, key),
+        (ClientRequest::Start(task, call), event) => {
+            event.task() == Some(*task) && start_may_cause(*task, call, event)
+        }
         (ClientRequest::Hold(hold), event) => admission_change_may_cause(hold, event),
         (ClientRequest::Publish(side), Event::EventPublished { name, payload: found, .. }) => {
             **name == *EVENT && found.text() == Some(&format!("{{\"{}\":{side}.0}}", FILTER_FIELD.0))
         }
         _ => false,
+    }
+}
+
+fn start_may_cause(task: TaskId, call: &StartCall, event: &Event) -> bool {
+    match (call, event.start_event()) {
+        (StartCall::Run { .. }, None) => may_cause(&ClientRequest::Run(task), event),
+        (StartCall::Undo { backfills: true, .. }, None) => matches!(event, Event::BackfillStarted { .. }),
+        (StartCall::Hold, None) => may_cause(&ClientRequest::Pause(task), event),
+        (StartCall::Run { .. }, Some(StartEvent::Joined(..)))
+        | (StartCall::Hold, Some(StartEvent::Held(_))) => true,
+        (StartCall::Run { is_override, .. }, Some(StartEvent::Overridden(..))) => *is_override,
+        (StartCall::Override(requested), Some(StartEvent::Overridden(_, execution, _))) => {
+            requested == execution
+        }
+        _ => false,
+    }
+}
+
+/// Whether an event is the outcome of one requested job.
+pub(super) fn settles_job(event: &Event) -> bool {
+    match event {
+        Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
+            matches!(occurrence, Occurrence::Manual(_))
+        }
+        _ => matches!(event.start_event(), Some(StartEvent::Joined(..))),
     }
 }
 

@@ -11,6 +11,7 @@ use escapement_domain::agent::IfOffline;
 use escapement_domain::command::Change;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
+use escapement_domain::extension::BindingExtension;
 use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, PAUSE_CATCH_UP_MAX};
@@ -24,9 +25,8 @@ use escapement_domain::task::trigger::AfterCondition;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::independent::has_independent_hosts;
-use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;
-use super::task_model::{TaskModel, TaskModels};
+use super::task_model::{OpenExecution, TaskModel, TaskModels};
 use crate::evidence::Evidence;
 
 /// State derived from the records so far, other than tasks.
@@ -43,7 +43,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut found = Vec::new();
     for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
         if let (Some(task), Some(model)) = (record.event.task(), models.of(record))
-            && let Err(why) = checker.check_record(task, model, &models.origins, record)
+            && let Err(why) = checker.check_record(task, model, &models, record, evidence.is_override(record))
         {
             found.push(format!("task {task}: {} of {} {why}", record.event.name(), record.header.at));
         }
@@ -80,15 +80,18 @@ impl ReasonChecker {
         &self,
         id: TaskId,
         task: &TaskModel,
-        origins: &RunOrigins,
+        models: &TaskModels,
         record: &Record,
+        is_override: bool,
     ) -> Result<(), String> {
         let tenant = record.header.tenant;
         let now = record.header.at;
+        let counted = |occurrence| counted_rivals(models, tenant, task, occurrence, is_override);
         match &record.event {
             event if event.lent().is_some() => Ok(()),
-            Event::TaskScheduled { occurrence, scheduled_at, held, .. } => {
-                check_hold(task, origins, *occurrence, *held)?;
+            Event::TaskScheduled { occurrence, scheduled_at, held, binding, .. } => {
+                let options = BindingExtension::of(binding.as_deref());
+                check_hold(task, models, *occurrence, options, &counted(*occurrence), *held)?;
                 let deferred_for = match occurrence {
                     Occurrence::Scheduled(instant) => {
                         deferred_age(task, *instant, jitter_of_task(id, task, *instant))
@@ -110,10 +113,10 @@ impl ReasonChecker {
             }
             Event::TaskSkipped { occurrence, scheduled_at, reason, .. } => {
                 let is_overlap = matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull);
-                ensure(!is_overlap || !origins.is_backfill_step(*occurrence), || {
+                ensure(!is_overlap || !models.origins.is_backfill_step(*occurrence), || {
                     "drops a step of a backfill".into()
                 })?;
-                self.check_skip(task, *occurrence, *scheduled_at, reason, now)
+                self.check_skip(task, &counted(*occurrence), *occurrence, *scheduled_at, reason, now)
             }
             Event::TaskMissed { first, last, next, .. } => {
                 ensure(task.manual_changes.range(first..=last).next().is_none(), || {
@@ -191,6 +194,7 @@ impl ReasonChecker {
     fn check_skip(
         &self,
         task: &TaskModel,
+        counted: &[&OpenExecution],
         occurrence: Occurrence,
         scheduled_at: Timestamp,
         reason: &SkipReason,
@@ -203,10 +207,10 @@ impl ReasonChecker {
             SkipReason::Overlap => {
                 (overlap == Overlap::Skip
                     || overlap == Overlap::QueueOne && has_independent_hosts(&task.definition))
-                    && task.competing().next().is_some()
+                    && !counted.is_empty()
             }
             SkipReason::OverlapQueueFull => {
-                overlap == Overlap::QueueOne && task.competing().any(|rival| rival.held)
+                overlap == Overlap::QueueOne && counted.iter().any(|rival| rival.held)
             }
             SkipReason::TooManyOpen => task.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX,
             // The invariants *quota* and *memory* judge them.
@@ -236,7 +240,7 @@ impl ReasonChecker {
                     check_miss(task, scheduled_at, Span::ZERO, deferred_for, None, now)
                 };
             }
-            SkipReason::Paused => after.is_some() && task.paused,
+            SkipReason::Paused => after.is_some() && task.paused && !task.is_held,
             SkipReason::Exhausted => after.is_some() && task.is_exhausted(),
             SkipReason::Unsuccessful { task: other, status } => {
                 *status != Status::Succeeded
@@ -254,29 +258,54 @@ impl ReasonChecker {
     }
 }
 
-/// An execution is held exactly when another of its task is unfinished and the overlap policy says to wait.
-/// Steps of chains also wait where a backfill is involved.
+/// The rivals that can make a start a skip. It waits for the others.
+fn counted_rivals<'t>(
+    models: &TaskModels,
+    tenant: TenantId,
+    task: &'t TaskModel,
+    occurrence: Occurrence,
+    is_override: bool,
+) -> Vec<&'t OpenExecution> {
+    let is_step = matches!(occurrence, Occurrence::After { .. } | Occurrence::Joined { .. });
+    let is_frozen = models.is_frozen(tenant, task);
+    let is_parked = task.is_held || is_frozen && !is_override;
+    let is_exempt = |rival: &OpenExecution| {
+        rival.options.is_catch_up
+            || is_step && models.origins.is_backfill_step(rival.occurrence)
+            || is_override && is_frozen && rival.obeys_calendars()
+            || is_parked && rival.has_begun()
+    };
+    task.competing().filter(|rival| !is_exempt(rival)).collect()
+}
+
+/// An execution is held exactly for its delay or its key, or when another of its task is unfinished and the overlap policy
+/// says to wait. Steps of chains also wait where a backfill is involved.
 fn check_hold(
     task: &TaskModel,
-    origins: &RunOrigins,
+    models: &TaskModels,
     occurrence: Occurrence,
+    options: &BindingExtension,
+    counted: &[&OpenExecution],
     held: bool,
 ) -> Result<(), String> {
+    if options.delay.is_some() || task.with_key_of(options).next().is_some() {
+        return ensure(held, || "does not hold a job for its delay or its key".into());
+    }
+    if options.is_catch_up || matches!(occurrence, Occurrence::Called { .. }) {
+        // Below format 24 a call need not wait, because a rival may need its caller's pool.
+        let must_wait = task.rules.overlap != Overlap::Allow && task.competing().next().is_some();
+        return ensure(held == must_wait || !held && !models.has_start_rules(), || {
+            format!("has held = {held} for a call or a catch-up")
+        });
+    }
     if matches!(occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. }) {
         return ensure(!held, || "holds the execution of a backfill or timer".into());
-    }
-    if matches!(occurrence, Occurrence::Called { .. }) {
-        // It need not wait, because a rival may need its caller's pool.
-        let may_wait = task.rules.overlap != Overlap::Allow && task.competing().next().is_some();
-        return ensure(may_wait || !held, || "holds a call for no reason".into());
     }
     if has_independent_hosts(&task.definition) {
         // The invariant *independent* judges it.
         return Ok(());
     }
-    let is_step = matches!(occurrence, Occurrence::After { .. } | Occurrence::Joined { .. });
-    let is_backfill = origins.is_backfill_step(occurrence);
-    let regular = || task.competing().filter(|rival| !is_step || !origins.is_backfill_step(rival.occurrence));
+    let is_backfill = models.origins.is_backfill_step(occurrence);
     let rivals = task.competing().count();
     let fits = match task.rules.overlap {
         Overlap::Allow => !held,
@@ -284,11 +313,11 @@ fn check_hold(
         Overlap::Skip if task.definition.hosts.as_ref().is_some_and(|it| it.is_each()) => {
             held == (rivals > 0)
         }
-        Overlap::Skip => held == (rivals > 0) && (is_backfill || regular().next().is_none()),
+        Overlap::Skip => held == (rivals > 0) && (is_backfill || counted.is_empty()),
         // Executions that had not started were already cancelled. Running ones are waited for.
         Overlap::QueueOne | Overlap::QueueAll | Overlap::CancelRunning => held == (rivals > 0),
     };
-    let one_waits = held && !is_backfill && regular().any(|rival| rival.held);
+    let one_waits = held && !is_backfill && counted.iter().any(|rival| rival.held);
     ensure(fits && !(task.rules.overlap == Overlap::QueueOne && one_waits), || {
         format!("has held = {held} with {rivals} other open executions under {:?}", task.rules.overlap)
     })

@@ -43,6 +43,7 @@ mod run_origins;
 mod served;
 pub(crate) mod shards;
 mod stalls;
+pub(crate) mod starts;
 #[cfg(test)]
 mod tampering;
 mod task_history;

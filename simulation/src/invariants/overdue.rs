@@ -73,9 +73,9 @@ impl Obligation {
 impl TaskDeadlines {
     fn read(&mut self, evidence: &Evidence, origins: &RunOrigins, record: &Record) -> Result<(), String> {
         let recorded = evidence.committed_at(record);
-        // A step of a chain has the scheduled time of its run, but a duration counts from its own start.
+        // A call or a step of a chain has the scheduled time of its run, but a duration counts from its own start.
         let start = |occurrence: &Occurrence, scheduled_at: Timestamp| match occurrence {
-            Occurrence::After { .. } => record.header.at,
+            Occurrence::After { .. } | Occurrence::Called { .. } => record.header.at,
             _ => scheduled_at,
         };
         match &record.event {

@@ -14,6 +14,7 @@ use super::task_model::TaskModels;
 use crate::evidence::{ClientRequest, Evidence};
 use crate::hosts::witnessed_host;
 use crate::profile::LEASE_MS;
+use crate::starts::StartCall;
 use crate::world::external_workers::EXTERNAL_NODE;
 
 pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<String> {
@@ -27,6 +28,7 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
         .filter_map(|operation| match operation.wish {
             ClientRequest::Run(task)
             | ClientRequest::RunMany(task, _)
+            | ClientRequest::Start(task, StartCall::Run { .. } | StartCall::Undo { backfills: true, .. })
             | ClientRequest::Backfill(task, ..) => Some((operation.number.to_string(), task)),
             _ => None,
         })
@@ -50,8 +52,8 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
                     if holder.lent().is_some() { lent_at.get(&(*task, token)).copied() } else { Some(at) };
                 grants.extend(granted.map(|granted| ((*execution, token), (holder, granted))));
                 let history = histories.get(&(record.header.tenant, *task));
-                tasks.insert(*execution, history.and_then(|history| history.deleted));
-                if history.is_none_or(|history| history.deleted.is_some_and(|deleted| deleted < at)) {
+                tasks.insert(*execution, history.and_then(|history| history.deletion_at(at)));
+                if history.is_none_or(|history| history.deletion_at(at).is_some_and(|deleted| deleted < at)) {
                     found.push(format!(
                         "execution {execution} was granted, but its task is deleted or never existed"
                     ));
@@ -67,7 +69,7 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
             Event::TaskScheduled { task, .. } => {
                 let history = histories.get(&(record.header.tenant, *task));
                 if history.is_none_or(|history| {
-                    history.segments.is_empty() || history.deleted.is_some_and(|gone| gone < at)
+                    history.segments.is_empty() || history.deletion_at(at).is_some_and(|gone| gone < at)
                 }) {
                     found.push(format!("task {task} fired, but does not exist"));
                 }
@@ -101,7 +103,7 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
 }
 
 /// Only manual starts, backfills, calls, steps of open workflows and occurrences that were lent earlier may run while a task
-/// is paused or has reached `max_runs`.
+/// is paused or has reached `max_runs`. Under a hold, events and steps of chains also open, and wait.
 fn fired_in_a_pause(models: &TaskModels, record: &Record) -> Option<String> {
     let Event::TaskScheduled { task, occurrence, .. } = &record.event else { return None };
     let is_exempt = matches!(
@@ -112,7 +114,9 @@ fn fired_in_a_pause(models: &TaskModels, record: &Record) -> Option<String> {
             | Occurrence::Called { .. }
     );
     let model = models.of(record).filter(|_| !is_exempt && record.event.lent().is_none())?;
-    (model.paused || model.is_exhausted()).then(|| {
+    let waits = model.is_held
+        && matches!(occurrence, Occurrence::Event(_) | Occurrence::After { .. } | Occurrence::Joined { .. });
+    (model.paused && !waits || model.is_exhausted()).then(|| {
         let paused = model.paused;
         let runs = model.runs;
         format!("task {task} fired as {occurrence:?}; paused: {paused}, it had run {runs} times")

@@ -112,8 +112,10 @@ pub(super) struct TaskHistory {
     pub(super) ends: Vec<End>,
     /// When it was created, by its proposer's clock.
     pub(super) created_at: Timestamp,
-    /// When it was deleted.
+    /// When it was deleted, unless it was restored since.
     pub(super) deleted: Option<u64>,
+    /// The periods from a deletion to its undo.
+    absences: Vec<(u64, u64)>,
     /// Whether any of its executions was cancelled.
     pub(super) cancelled: bool,
     /// The target times of moved occurrences that have not run, by scheduled time.
@@ -132,6 +134,15 @@ impl TaskHistory {
     pub(super) fn timetable(&self, task: TaskId, segment: usize) -> Option<Timetable> {
         let segment = self.segments.get(segment)?;
         Timetable::compile(&segment.definition, task, self.created_at, Vec::new()).ok()
+    }
+
+    /// The deletion that ended the life in which it was at a simulated time, or after which it was absent then.
+    pub(super) fn deletion_at(&self, time: u64) -> Option<u64> {
+        self.absences
+            .iter()
+            .find(|(_, restored)| time < *restored)
+            .map(|(deleted, _)| *deleted)
+            .or(self.deleted)
     }
 
     /// Whether it was paused at a simulated time.
@@ -195,6 +206,13 @@ pub(super) fn task_histories(evidence: &Evidence) -> TaskHistories {
 fn apply_record(history: &mut TaskHistory, record: &Record, at: u64) {
     let event = &record.event;
     match event {
+        // A restored task is created and then updated. Its next definition begins with the update.
+        Event::TaskCreated { paused, .. } if history.deleted.is_some() => {
+            return history.phases.push((at, *paused));
+        }
+        Event::TaskUpdated { .. } if history.deleted.is_some() => {
+            history.absences.extend(history.deleted.take().map(|deleted| (deleted, at)))
+        }
         Event::TaskUpdated { .. } | Event::TaskPaused { .. } | Event::TaskDeleted { .. } => {
             history.end(record)
         }

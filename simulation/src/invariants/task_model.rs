@@ -4,13 +4,16 @@
 //! It is derived from the records independently of the state under test.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use escapement_domain::capability::Capability;
 use escapement_domain::command::Change;
-use escapement_domain::event::Event;
+use escapement_domain::event::{Event, RequeueCause};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
+use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::rules::Rules;
 use escapement_domain::timestamp::Timestamp;
@@ -19,20 +22,88 @@ use super::independent::has_independent_hosts;
 use super::run_origins::RunOrigins;
 
 /// An execution that has not ended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct OpenExecution {
-    /// Its position in the order of creation.
+    /// Its position in the order in which executions were opened or released.
     pub(super) turn: usize,
+    /// Its position among those that wait.
+    pub(super) arrival: usize,
     /// Whether it waits for an earlier one of its task.
     pub(super) held: bool,
     /// Whether it must start only when no other execution of its task is in progress.
     pub(super) alone: bool,
-    /// Whether it belongs to a backfill, which has its own concurrency limit.
+    /// Whether it belongs to a backfill, which has its own concurrency limit. A catch-up does not.
     pub(super) backfill: bool,
     /// The cause of its cancellation request, if any.
     pub(super) stopping: Option<CancelCause>,
     /// Its trigger.
     pub(super) occurrence: Occurrence,
+    /// Its key, priority and override, and its delay until that ends.
+    pub(super) options: BindingExtension,
+    is_running: bool,
+    /// Whether an attempt has failed or was lost.
+    was_tried: bool,
+}
+
+impl OpenExecution {
+    fn new(turn: usize, occurrence: Occurrence, options: &BindingExtension) -> Self {
+        let backfill = matches!(occurrence, Occurrence::Backfill { .. }) && !options.is_catch_up;
+        Self {
+            turn,
+            arrival: turn,
+            held: false,
+            alone: false,
+            backfill,
+            stopping: None,
+            occurrence,
+            options: options.clone(),
+            is_running: false,
+            was_tried: false,
+        }
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.is_running || self.was_tried
+    }
+
+    pub(super) fn is_call(&self) -> bool {
+        matches!(self.occurrence, Occurrence::Called { .. })
+    }
+
+    /// Whether an enforced calendar applies to it.
+    pub(super) fn obeys_calendars(&self) -> bool {
+        !self.has_begun() && self.options.override_reason.is_none()
+    }
+
+    /// `is_exclusive` says whether its task keeps whole executions apart.
+    fn change(&mut self, event: &Event, turn: usize, is_exclusive: bool) {
+        match event {
+            Event::TaskReleased { .. } => {
+                self.held = false;
+                self.alone = is_exclusive;
+                self.turn = turn;
+            }
+            Event::TaskCancelRequested { cause, .. } => self.stopping = Some(*cause),
+            Event::TaskStarted { .. } => self.is_running = true,
+            Event::TaskRetry { .. } => {
+                self.is_running = false;
+                self.was_tried = true;
+            }
+            Event::TaskRequeued { cause: RequeueCause::RetryDue, .. } => self.arrival = turn,
+            Event::TaskRequeued { cause, .. } => {
+                self.is_running = false;
+                self.was_tried |= cause.lost_token().is_some();
+            }
+            _ => match event.start_event() {
+                Some(StartEvent::Yielded(..)) => self.held = true,
+                Some(StartEvent::DelayEnded(..)) => self.options.delay = None,
+                Some(StartEvent::Overridden(.., reason)) => {
+                    self.options.override_reason = Some(reason.clone())
+                }
+                _ => {}
+            },
+        }
+    }
 }
 
 /// A task at one moment.
@@ -42,6 +113,8 @@ pub(super) struct TaskModel {
     pub(super) rules: Rules,
     pub(super) created_at: Timestamp,
     pub(super) paused: bool,
+    /// Whether its pause is a hold.
+    pub(super) is_held: bool,
     /// When it was last resumed, if the format records that. Occurrences due by then were deferred.
     pub(super) resumed_at: Timestamp,
     /// How often it fired, excluding manual starts and backfills.
@@ -56,7 +129,12 @@ pub(super) struct TaskModel {
 impl TaskModel {
     /// The open executions that count for the overlap policy.
     pub(super) fn competing(&self) -> impl Iterator<Item = &OpenExecution> {
-        self.open.values().filter(|open| !open.backfill)
+        self.open.values().filter(|open| !open.backfill && open.options.delay.is_none())
+    }
+
+    /// The open executions that have the key of these options.
+    pub(super) fn with_key_of(&self, options: &BindingExtension) -> impl Iterator<Item = &OpenExecution> {
+        self.open.values().filter(move |open| options.key.is_some() && open.options.key == options.key)
     }
 
     /// Whether it has reached `max_runs`.
@@ -80,14 +158,40 @@ pub(super) struct TaskModels {
     opened: usize,
     /// The adopted format version.
     format: u8,
+    /// The enforced calendars that are not recorded as open.
+    closed: BTreeSet<(TenantId, Arc<str>)>,
     /// How the runs of chains began.
     pub(super) origins: RunOrigins,
 }
 
 impl TaskModels {
+    pub(super) fn has_start_rules(&self) -> bool {
+        Capability::StartRules.is_in(self.format)
+    }
+
+    /// Whether one of a task's enforced calendars is not recorded as open.
+    pub(super) fn is_frozen(&self, tenant: TenantId, task: &TaskModel) -> bool {
+        task.rules.calendars.iter().any(|name| self.closed.contains(&(tenant, name.clone())))
+    }
+
+    pub(super) fn get(&self, tenant: TenantId, task: TaskId) -> Option<&TaskModel> {
+        self.tasks.get(&(tenant, task))
+    }
+
+    fn follow_calendars(&mut self, record: &Record) {
+        let (name, is_closed) = match (&record.event, record.event.start_event()) {
+            (Event::CalendarPut { name, calendar, .. }, _) => (name, calendar.is_enforced()),
+            (_, Some(StartEvent::Calendar(name, state))) => (name, !state.is_open),
+            _ => return,
+        };
+        let key = (record.header.tenant, name.clone());
+        self.closed.remove(&key);
+        self.closed.extend(is_closed.then_some(key));
+    }
+
     /// The task of a record, if there is one.
     pub(super) fn of(&self, record: &Record) -> Option<&TaskModel> {
-        self.tasks.get(&(record.header.tenant, record.event.task()?))
+        self.get(record.header.tenant, record.event.task()?)
     }
 
     /// Reads the next record. The steps of a workflow are part of its execution, and do not change the task.
@@ -96,6 +200,7 @@ impl TaskModels {
             return;
         }
         self.origins.follow(&record.event);
+        self.follow_calendars(record);
         if let Event::FormatAdopted(version, _) = &record.event {
             self.format = *version;
         }
@@ -117,6 +222,7 @@ impl TaskModels {
                     rules,
                     created_at,
                     paused,
+                    is_held: false,
                     resumed_at,
                     runs,
                     manual_changes,
@@ -128,8 +234,9 @@ impl TaskModels {
             Event::TaskDeleted { .. } => drop(self.tasks.remove(&key)),
             event => {
                 self.opened += 1;
+                let has_start_rules = self.has_start_rules();
                 if let Some(model) = self.tasks.get_mut(&key) {
-                    model.change(event, self.opened);
+                    model.change(event, self.opened, has_start_rules);
                     if matches!(event, Event::TaskResumed { .. })
                         && Capability::HistoryFields.is_in(self.format)
                     {
@@ -142,7 +249,12 @@ impl TaskModels {
 }
 
 impl TaskModel {
-    fn change(&mut self, event: &Event, turn: usize) {
+    fn change(&mut self, event: &Event, turn: usize, has_start_rules: bool) {
+        let is_exclusive = self.rules.overlap != Overlap::Allow && !has_independent_hosts(&self.definition);
+        if let Some(open) = event.execution().and_then(|id| self.open.get_mut(&id)) {
+            open.change(event, turn, is_exclusive);
+        }
+
         match event {
             Event::TaskUpdated { definition, .. } => {
                 if let Ok(definition) = definition.open_definition() {
@@ -152,7 +264,11 @@ impl TaskModel {
                 self.drop_moves_if_exhausted();
             }
             Event::TaskPaused { .. } => self.paused = true,
-            Event::TaskResumed { .. } => self.paused = false,
+            Event::TaskResumed { .. } => {
+                self.paused = false;
+                self.is_held = false;
+            }
+            _ if matches!(event.start_event(), Some(StartEvent::Held(_))) => self.is_held = true,
             Event::TaskOccurrenceChanged { at, change: Change::Restore, .. } => {
                 self.manual_changes.remove(at);
             }
@@ -160,59 +276,31 @@ impl TaskModel {
                 self.manual_changes.insert(*at, *change);
                 self.ran.remove(at);
             }
-            Event::TaskScheduled { execution, occurrence, held, .. } => {
-                let backfill = matches!(occurrence, Occurrence::Backfill { .. });
+            Event::TaskScheduled { execution, occurrence, held, binding, .. } => {
+                let open = OpenExecution::new(turn, *occurrence, BindingExtension::of(binding.as_deref()));
                 // The cluster learns of a lent start when it can no longer prevent it.
-                let alone = !backfill
-                    && (*held || !matches!(occurrence, Occurrence::Called { .. }))
+                let alone = is_exclusive
+                    && !open.backfill
+                    && (has_start_rules || !open.is_call())
                     && event.timer().is_none()
-                    && event.lent().is_none()
-                    && !has_independent_hosts(&self.definition)
-                    && self.rules.overlap != Overlap::Allow;
-                self.open.insert(
-                    *execution,
-                    OpenExecution {
-                        turn,
-                        held: *held,
-                        alone,
-                        backfill,
-                        stopping: None,
-                        occurrence: *occurrence,
-                    },
-                );
+                    && event.lent().is_none();
+                self.open.insert(*execution, OpenExecution { held: *held, alone, ..open });
                 if let Occurrence::Moved(at) = occurrence {
                     self.ran.insert(*at);
                 }
-                if !backfill && !matches!(occurrence, Occurrence::Manual(_) | Occurrence::Called { .. }) {
+                if !matches!(
+                    occurrence,
+                    Occurrence::Manual(_) | Occurrence::Called { .. } | Occurrence::Backfill { .. }
+                ) {
                     self.runs += 1;
                     self.drop_moves_if_exhausted();
                 }
             }
-            // A manual retry never waits.
-            Event::TaskReopened { execution, occurrence, .. } => {
-                let backfill = matches!(occurrence, Occurrence::Backfill { .. });
-                self.open.insert(
-                    *execution,
-                    OpenExecution {
-                        turn,
-                        held: false,
-                        alone: false,
-                        backfill,
-                        stopping: None,
-                        occurrence: *occurrence,
-                    },
-                );
-            }
-            Event::TaskReleased { execution, .. } => {
-                if let Some(open) = self.open.get_mut(execution) {
-                    open.held = false;
-                    open.alone &= self.rules.overlap != Overlap::Allow;
-                }
-            }
-            Event::TaskCancelRequested { execution, cause, .. } => {
-                if let Some(open) = self.open.get_mut(execution) {
-                    open.stopping = Some(*cause);
-                }
+            // A manual retry does not wait for its turn, but the calls of a retried run do.
+            Event::TaskReopened { execution, occurrence, binding, .. } => {
+                let open = OpenExecution::new(turn, *occurrence, BindingExtension::of(binding.as_deref()));
+                let alone = is_exclusive && has_start_rules && open.is_call();
+                self.open.insert(*execution, OpenExecution { alone, ..open });
             }
             Event::TaskCompleted { execution, .. }
             | Event::TaskFailed { execution, .. }

@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timer::{DueTime, TimerEvent, TimerId};
 use escapement_domain::timestamp::Timestamp;
 
 use crate::evidence::{ClientRequest, ClientResponse, Evidence, Operation, OperationOutcome, Violation};
-use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS};
 use crate::timers::{TimerCall, TimerKey, TimerReply};
 
 #[derive(Clone, Copy)]
@@ -39,13 +39,23 @@ struct TimerModel<'a> {
     histories: BTreeMap<TimerKey, Vec<KeyState<'a>>>,
     /// The correct response to each operation that changed a timer.
     replies: BTreeMap<usize, TimerReply>,
+    /// When each task was last resumed, in simulated ms.
+    resumed: BTreeMap<TaskId, u64>,
+    /// When the enforced calendar last opened, in simulated ms.
+    opened: u64,
     found: Vec<Violation>,
 }
 
 /// The violations of the invariants of timers.
 pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
-    let mut model =
-        TimerModel { evidence, histories: BTreeMap::new(), replies: BTreeMap::new(), found: Vec::new() };
+    let mut model = TimerModel {
+        evidence,
+        histories: BTreeMap::new(),
+        replies: BTreeMap::new(),
+        resumed: BTreeMap::new(),
+        opened: 0,
+        found: Vec::new(),
+    };
     evidence.records.iter().for_each(|record| model.read(record));
     evidence.operations.iter().for_each(|operation| model.check_response(operation));
     for ((task, key), history) in &model.histories {
@@ -97,6 +107,16 @@ impl<'a> TimerModel<'a> {
     }
 
     fn read(&mut self, record: &'a Record) {
+        match (&record.event, record.event.start_event()) {
+            (Event::TaskResumed { task, .. }, _) => {
+                self.resumed.insert(*task, self.evidence.committed_at(record));
+            }
+            (_, Some(StartEvent::Calendar(_, state))) if state.is_open => {
+                self.opened = self.evidence.committed_at(record)
+            }
+            _ => {}
+        }
+
         let name = match &record.event {
             Event::Timer(TimerEvent::Set { key, .. } | TimerEvent::Cancelled { key, .. }, _) => Some(key),
             event => event.timer().map(|origin| &origin.key),
@@ -171,10 +191,10 @@ impl<'a> TimerModel<'a> {
         let bound = binding.parameters.as_ref().and_then(Sealed::text);
         self.ensure(bound == Some(values), "timer-values", record, "has other values than were set");
         self.ensure(*scheduled_at == id.at && record.header.at >= id.at, "timer-time", record, "is early");
-        let due = self.evidence.world_time(id.at).max(before.since.cast_signed());
+        let allowed_since = before.since.max(self.opened).max(self.resumed.get(task).copied().unwrap_or(0));
+        let due = self.evidence.world_time(id.at).max(allowed_since.cast_signed());
         let at = self.evidence.committed_at(record).cast_signed();
-        let is_late = at - due > LATENESS_MS && !self.evidence.disturbed(due, at)
-            || at - due > LATENESS_WITH_QUORUM_MS && self.evidence.had_quorum(due, at);
+        let is_late = self.evidence.is_late(record, due);
         self.ensure(!is_late, "timer-time", record, &format!("is {} ms late", at - due));
     }
 

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 
 use super::admission_changes::{self, random_in};
 use super::host::NodeRequest;
-use super::{World, first_eight, job_client, timer_clients, workflow_clients};
+use super::{World, first_eight, job_client, start_clients, timer_clients, workflow_clients};
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, CALENDAR, EVENT, FILTER_FIELD, POOL, draw, draw_calendar, draw_idle,
     draw_plain, maybe_add_upstream, prolong,
@@ -466,6 +466,7 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
             ClientRequest::Hold(hold) => admission_changes::apply_change(&service, &caller, hold).await,
             ClientRequest::Workflow(change) => workflow_clients::apply_change(&service, caller, change).await,
             ClientRequest::Timer(key, call) => timer_clients::serve(&service, &caller, key, call).await,
+            ClientRequest::Start(id, call) => start_clients::serve(&service, &caller, id, call).await,
             ClientRequest::Read(id) => match tasks.task(&caller, id).await {
                 Err(ServiceError::NoSuchTask) => Ok(ClientResponse::Absent),
                 seen => seen.map(task),

@@ -27,6 +27,7 @@ mod operator;
 mod process;
 mod quorum;
 pub(crate) mod shards;
+mod start_clients;
 mod storage;
 mod target;
 mod test_results;
@@ -259,6 +260,9 @@ impl World {
         }
         if self.settings.profile.has_timers() {
             tokio::task::spawn_local(timer_clients::operate(self.clone()));
+        }
+        if self.settings.profile == Profile::Starts {
+            start_clients::start(self);
         }
         // An upgrade starts these two later.
         if self.settings.profile == Profile::Workflows {

@@ -1,17 +1,19 @@
 //! *call*: a called execution belongs to one open step, is never skipped, and is stopped with its step. The step ends after
 //! it, and succeeds exactly if it did. No call is refused for a pool that its run holds. That
-//! deadlocks are broken is part of *run-status*.
+//! deadlocks are broken is part of *run-status*. From format 24, a call has the scheduled time of its run.
 //!
 //! *run-number*: the runs of a task are numbered without a gap or a repetition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::task::rules::Rules;
+use escapement_domain::timestamp::Timestamp;
 
 use super::{Checked, ensure};
 use crate::invariants::opened_rules::OpenedRules;
@@ -36,6 +38,9 @@ pub(super) struct CallChecker {
     definitions: OpenedRules,
     /// The rules of each run, under its id and those of its steps.
     runs: BTreeMap<ExecutionId, Arc<Rules>>,
+    /// The scheduled time of each step, which is that of its run.
+    times: BTreeMap<ExecutionId, Timestamp>,
+    format: u8,
 }
 
 impl CallChecker {
@@ -48,7 +53,26 @@ impl CallChecker {
         stopped
             .and(self.read_pools(&record.event))
             .and(self.read_call(record))
+            .and(self.read_time(record))
             .and(self.read_number(&record.event))
+    }
+
+    fn read_time(&mut self, record: &Record) -> Checked {
+        match record.event {
+            Event::FormatAdopted(format, _) => self.format = format,
+            Event::TaskScheduled { execution, occurrence: Occurrence::Step { .. }, scheduled_at, .. } => {
+                self.times.insert(execution, scheduled_at);
+            }
+            Event::TaskScheduled { occurrence: Occurrence::Called { step, .. }, scheduled_at, .. } => {
+                let inherited = self.times.get(&step).filter(|_| Capability::StartRules.is_in(self.format));
+                let expected = inherited.map_or(record.header.at, |time| record.header.at.min(*time));
+                return ensure(scheduled_at == expected, "call", || {
+                    format!("the call is scheduled at {scheduled_at} instead of {expected}")
+                });
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     fn read_call(&mut self, record: &Record) -> Checked {

@@ -51,9 +51,9 @@ struct Checker {
     first_versions: BTreeMap<ExecutionId, u32>,
 }
 
-type Checked = Result<(), (&'static str, String)>;
+pub(super) type Checked = Result<(), (&'static str, String)>;
 
-fn ensure(holds: bool, invariant: &'static str, otherwise: impl FnOnce() -> String) -> Checked {
+pub(super) fn ensure(holds: bool, invariant: &'static str, otherwise: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err((invariant, otherwise())) }
 }
 

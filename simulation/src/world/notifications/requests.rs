@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::task::definition::{Definition, Overlap};
@@ -106,6 +107,7 @@ impl World {
             timezone: None,
             days: Vec::new(),
             windows: vec![window],
+            extension: CalendarExtension::default(),
         }))
     }
 

@@ -30,8 +30,8 @@ use crate::shards::{LeaderLoss, NAMES, ShardEvidence, step_of};
 use crate::trace::TraceDigest;
 
 /// The profiles whose workload and faults a run has, by its seed.
-const VARIANTS: [Profile; 9] = [
-    Profile::Partition,
+const VARIANTS: [Profile; 10] = [
+    Profile::Starts,
     Profile::Workflows,
     Profile::Timers,
     Profile::Offline,
@@ -40,6 +40,7 @@ const VARIANTS: [Profile; 9] = [
     Profile::Ahead,
     Profile::Clock,
     Profile::Damage,
+    Profile::Partition,
 ];
 /// Until when a full run continues while a loss of a leader has not occurred, in ms.
 const ACTIVE_MS_MAX: u64 = 480_000;
@@ -100,6 +101,7 @@ async fn simulate(clusters: &Clusters) -> BTreeSet<LeaderLoss> {
     let ordinary: &[u64] = match east.settings.profile {
         Profile::Timers | Profile::Notifications => &[1, 2],
         Profile::Workflows | Profile::Agents | Profile::Offline => &[0, 1],
+        Profile::Starts => &[1],
         _ => &[0, 1, 2],
     };
     for &number in ordinary {
