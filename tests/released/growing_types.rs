@@ -11,6 +11,9 @@ macro_rules! exhaustive {
     (escapement_domain::event::Event, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::event::SkipReason, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::incident::Kind, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::execution::binding::Binding, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::schedule::calendar::Calendar, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::response::Accepted, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::response::Rejection, $($pattern:tt)*) => { extended!($($pattern)*) };
 
     ($path:path, $name:ident, match $value:ident $arms:tt) => { match *$value $arms };

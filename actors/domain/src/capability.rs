@@ -138,6 +138,8 @@ capabilities! {
     BoundedSnapshots = 24,
     /// Event blocks are stored as differences.
     CompactBlocks = 24,
+    /// One table of rules for all starts; holds, enforced calendars, and the keys, delays and priorities of jobs.
+    StartRules = 24,
 }
 
 impl Capability {

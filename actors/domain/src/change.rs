@@ -119,6 +119,9 @@ pub struct Lineage {
     /// Its skipped and moved occurrences. Older formats do not record them.
     #[serde(with = "Since::<24>")]
     pub overrides: Option<BTreeMap<Timestamp, Override>>,
+    /// Who last changed when it calls what, unless that was its creator.
+    #[serde(with = "Since::<24>")]
+    pub call_author: Option<Arc<str>>,
 }
 
 /// An event about a change.

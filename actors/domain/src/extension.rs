@@ -1,12 +1,19 @@
-//! The variants that stored enums have gained since release 0.3.0.
+//! The variants and fields that stored types have gained since release 0.3.0.
 //!
 //! A new variant breaks programs that match a released enum exhaustively. Each such enum therefore ends in one variant
-//! `Extension`, whose type is here and takes all later additions.
+//! `Extension`, whose type is here and takes all later additions. A struct ends in such a field, `extension`.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::execution::binding::Binding;
 use crate::memory::{MemoryEvent, MemoryPressure, MemoryRequest};
+use crate::schedule::calendar::DatedWindow;
+use crate::sparse_box::Sparse;
+use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
+use crate::timestamp::Span;
 
 /// Later variants of [`Request`](crate::command::Request).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +21,8 @@ use crate::memory::{MemoryEvent, MemoryPressure, MemoryRequest};
 pub enum RequestExtension {
     /// A request about memory limits.
     Memory(MemoryRequest, Since<24>),
+    /// A request about starts.
+    Start(Box<StartRequest>, Since<24>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -22,12 +31,15 @@ pub enum RequestExtension {
 pub enum EventExtension {
     /// An event about memory limits.
     Memory(Box<MemoryEvent>, Since<24>),
+    /// An event about starts.
+    Start(Box<StartEvent>, Since<24>),
 }
 
 impl EventExtension {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Memory(event, _) => event.name(),
+            Self::Start(event, _) => event.name(),
         }
     }
 }
@@ -41,6 +53,9 @@ pub enum RejectionExtension {
         "{0} of memory; new work is accepted again when other work has ended (`escapement quota memory`)"
     )]
     MemoryFull(MemoryPressure, Since<24>),
+    /// A start was rejected.
+    #[error("{0}")]
+    Start(Box<StartRejection>, Since<24>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -57,4 +72,66 @@ pub enum SkipReasonExtension {
 pub enum KindExtension {
     /// The tenant or the cluster is near its memory limit.
     Memory(Since<24>),
+}
+
+/// Later variants of [`Accepted`](crate::response::Accepted).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AcceptedExtension {
+    /// The executions of a [`StartRequest::Run`], in its order.
+    Started(Vec<StartedJob>, Since<24>),
+}
+
+/// Later fields of [`Calendar`](crate::schedule::calendar::Calendar).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CalendarExtension {
+    /// Whether it applies to every way of starting a task, and not only to schedules.
+    pub is_enforced: bool,
+    /// Its windows that do not recur.
+    pub dated_windows: Vec<DatedWindow>,
+}
+
+/// Later fields of [`Binding`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BindingExtension {
+    /// The key of a job.
+    pub key: Option<Arc<str>>,
+    /// The delay of a job. The state drops it when it has passed.
+    pub delay: Option<Span>,
+    /// The priority with which it was started, instead of its task's.
+    pub priority: Option<u8>,
+    /// Whether `undo` started it. Unlike other instants of backfills, it takes turns with its task's executions.
+    pub is_catch_up: bool,
+    /// Why it may run despite enforced calendars. It is set after the execution has opened.
+    pub override_reason: Option<Arc<str>>,
+    /// Only in the state: a worker has handed it back without starting it, and it is not yet offered again.
+    pub is_returned: bool,
+}
+
+impl BindingExtension {
+    /// Those of a binding, or the defaults.
+    #[must_use]
+    pub fn of(binding: Option<&Binding>) -> &Self {
+        match binding {
+            Some(binding) => &binding.extension,
+            None => Self::NONE,
+        }
+    }
+}
+
+impl Sparse for BindingExtension {
+    const NONE: &'static Self = &Self {
+        key: None,
+        delay: None,
+        priority: None,
+        is_catch_up: false,
+        override_reason: None,
+        is_returned: false,
+    };
+
+    fn is_none(&self) -> bool {
+        self == Self::NONE
+    }
 }

@@ -65,6 +65,7 @@ pub mod security;
 pub mod shard;
 pub mod sparse_box;
 pub mod spelling;
+pub mod start;
 pub mod task;
 pub mod template;
 pub mod tenant;

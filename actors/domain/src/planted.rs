@@ -135,6 +135,18 @@ pub enum Defect {
     IgnoredMemoryLimit,
     /// Adopting a format forgets the responses that were remembered under the one before.
     ForgetfulUpgrade,
+    /// A start that the overlap policy drops leaves no record.
+    UnrecordedSkip,
+    /// A call runs beside its task, whatever the overlap policy is.
+    OverlappingCall,
+    /// The executions of a held task begin.
+    IgnoredHold,
+    /// Executions begin while an enforced calendar forbids them.
+    IgnoredCalendar,
+    /// A start does not join the job that waits with its key.
+    IgnoredJobKey,
+    /// A catch-up is accepted although another has started since it was planned.
+    RepeatedCatchUp,
 }
 
 impl Defect {

@@ -126,6 +126,8 @@ pub enum Accepted {
     Changed(Box<Changed>),
     /// Timers were set.
     Timers(crate::timer::TimerResponse, Since<21>),
+    /// A variant that was added after release 0.3.0.
+    Extension(crate::extension::AcceptedExtension),
 }
 
 /// Why a command was not applied. A rejection is a committed response: repeating the command returns it

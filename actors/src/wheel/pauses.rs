@@ -13,15 +13,15 @@ use escapement_domain::timestamp::Timestamp;
 #[derive(Debug, Default)]
 pub(super) struct Pauses(BTreeSet<(Timestamp, u32)>);
 
-/// Returns the end of a task's pause, if it is timed.
-fn end_of(task: &Task) -> Option<Timestamp> {
-    task.activity.pause.until.filter(|_| task.phase() == Phase::Paused)
+/// Returns the end of a task's pause, if it is timed. A finished task may still hold work.
+fn end_of(task: &Task, replica: &Replica) -> Option<Timestamp> {
+    task.activity.pause.until.filter(|_| task.phase() == Phase::Paused || replica.is_held(task))
 }
 
 impl Pauses {
     /// Waits for the end of a task's pause, if it has one.
     pub(super) fn note(&mut self, task: &Task) {
-        self.0.extend(end_of(task).map(|until| (until, task.slot)));
+        self.0.extend(task.activity.pause.until.map(|until| (until, task.slot)));
     }
 
     /// Returns the pauses that have expired.
@@ -29,7 +29,7 @@ impl Pauses {
         let mut due = Vec::new();
         let past: Vec<_> = self.0.iter().take_while(|(until, _)| *until <= now).copied().collect();
         for (until, slot) in past {
-            if replica.tasks().get(slot).and_then(end_of) != Some(until) {
+            if replica.tasks().get(slot).and_then(|task| end_of(task, replica)) != Some(until) {
                 self.0.remove(&(until, slot));
             } else if due.len() < PAUSES_PER_COMMAND_MAX {
                 due.push((slot, until));

@@ -16,7 +16,9 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::replica::Replica;
 use escapement_domain::schedule::jitter_of;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::state::{Phase, Task};
+use escapement_domain::timestamp::Span;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::wheel::Wheel;
 
@@ -28,6 +30,9 @@ const TAKEN: i64 = i64::MAX;
 const STALE_TIMERS_MAX: usize = 65_536;
 /// Waits per open execution, including stale ones, tolerated before a sweep.
 const WAITS_PER_EXECUTION_MAX: usize = 4;
+
+/// The shortest time after which the timeout of a parked execution is checked again.
+const PARKED_POLL_MIN: Span = Span::seconds(1);
 
 /// A wait of an execution.
 pub(super) type ExecutionWait = (ExecutionId, Wait);
@@ -56,6 +61,19 @@ pub(super) fn deadline_of(task: &Task) -> Option<Timestamp> {
 /// Returns the deadline of an execution's wait, if it is still waiting.
 fn until(replica: &Replica, (execution, wait): ExecutionWait) -> Option<Timestamp> {
     replica.execution(execution)?.waits().find(|(_, present)| *present == wait).map(|(until, _)| until)
+}
+
+/// As [`until`], but a timeout of a parked execution starts again when its hold ends, which is `now` at the earliest.
+fn earliest_end(replica: &Replica, waiting: ExecutionWait, now: Timestamp) -> Option<Timestamp> {
+    let until = until(replica, waiting)?;
+    let open = replica.execution(waiting.0)?;
+    let timeout = match waiting.1 {
+        Wait::Queue { .. } => open.rules.queue_timeout,
+        Wait::Whole => open.rules.execution_timeout,
+        Wait::Retry { .. } => None,
+    };
+    let suspended = timeout.filter(|_| replica.are_timeouts_suspended(open));
+    Some(suspended.map_or(until, |timeout| now.plus(timeout.max(PARKED_POLL_MIN))))
 }
 
 impl Timers {
@@ -159,17 +177,23 @@ impl Timers {
         replica: &Replica,
     ) -> Vec<ExecutionWait> {
         let mut ended = Vec::new();
-        while ended.len() < limit {
-            let remaining = limit - ended.len();
+        let mut postponed = Vec::new();
+        while let remaining @ 1.. = limit.saturating_sub(ended.len() + postponed.len()) {
             let taken = &mut self.taken_waits;
-            let advance = self.waits.advance(now, remaining, &mut |_, waiting| {
-                if until(replica, waiting).is_some_and(|until| until <= now) && taken.insert(waiting) {
-                    ended.push(waiting);
-                }
+            let advance = self.waits.advance(now, remaining, &mut |_, waiting| match earliest_end(
+                replica, waiting, now,
+            ) {
+                Some(until) if until > now => postponed.push((until, waiting)),
+                Some(_) if taken.insert(waiting) => ended.push(waiting),
+                Some(_) | None => {}
             });
             if !advance.more {
                 break;
             }
+        }
+
+        for (until, waiting) in postponed {
+            self.waits.insert(until, waiting);
         }
         ended
     }
@@ -216,7 +240,7 @@ pub(super) fn slot_of(event: &Event) -> Option<u32> {
 pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId, bool)> {
     match event {
         // With a million entries, a task lookup is much faster than an execution lookup.
-        Event::TaskScheduled { slot, task, task_version, execution, .. }
+        Event::TaskScheduled { slot, task, task_version, execution, held: false, .. }
             if !execution.is_step()
                 && replica.tasks().get(*slot).is_some_and(|now| {
                     let timeout = now.rules.queue_timeout.or(now.rules.execution_timeout);
@@ -226,6 +250,9 @@ pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId,
             None
         }
         Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } => {
+            Some((*execution, true))
+        }
+        Event::Extension(_) if let Some(StartEvent::DelayEnded(_, execution)) = event.start_event() => {
             Some((*execution, true))
         }
         Event::TaskReleased { execution, .. } if execution.is_step() => Some((*execution, false)),

@@ -31,6 +31,8 @@ pub struct GrantedRole {
     pub labels: Vec<Arc<str>>,
     /// Whether it counts for approvals that name the role.
     pub is_vouched: bool,
+    /// The user, API key or group to which it is granted.
+    pub subject: Arc<str>,
 }
 
 impl GrantedRole {
@@ -48,7 +50,12 @@ impl GrantedRole {
                 Some(CustomRoles([&custom.0[..], &[runner]].concat()).named(&grant.role)?)
             }
         };
-        Ok(Self { role, labels: grant.labels.clone(), is_vouched: grant.is_vouched })
+        Ok(Self {
+            role,
+            labels: grant.labels.clone(),
+            is_vouched: grant.is_vouched,
+            subject: grant.subject.clone(),
+        })
     }
 
     /// Whether it gives a permission on its tasks.

@@ -46,6 +46,14 @@ impl Caller {
         Ok(self.principal.may(permission)?)
     }
 
+    /// Requires the right to run work despite enforced calendars. It is the right to change them.
+    ///
+    /// # Errors
+    /// As [`Caller::may`].
+    pub fn may_override_calendars(&self) -> Result<(), ServiceError> {
+        self.may(Permission::ManageCalendars)
+    }
+
     /// Requires the right to change this owner's tasks.
     ///
     /// # Errors

@@ -118,6 +118,7 @@ impl Event {
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
             Self::TestResultsRecorded { part, .. } => Some(part.task),
+            Self::Extension(_) => Some(self.start_event()?.subject()?.0),
             Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),
             _ => None,
         }
@@ -162,6 +163,7 @@ impl Event {
             | Self::TaskPriorityChanged { execution, .. }
             | Self::TaskReopened { execution, .. } => Some(*execution),
             Self::Placement(placement) => placement.execution(),
+            Self::Extension(_) => self.start_event()?.subject()?.1,
             Self::Chain(run_event) => Some(run_event.run()),
             Self::Deadline(event) => event.execution(),
             Self::Workflow(event, _) => Some(event.execution()),

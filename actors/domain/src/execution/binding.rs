@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::loan::Lent;
 use crate::codec::Since;
+use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::limits::SMALL_VALUE_BYTES_MAX;
+use crate::sparse_box::SparseBox;
 use crate::task::sealed::Sealed;
 use crate::timer::TimerOrigin;
 use crate::workflow::abbreviated_item;
@@ -51,6 +53,9 @@ pub struct Binding {
     /// For a step that repeats only what failed in an earlier round: the retry items of its first attempt.
     #[serde(with = "Since::<23>")]
     pub retry_items: Option<Sealed>,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: SparseBox<BindingExtension>,
 }
 
 /// The step that waits for a called execution.

@@ -9,6 +9,7 @@ use super::binding::{Binding, Caller};
 use crate::agent::loan::Lent;
 use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
+use crate::extension::BindingExtension;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::planted::{self, Bug};
 use crate::task::rules::Rules;
@@ -276,6 +277,41 @@ impl Execution {
     pub(crate) fn is_backlog(&self) -> bool {
         self.binding.as_ref().is_some_and(|binding| binding.is_backlog)
             && !planted::has(Bug::ForgottenBacklog)
+    }
+
+    /// The options with which it was started.
+    #[must_use]
+    pub fn options(&self) -> &BindingExtension {
+        BindingExtension::of(self.binding.as_deref())
+    }
+
+    pub(crate) fn binding_mut(&mut self) -> &mut Binding {
+        Arc::make_mut(self.binding.get_or_insert_default())
+    }
+
+    pub(crate) fn change_options(&mut self, change: impl FnOnce(&mut BindingExtension)) {
+        self.binding_mut().extension.change(change);
+    }
+
+    /// Whether it waits for the end of its delay.
+    #[must_use]
+    pub fn is_delayed(&self) -> bool {
+        self.options().delay.is_some()
+    }
+
+    /// Whether it runs, or has had an attempt since it was last opened. One that was handed back does not count.
+    #[must_use]
+    pub fn has_begun(&self) -> bool {
+        self.status() == Status::Running || self.failures > 0 || self.losses > 0
+    }
+
+    /// Whether the overlap policy counts it. A backfill has its own concurrency.
+    #[must_use]
+    pub fn takes_turns(&self) -> bool {
+        match self.occurrence {
+            Occurrence::Backfill { .. } => self.options().is_catch_up,
+            _ => !self.is_delayed(),
+        }
     }
 
     /// The agent that holds its running attempt.

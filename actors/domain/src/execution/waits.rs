@@ -10,7 +10,7 @@ use crate::timestamp::Timestamp;
 /// confused with the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Wait {
-    /// The retry delay after this many attempts.
+    /// The retry delay after this many attempts, or the delay of a job.
     Retry {
         /// Attempts so far.
         attempts: u32,
@@ -25,11 +25,20 @@ pub enum Wait {
 }
 
 impl Execution {
+    /// Lets its timeouts count from the end of a wait that was intended.
+    pub(crate) fn restart_timeouts(&mut self, at: Timestamp) {
+        self.queued_at = at;
+        self.fired_at = at;
+    }
+
     /// Its pending timers and their deadlines.
     pub fn waits(&self) -> impl Iterator<Item = (Timestamp, Wait)> {
         let attempts = self.attempts;
         let (retry, queued) = match self.stage {
-            Stage::Retrying { until } => (Some(until), false),
+            Stage::Retrying { until } => (Some(until), self.options().is_returned),
+            Stage::Held if let Some(delay) = self.options().delay => {
+                (Some(self.queued_at.plus(delay)), false)
+            }
             // It waits for an earlier execution, not for its host.
             Stage::Held if self.host().is_some() => (None, false),
             Stage::Held | Stage::Queued => (None, true),
@@ -37,7 +46,7 @@ impl Execution {
         };
         let queue = self.rules.queue_timeout.filter(|_| queued).map(|most| self.queued_at.plus(most));
         // Do not cancel an execution twice.
-        let whole = self.rules.execution_timeout.filter(|_| self.cancelling.is_none());
+        let whole = self.rules.execution_timeout.filter(|_| self.cancelling.is_none() && !self.is_delayed());
         let whole = whole.map(|most| self.fired_at.plus(most));
         [
             retry.map(|until| (until, Wait::Retry { attempts })),

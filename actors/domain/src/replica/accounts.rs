@@ -69,6 +69,8 @@ pub(super) struct Accounts {
     pub(super) bulks: Tally,
     pub(super) backfills: Tally,
     pub(super) executions: Tally,
+    /// The number of jobs that were handed back, and are not in the queue again yet.
+    pub(super) returned: usize,
     /// How many executions share a definition, by its task, version and size. It outlives a change of its task.
     definitions: BTreeMap<(TenantId, TaskId, u32, usize), usize>,
 }
@@ -79,7 +81,13 @@ pub(super) fn size_of_value(value: Option<&Sealed>) -> usize {
 
 fn bytes_of(open: &Execution) -> usize {
     let bound = open.binding.as_ref().map_or(0, |binding| {
-        size_of_value(binding.parameters.as_ref()) + size_of_value(binding.matrix.as_ref())
+        let options = &binding.extension;
+        let of_key = options
+            .key
+            .as_ref()
+            .map_or(0, |key| RUN_BYTES + key.len() + VALUE_BYTES * binding.requesters.len());
+        let reason = options.override_reason.as_ref().map_or(0, |reason| reason.len());
+        size_of_value(binding.parameters.as_ref()) + size_of_value(binding.matrix.as_ref()) + of_key + reason
     });
     EXECUTION_BYTES + bound + size_of_value(open.cause.as_ref()) + size_of_value(open.retry_items.as_ref())
 }
@@ -87,6 +95,7 @@ fn bytes_of(open: &Execution) -> usize {
 impl Accounts {
     pub(super) fn opened(&mut self, open: &Execution) {
         self.executions.add(open.tenant, bytes_of(open));
+        self.returned += usize::from(open.options().is_returned);
 
         let size = open.definition.size();
         if size >= COUNTED_DEFINITION_BYTES_MIN {
@@ -100,6 +109,7 @@ impl Accounts {
     }
 
     pub(super) fn closed(&mut self, open: &Execution) {
+        self.returned -= usize::from(open.options().is_returned);
         if !Defect::LeakedAccount.is_planted() {
             self.executions.remove(open.tenant, bytes_of(open));
         }
@@ -116,6 +126,12 @@ impl Accounts {
 }
 
 impl Replica {
+    /// The number of executions that wait for a worker, including those that one has handed back.
+    #[must_use]
+    pub fn queue_depth(&self) -> usize {
+        self.queue.len() + self.accounts.returned
+    }
+
     /// The memory that a tenant holds, or all tenants together.
     #[must_use]
     pub fn memory_usage(&self, tenant: Option<TenantId>) -> MemoryUsage {

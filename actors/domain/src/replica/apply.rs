@@ -19,6 +19,7 @@ use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
+use crate::start::Way;
 use crate::task::state::Stream;
 use crate::timestamp::{Stamp, Timestamp};
 use crate::workflow::WorkflowRequest;
@@ -60,6 +61,7 @@ impl Replica {
             }
             Origin::Scheduler => {
                 let mut step = ApplyContext::new(self, index, command.stamp, None, records);
+                step.close_calendars();
                 let outcome = step.execute(&command.request);
                 step.follow_monitors();
                 step.follow_and_grant();
@@ -78,6 +80,7 @@ impl Replica {
                     return CommandResponse { index, outcome: Err(rejection) };
                 }
                 let mut step = ApplyContext::new(self, index, command.stamp, Some(client), records);
+                step.close_calendars();
                 let outcome = step
                     .admit(&client.tenant, known)
                     .and_then(|()| step.replica.check_memory(step.tenant, &command.request))
@@ -127,6 +130,8 @@ pub(super) struct ApplyContext<'a> {
     pub(super) work: Cell<usize>,
     /// The stream that a task continues while it is being restored.
     pub(super) resumed_stream: Option<Stream>,
+    /// Why enforced calendars do not apply to the executions that the request opens.
+    pub(super) override_reason: Option<Arc<str>>,
 }
 
 /// The likely slot of an event's task; `open` is the event's execution.
@@ -171,6 +176,7 @@ impl<'a> ApplyContext<'a> {
             earlier_records,
             work,
             resumed_stream: None,
+            override_reason: None,
         }
     }
 
@@ -252,7 +258,7 @@ impl<'a> ApplyContext<'a> {
         events: impl IntoIterator<Item = Event>,
     ) {
         let before = self.work.get();
-        events.into_iter().for_each(|event| self.record(tenant, event));
+        self.record_decision(tenant, events);
         if is_metered {
             self.charge_start(tenant, self.work.get() - before);
         }
@@ -385,7 +391,7 @@ impl<'a> ApplyContext<'a> {
             Request::PauseTask { task, terms } => self.pause(*task, terms),
             Request::ResumeTask { task } => self.resume(*task),
             Request::DeleteTask { task, expected_version } => self.delete(*task, *expected_version),
-            Request::RunTask { task } => self.run(*task, None),
+            Request::RunTask { task } => self.run(*task, Way::Manual, &[None]),
             Request::ChangeOccurrence { task, at, change } => self.change_occurrence(*task, *at, *change),
             Request::CancelExecution { execution } => self.cancel(*execution),
             Request::RetryExecution(reopening) => self.reopen(reopening),
@@ -403,7 +409,9 @@ impl<'a> ApplyContext<'a> {
             Request::AbandonStaged { bulk } => self.abandon_staged(*bulk),
             Request::FireMoved(items) => self.fire_moved(items),
             Request::MissMoved(items) => self.miss_moved(items),
-            Request::Backfill { task, instants, concurrency } => self.backfill(*task, instants, *concurrency),
+            Request::Backfill { task, instants, concurrency } => {
+                self.backfill(Way::Backfill, *task, instants, *concurrency)
+            }
             Request::PublishEvent { name, payload } => self.publish(name, payload),
             Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),
             Request::PutCalendar { name, calendar } => self.put_calendar(name, calendar),
@@ -456,7 +464,7 @@ impl<'a> ApplyContext<'a> {
             Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
-            Request::Extension(RequestExtension::Memory(request, _)) => Ok(self.memory(*request)),
+            Request::Extension(request) => self.execute_extension(request),
             Request::Quota(request) => self.put_quota(request),
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
             Request::TellSettings(reported) => self.record_settings(reported.node, &reported.settings),
@@ -466,12 +474,19 @@ impl<'a> ApplyContext<'a> {
             Request::ReportQueues { unattended, attended, .. } => self.report_queues(unattended, attended),
             Request::Monitor(request) => self.monitor(request),
             Request::Workflow(WorkflowRequest::Run { task, parameters }, _) => {
-                self.run(*task, Some(parameters))
+                self.run(*task, Way::Manual, &[Some(parameters.clone())])
             }
             Request::Workflow(WorkflowRequest::RunMany { task, parameters, .. }, _) => {
-                self.start_jobs(*task, parameters)
+                self.run(*task, Way::Bulk, parameters)
             }
             Request::Workflow(WorkflowRequest::Decide(decision), _) => self.decide_approval(decision),
+        }
+    }
+
+    fn execute_extension(&mut self, request: &RequestExtension) -> Result<Accepted, Rejection> {
+        match request {
+            RequestExtension::Memory(request, _) => Ok(self.memory(*request)),
+            RequestExtension::Start(request, _) => self.start_request(request),
         }
     }
 
@@ -481,6 +496,7 @@ impl<'a> ApplyContext<'a> {
         self.revoke_lost_attempts();
         self.continue_events();
         self.cancel_orphans();
+        self.continue_parking();
         Accepted::Done
     }
 
@@ -504,6 +520,8 @@ impl<'a> ApplyContext<'a> {
 
     /// Starts the steps that are due, and the workflows and attempts that can run.
     fn follow_and_grant(&mut self) {
+        // The command may have installed a tenant, or corrected the clock.
+        self.close_calendars();
         self.follow();
         self.renew_rate_limits();
         self.start_workflows();
@@ -520,7 +538,7 @@ impl<'a> ApplyContext<'a> {
             else {
                 break;
             };
-            if self.cancel_if_disallowed(execution) {
+            if self.dequeue_if_disallowed(execution) {
                 continue;
             }
             let Some(open) = self.replica.executions.get(&execution) else { break };

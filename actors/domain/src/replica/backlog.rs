@@ -1,31 +1,30 @@
-//! The backlog of a task: the jobs and fired timers beyond those that the task lists as open.
+//! The backlog of a task: the executions beyond those that the task lists as open.
 //!
 //! There can be a million, so no command handles all of them. The overlap policy does not see them, and those of a deleted
-//! task are cancelled by later commands.
+//! task are cancelled by later commands. Those that need their task's turn wait in a line, and are listed when they get it.
 //!
 //! Invariant: a start that was accepted has an open execution, and none starts after its task was deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Replica;
-use super::apply::{ApplyContext, check_limit};
+use super::apply::ApplyContext;
+use super::slots::Slots;
+use super::starts::JobKeys;
 use super::timers::TaskKey;
-use crate::event::Event;
-use crate::execution::binding::Binding;
 use crate::execution::decide as execution_rules;
-use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
-use crate::identifier::{CommandId, ExecutionId, TaskId};
-use crate::limits::{
-    FIRES_PER_COMMAND_MAX, JOBS_PER_TASK_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STARTS_PER_COMMAND_MAX,
-};
-use crate::response::{Accepted, Rejection};
+use crate::execution::state::Stage;
+use crate::execution::state::{CancelCause, Execution, Occurrence};
+use crate::identifier::{CommandId, ExecutionId};
+use crate::limits::{FIRES_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX};
+use crate::task::decide::OpenExecutions;
 use crate::task::definition::Overlap;
-use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
 /// The jobs that a task lists. The rest of its places stay free for the occurrences of its schedule.
-const LISTED_JOBS_MAX: usize = OPEN_EXECUTIONS_PER_TASK_MAX / 2;
+pub(super) const LISTED_JOBS_MAX: usize = OPEN_EXECUTIONS_PER_TASK_MAX / 2;
 
 /// The backlogs of all tasks. They are derived from the open executions.
 #[derive(Clone, Debug, Default)]
@@ -33,10 +32,30 @@ pub(super) struct Backlogs {
     by_task: BTreeMap<TaskKey, BTreeSet<ExecutionId>>,
     /// Those whose task is deleted.
     orphaned: BTreeSet<TaskKey>,
+    /// Those that wait for their task's turn, by their turns in the queue.
+    lines: BTreeMap<(TaskKey, u64), ExecutionId>,
+    pub(super) keys: JobKeys,
 }
 
 impl Backlogs {
+    pub(super) fn of_all(executions: &OpenExecutions, tasks: &Slots) -> Self {
+        let mut backlogs = Self::default();
+        for open in executions.values() {
+            backlogs.opened(open, tasks.get(open.slot).is_some_and(|task| task.id == open.task));
+        }
+        backlogs
+    }
+
+    pub(super) fn first_in_line(&self, task: &Task) -> Option<ExecutionId> {
+        let task = (task.tenant, task.id);
+        self.lines.range((task, 0)..=(task, u64::MAX)).next().map(|(_, id)| *id)
+    }
+
     pub(super) fn opened(&mut self, open: &Execution, has_task: bool) {
+        self.keys.opened(open);
+        if open.is_in_line() {
+            self.lines.insert(((open.tenant, open.task), open.turn), open.id);
+        }
         if open.is_backlog() {
             let task = (open.tenant, open.task);
             self.by_task.entry(task).or_default().insert(open.id);
@@ -48,6 +67,10 @@ impl Backlogs {
 
     pub(super) fn closed(&mut self, open: &Execution) {
         let task = (open.tenant, open.task);
+        self.keys.closed(open);
+        if open.is_in_line() {
+            self.lines.remove(&(task, open.turn));
+        }
         if self.by_task.get_mut(&task).is_some_and(|ids| ids.remove(&open.id) && ids.is_empty()) {
             self.by_task.remove(&task);
             self.orphaned.remove(&task);
@@ -64,6 +87,16 @@ impl Backlogs {
         self.by_task.get(&(task.tenant, task.id)).into_iter().flatten()
     }
 
+    /// A task's backlog in ID order, after one of its executions.
+    pub(super) fn after(
+        &self,
+        task: TaskKey,
+        last: Option<ExecutionId>,
+    ) -> impl Iterator<Item = ExecutionId> {
+        let range = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.by_task.get(&task).into_iter().flat_map(move |ids| ids.range(range)).copied()
+    }
+
     pub(super) fn has_orphans(&self) -> bool {
         !self.orphaned.is_empty()
     }
@@ -77,9 +110,29 @@ impl Task {
     }
 }
 
+impl Execution {
+    /// Whether it waits in the backlog for its task's turn. A manual start there waits only for its key or delay.
+    pub(super) fn is_in_line(&self) -> bool {
+        matches!(self.stage, Stage::Held)
+            && !matches!(self.occurrence, Occurrence::Manual(_))
+            && self.is_backlog()
+    }
+}
+
 impl Replica {
+    /// Lists an execution that is released from the line.
+    pub(super) fn leave_line(&mut self, id: ExecutionId) {
+        let Some(open) = self.executions.get_mut(&id).filter(|open| open.is_in_line()) else { return };
+        self.backlogs.closed(open);
+        Arc::make_mut(open).binding_mut().is_backlog = false;
+        if let Some(task) = self.tasks.get_mut(open.slot) {
+            task.activity.change(|activity| activity.open.push(id));
+        }
+    }
+
     /// The number of a task's open executions, without the steps of its runs.
-    pub(super) fn open_count(&self, task: &Task) -> usize {
+    #[must_use]
+    pub fn open_count(&self, task: &Task) -> usize {
         let backlog = self.backlogs.by_task.get(&(task.tenant, task.id)).map_or(0, BTreeSet::len);
         task.activity.open.len() + self.timers.open_count(task) + backlog
     }
@@ -99,59 +152,6 @@ pub fn job_occurrence(command: CommandId, position: usize) -> Occurrence {
 }
 
 impl ApplyContext<'_> {
-    /// Starts all jobs or none. The response names the first.
-    pub(super) fn start_jobs(
-        &mut self,
-        id: TaskId,
-        values: &[Option<Sealed>],
-    ) -> Result<Accepted, Rejection> {
-        let task = self.own_task(id)?;
-        self.require_enabled_owner(id)?;
-        let starts_max = if task.takes_jobs() && !task.is_metered() { STARTS_PER_COMMAND_MAX } else { 0 };
-        check_limit("bulk starts of this task in one request", values.len().max(1), starts_max)?;
-        self.check_open_quota_for(self.tenant, values.len())?;
-        self.record_jobs(id, values.iter().map(Option::as_ref))
-    }
-
-    pub(super) fn record_jobs<'v>(
-        &mut self,
-        id: TaskId,
-        values: impl ExactSizeIterator<Item = Option<&'v Sealed>>,
-    ) -> Result<Accepted, Rejection> {
-        let task = self.own_task(id)?;
-        check_limit(
-            "open executions of one task",
-            self.replica.open_count(task) + values.len(),
-            JOBS_PER_TASK_MAX,
-        )?;
-        let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
-        let Task { slot, version: task_version, next, .. } = *task;
-        let (listed, is_metered, scheduled_at) = (task.activity.open.len(), task.is_metered(), self.at);
-        let events = values.enumerate().map(|(position, parameters)| {
-            let occurrence = job_occurrence(command, position);
-            let is_backlog = listed + position >= LISTED_JOBS_MAX;
-            let binding = (is_backlog || parameters.is_some()).then(|| {
-                Arc::new(Binding { parameters: parameters.cloned(), is_backlog, ..Binding::default() })
-            });
-            let execution = ExecutionId::of(id, occurrence, scheduled_at);
-            Event::TaskScheduled {
-                slot,
-                task: id,
-                execution,
-                occurrence,
-                scheduled_at,
-                task_version,
-                next,
-                held: false,
-                binding,
-                number: 0,
-            }
-        });
-        self.record_start(self.tenant, is_metered, events);
-        let execution = ExecutionId::of(id, job_occurrence(command, 0), scheduled_at);
-        Ok(Accepted::Execution { execution, status: Status::Queued })
-    }
-
     pub(super) fn cancel_orphans(&mut self) {
         let orphans: Vec<_> = self.replica.orphans().take(FIRES_PER_COMMAND_MAX).cloned().collect();
         for open in orphans {

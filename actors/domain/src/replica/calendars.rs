@@ -15,6 +15,7 @@ use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::schedule::calendar::Calendar;
+use crate::start::CalendarState;
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
@@ -131,11 +132,17 @@ impl Replica {
         let tenant = record.header.tenant;
         match &record.event {
             Event::CalendarPut { name, version, calendar } => {
+                // It allows nothing until the leader has planned it.
+                let state = calendar.is_enforced().then(|| CalendarState::new(false, record.header.at));
+                self.set_calendar_state(tenant, name, state);
                 let calendar = Arc::new(calendar.clone());
                 let stored = StoredCalendar { calendar, version: *version, updated_at: record.header.at };
                 self.calendars.by_name.insert((tenant, name.clone()), stored);
             }
-            Event::CalendarDeleted { name } => drop(self.calendars.by_name.remove(&(tenant, name.clone()))),
+            Event::CalendarDeleted { name } => {
+                self.calendars.by_name.remove(&(tenant, name.clone()));
+                self.set_calendar_state(tenant, name, None);
+            }
             _ => return,
         }
         self.revisions += 1;

@@ -3,21 +3,24 @@
 //! Invariant: the current definitions have no cycle of calls, and nest at most [`CALL_DEPTH_MAX`]. Open runs keep older
 //! definitions, so the depth is checked again at each call.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Replica;
 use super::apply::ApplyContext;
 use super::budget::VISIT_COST;
 use super::placement::ConcurrencyLimit;
+use super::timers::TaskKey;
 use crate::codec::Since;
 use crate::execution::binding::Caller;
 use crate::execution::state::Execution;
+use crate::execution::state::Occurrence;
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::CALL_DEPTH_MAX;
 use crate::planted::{self, Bug};
 use crate::response::Rejection;
 use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::workflow::WorkflowRejection;
 
@@ -49,7 +52,40 @@ impl Callers {
     }
 }
 
+/// Who last changed when a task runs, what it calls or with which values. Without an entry, it is the task's owner.
+pub(super) type CallAuthors = BTreeMap<TaskKey, Arc<str>>;
+
 impl Replica {
+    /// Notes who gives a task a definition with calls.
+    pub(super) fn note_call_author(&mut self, slot: u32, definition: &Sealed, actor: &Arc<str>) {
+        let Some(task) = self.tasks.get(slot).filter(|_| self.has_start_rules()) else { return };
+        let decisive =
+            |sealed: &Sealed| sealed.open_definition().ok().map(|it| (it.trigger, it.action, it.parameters));
+        if decisive(&task.definition) != decisive(definition) {
+            self.call_authors.insert((task.tenant, task.id), actor.clone());
+        }
+    }
+
+    /// The author of a run's task, if it is by their choice that the run calls another.
+    pub(super) fn author_as_requester(&self, whole: &Execution, called: &Task) -> Option<Arc<str>> {
+        let owner = &self.task(whole.tenant, whole.task)?.owner;
+        let author = self.call_authors.get(&(whole.tenant, whole.task)).unwrap_or(owner);
+        let is_requester = match whole.occurrence {
+            Occurrence::Scheduled(_) | Occurrence::Moved(_) => true,
+            // The publisher need not know of this listener, unless it belongs with the called task.
+            Occurrence::Event(_) | Occurrence::After { .. } | Occurrence::Joined { .. } => {
+                *author != called.owner || self.workflow_run(whole.id)?.requesters().is_empty()
+            }
+            _ => false,
+        };
+        is_requester.then(|| author.clone())
+    }
+
+    /// The tasks whose steps call a task.
+    pub fn calling_tasks(&self, tenant: TenantId, called: TaskId) -> impl Iterator<Item = &Task> {
+        self.callers.of_task(tenant, called).filter_map(move |id| self.task(tenant, id))
+    }
+
     /// The open runs that wait for a call, from the nearest.
     pub fn callers_from(&self, caller: Option<&Caller>) -> impl Iterator<Item = &Execution> {
         let run_of = |caller: Option<&Caller>| {
@@ -96,7 +132,7 @@ impl ApplyContext<'_> {
         std::iter::successors(Some(first), next).take(CALL_DEPTH_MAX + 1).collect()
     }
 
-    fn called_levels(&self, tenant: TenantId, first: BTreeSet<TaskId>) -> Vec<BTreeSet<TaskId>> {
+    pub(super) fn called_levels(&self, tenant: TenantId, first: BTreeSet<TaskId>) -> Vec<BTreeSet<TaskId>> {
         let calls = |task| {
             self.replica.task(tenant, task).iter().flat_map(|task| &task.rules.calls).copied().collect()
         };
@@ -127,20 +163,22 @@ impl ApplyContext<'_> {
         rejection.map_or(Ok(()), |rejection| Err(Rejection::Workflow(rejection, Since)))
     }
 
-    /// Whether another execution of a task may be waiting for something that a run or its callers hold. A call from that run
-    /// must not wait for it in turn.
-    pub(super) fn may_wait_for(&self, task: &Task, run: &Execution) -> bool {
-        let holders = self.replica.callers_from(run.caller()).chain([run]);
-        let held: Vec<_> = holders.filter_map(|run| run.rules.claims.as_ref()).collect();
-        let is_limited = |label: &Arc<str>| {
-            self.replica.queue.limit(task.tenant, &ConcurrencyLimit::Label(label.clone())).is_some()
-        };
-        let needs_held = |task: &Task| {
-            let mut labels = task.rules.claims.iter().flat_map(|claims| &claims.labels);
-            task.rules.pools().any(|pool| held.iter().any(|it| it.resources.contains_key(pool)))
-                || labels.any(|label| held.iter().any(|it| it.labels.contains(label)) && is_limited(label))
-        };
-        let called = || self.called_levels(task.tenant, [task.id].into()).into_iter().flatten();
-        !held.is_empty() && called().filter_map(|id| self.replica.task(task.tenant, id)).any(needs_held)
+    /// The pools and limits that a task, its steps or its calls need, and that have too little left now.
+    pub(super) fn scarce_limits(&self, task: &Task) -> Vec<ConcurrencyLimit> {
+        let mut scarce = Vec::new();
+        let ids = self.called_levels(task.tenant, [task.id].into()).into_iter().flatten();
+        for Task { rules, .. } in ids.filter_map(|id| self.replica.task(task.tenant, id)) {
+            let pools = rules.claims.iter().flat_map(|claims| &claims.resources).chain(&rules.step_resources);
+            let pools = pools.map(|(name, share)| (ConcurrencyLimit::Pool(name.clone()), *share));
+            let labels = rules.claims.iter().flat_map(|claims| &claims.labels);
+            for (limit, share) in pools.chain(labels.map(|label| (ConcurrencyLimit::Label(label.clone()), 1)))
+            {
+                if self.replica.queue.limit(task.tenant, &limit).is_some_and(|state| !state.has(share.into()))
+                {
+                    scarce.push(limit);
+                }
+            }
+        }
+        scarce
     }
 }

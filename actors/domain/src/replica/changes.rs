@@ -58,6 +58,7 @@ impl Replica {
         if self.has_start_rules() {
             lineage.pause.clone_from(&task.activity.pause);
             lineage.is_held = self.is_held(task);
+            lineage.call_author = self.call_authors.get(&(task.tenant, task.id)).cloned();
             lineage.overrides = Some(BTreeMap::clone(&task.activity.overrides));
         }
 
@@ -75,6 +76,7 @@ impl Replica {
         let ChangeEvent::Restored(id, lineage) = event else { return };
         let tenant = record.header.tenant;
         self.fence_catch_ups(*id, record);
+        self.call_authors.extend(lineage.call_author.clone().map(|author| ((tenant, *id), author)));
 
         let Some(task) = self.index.get(tenant, *id).and_then(|slot| self.tasks.get_mut(slot)) else {
             return;

@@ -103,8 +103,9 @@ impl Replica {
         let back = |at: Timestamp| if at > to { at.minus(by) } else { at };
         for open in self.executions.values_mut() {
             let open = Arc::make_mut(open);
+            let is_returned = open.options().is_returned;
             match &mut open.stage {
-                Stage::Retrying { until } if open.queued_at > to => *until = until.minus(by),
+                Stage::Retrying { until } if open.queued_at > to || is_returned => *until = until.minus(by),
                 Stage::Running(grant) => grant.since = back(grant.since),
                 Stage::Held | Stage::Queued | Stage::Retrying { .. } | Stage::RunningSteps { .. } => {}
             }
@@ -115,6 +116,7 @@ impl Replica {
         self.gone.values_mut().for_each(|at| *at = back(*at));
         self.bulks.values_mut().for_each(|bulk| bulk.staged_at = back(bulk.staged_at));
         self.queue.set_back(to, by);
+        self.holds.set_back(to);
         self.notifications.rewind(&back);
         self.agents.rewind(&back);
         self.restores.rewind(&back);

@@ -16,8 +16,9 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::deadline::{Deadline, DeadlineCheck, DeadlineEvent, DeadlineRule, Progress, Watch};
 use crate::event::{Event, SkipReason};
+use crate::execution::binding::Binding;
 use crate::execution::state::{Occurrence, Status};
-use crate::extension::SkipReasonExtension;
+use crate::extension::{BindingExtension, SkipReasonExtension};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
 use crate::monitor::MonitorEvent;
@@ -165,7 +166,11 @@ impl Deadlines {
             Deadline::TimeOfDay(_) => None,
         };
         let is_from_schedule = matches!(occurrence, Occurrence::Scheduled(_) | Occurrence::Moved(_));
-        let watch = Watch { scheduled_at, is_from_schedule, due, progress, usual: watched.usual };
+        // A time of day is planned from the watch, and must follow a job's delay.
+        let counted_from =
+            if due.is_none() && matches!(occurrence, Occurrence::Manual(_)) { start } else { scheduled_at };
+        let watch =
+            Watch { scheduled_at: counted_from, is_from_schedule, due, progress, usual: watched.usual };
         if watched.watches.len() >= WATCHES_PER_TASK_MAX {
             // The newest failure matters least: a success that satisfies it satisfies the older ones too.
             let ended = watched.watches.iter().filter(|(_, watch)| !watch.progress.is_open());
@@ -256,8 +261,10 @@ impl Replica {
             Event::TaskScheduled { occurrence: Occurrence::Backfill { .. }, .. } => {}
             Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. }
                 if self.chains.is_backfill_step(*occurrence) => {}
-            Event::TaskScheduled { occurrence, scheduled_at, .. } => {
-                let start = triggered_at(record, *occurrence, *scheduled_at);
+            Event::TaskScheduled { binding: Some(binding), .. } if self.is_called_by_backfill(binding) => {}
+            Event::TaskScheduled { occurrence, scheduled_at, binding, .. } => {
+                let delay = BindingExtension::of(binding.as_deref()).delay.unwrap_or(Span::ZERO);
+                let start = triggered_at(record, *occurrence, *scheduled_at).plus(delay);
                 self.deadlines.begin_from(start, key, *occurrence, *scheduled_at, Progress::Queued);
             }
             Event::TaskSkipped { occurrence, scheduled_at, reason, .. } => {
@@ -296,6 +303,15 @@ impl Replica {
         }
     }
 
+    /// Whether a call has the past scheduled time of a backfill.
+    fn is_called_by_backfill(&self, binding: &Binding) -> bool {
+        self.has_start_rules()
+            && self.callers_from(binding.caller.as_deref()).any(|run| {
+                matches!(run.occurrence, Occurrence::Backfill { .. })
+                    || self.chains.is_backfill_step(run.occurrence)
+            })
+    }
+
     /// Whether an occurrence that is settled now was due during a pause.
     fn was_paused(&self, (tenant, task): TaskKey, instant: Timestamp) -> bool {
         self.task(tenant, task)
@@ -303,10 +319,14 @@ impl Replica {
     }
 }
 
-/// When an occurrence became due. A step of a chain has its run's scheduled time, but cannot start before its
-/// predecessors end.
+/// When an occurrence became due. A step of a chain and a call have their run's scheduled time, but cannot start
+/// before their predecessors end.
 fn triggered_at(record: &Record, occurrence: Occurrence, scheduled_at: Timestamp) -> Timestamp {
-    if matches!(occurrence, Occurrence::After { .. }) { record.header.at } else { scheduled_at }
+    if matches!(occurrence, Occurrence::After { .. } | Occurrence::Called { .. }) {
+        record.header.at
+    } else {
+        scheduled_at
+    }
 }
 
 /// Whether nobody expects a skipped occurrence to succeed.

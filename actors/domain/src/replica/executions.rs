@@ -13,7 +13,8 @@ use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{RESULTS_PER_COMMAND_MAX, WAITS_PER_COMMAND_MAX};
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::task::decide as task_rules;
+use crate::start::Way;
+use crate::task::rules::Requirement;
 use crate::workflow::WorkflowRejection;
 
 impl Replica {
@@ -24,8 +25,14 @@ impl Replica {
         self.turns += u64::from(back_of_queue);
         let turns = self.turns;
         let is_loss = self.supports(Capability::CountedLosses) && cause.lost_token().is_some();
+        let is_unstarted = self.has_start_rules() && matches!(cause, RequeueCause::NotStarted { .. });
         self.move_to(&record.event, execution, Stage::Queued, |open| {
-            open.queued_at = record.header.at;
+            // A job that workers hand back has waited all along, so its `queue_timeout` keeps running.
+            if open.options().is_returned {
+                open.change_options(|options| options.is_returned = false);
+            } else if !is_unstarted || !matches!(open.rules.requirement, Requirement::Queue(_)) {
+                open.queued_at = record.header.at;
+            }
             open.losses += u32::from(is_loss);
             if back_of_queue {
                 open.turn = turns;
@@ -47,9 +54,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn reopen(&mut self, reopening: &Reopening) -> Result<Accepted, Rejection> {
-        self.own_task(reopening.task)?;
-        self.require_enabled_owner(reopening.task)?;
-        self.check_open_quota(self.tenant)?;
+        self.check_start(self.own_task(reopening.task)?, Way::Retry, 1)?;
         let id = reopening.execution;
         if let Some(open) = self.replica.executions.get(&id) {
             return Err(Rejection::WrongStatus { status: open.status() });
@@ -86,19 +91,23 @@ impl ApplyContext<'_> {
             status: reopening.status,
             retry_items: reopening.retry_items.clone(),
             cause: reopening.cause.clone(),
-            binding: reopening.binding.clone(),
+            binding: self.reopened_binding(task, reopening),
         };
         if let Ok(Some(resumed)) = self.resumed_workflow(reopening) {
             self.record(self.tenant, Event::Workflow(resumed, Since));
         }
         self.record(self.tenant, event);
+        self.admit_reopened(reopening.execution);
     }
 
     pub(super) fn waits_over(&mut self, waits: &[(ExecutionId, Wait)]) -> Result<Accepted, Rejection> {
         check_limit("waits in one command", waits.len(), WAITS_PER_COMMAND_MAX)?;
         for (execution, wait) in waits {
             let Some(open) = self.replica.executions.get(execution).cloned() else { continue };
-            if let Some(event) = execution_rules::timer_expired(&open, *wait, self.at) {
+            let Some(event) = execution_rules::timer_expired(&open, *wait, self.at) else { continue };
+            if open.is_delayed() {
+                self.end_delay(&open);
+            } else if matches!(wait, Wait::Retry { .. }) || !self.replica.are_timeouts_suspended(&open) {
                 self.record(open.tenant, self.as_missed_ping(open.tenant, event));
                 self.continue_after(&open);
             }
@@ -157,6 +166,9 @@ impl ApplyContext<'_> {
     /// next instant of its backfill.
     pub(super) fn continue_after(&mut self, ended: &Execution) {
         if self.replica.executions.contains_key(&ended.id) {
+            if self.replica.queue.is_parked(ended) {
+                self.overtake_parked((ended.tenant, ended.task));
+            }
             return;
         }
         self.as_scheduler(|step| {
@@ -168,15 +180,13 @@ impl ApplyContext<'_> {
         if self.replica.tasks.get(ended.slot).is_some_and(|task| task.id == ended.task) {
             self.pause_if_failing(ended.slot);
         }
+        if self.replica.has_start_rules() {
+            self.release_after(ended);
+        }
         if let Occurrence::Backfill { backfill, .. } = ended.occurrence {
             self.continue_backfill(backfill);
-            return;
-        }
-        let current = self.replica.tasks.get(ended.slot).filter(|current| current.id == ended.task);
-        let released =
-            current.and_then(|current| task_rules::release(current, &self.replica.executions, ended.id));
-        if let Some(event) = released {
-            self.record(ended.tenant, event);
+        } else if !self.replica.has_start_rules() {
+            self.legacy_release_after(ended);
         }
     }
 }

@@ -83,7 +83,7 @@ impl ApplyContext<'_> {
                 break;
             }
             let Some(execution) = self.replica.queue.next_of(self.tenant, queue) else { break };
-            if self.cancel_if_disallowed(execution) {
+            if self.dequeue_if_disallowed(execution) {
                 continue;
             }
             let Some(open) = self.replica.executions.get(&execution) else { break };

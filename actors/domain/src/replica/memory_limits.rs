@@ -16,12 +16,14 @@ use crate::capability::Capability;
 use crate::codec::{self, Since};
 use crate::command::{Request, TaskChange};
 use crate::event::Event;
+use crate::extension::RequestExtension;
 use crate::extension::{EventExtension, RejectionExtension};
 use crate::hook::HookRequest;
 use crate::identifier::{NodeId, TaskId, TenantId};
 use crate::memory::{MemoryEvent, MemoryLimits, MemoryPressure, MemoryRequest, MemorySettings};
 use crate::planted::Defect;
 use crate::response::{Accepted, Rejection};
+use crate::start::StartRequest;
 use crate::task::sealed::Sealed;
 use crate::timer::TimerRequest;
 use crate::timestamp::{Span, Timestamp};
@@ -184,6 +186,13 @@ impl Replica {
             | Request::Backfill { .. }
             | Request::PublishEvent { .. }
             | Request::Hook(HookRequest::Deliver { .. }, _) => true,
+            Request::Extension(RequestExtension::Start(request, _)) => matches!(
+                **request,
+                StartRequest::Run { .. }
+                    | StartRequest::Retry(..)
+                    | StartRequest::RetryRun(..)
+                    | StartRequest::CatchUp { .. }
+            ),
             Request::UpdateTask { task, definition, .. } => enlarges(task, definition),
             Request::ChangeTasks(changes) => changes.items.iter().any(|(_, change)| match change {
                 TaskChange::Create(_) | TaskChange::Restore(..) => true,

@@ -18,6 +18,7 @@
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
 //! | `window`, `responses` | cached responses for repeated commands |
 //! | `accounts`, `memory_limits`, `quotas` | what each tenant holds, and the limits on it |
+//! | `starts/` | whether an execution opens, waits, is skipped or is refused, for every way to start it |
 //! | `changing` | atomic changes of several tasks |
 //! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
 //! | `calendars`, `backfills`, `backlog`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
@@ -74,6 +75,8 @@ pub mod slots;
 pub mod snapshot;
 mod snapshot_executions;
 mod snapshot_parts;
+mod stages;
+mod starts;
 mod tasks;
 mod tenants;
 mod test_histories;
@@ -89,7 +92,7 @@ use std::sync::Arc;
 
 pub use self::wait_notes::{WAIT_NOTES_PER_COMMAND_MAX, WAIT_NOTES_SINCE};
 use alerts::Alerts;
-use backfills::Backfill;
+use backfills::{Backfill, CatchUps};
 use bloom_index::{BloomIndex, BloomQuery};
 use budget::Budget;
 use bulk::Bulk;
@@ -160,6 +163,7 @@ pub struct Replica {
     window: Window,
     bulks: BTreeMap<CommandId, Bulk>,
     backfills: BTreeMap<CommandId, Backfill>,
+    catch_ups: CatchUps,
     /// Which tasks listen to which events.
     listeners: Listeners,
     publications: Publications,
@@ -178,6 +182,8 @@ pub struct Replica {
     hooks: hooks::Hooks,
     timers: timers::Timers,
     backlogs: backlog::Backlogs,
+    holds: starts::Holds,
+    call_authors: calls::CallAuthors,
     agents: agents::Agents,
     restores: fencing::Restores,
     alerts: Alerts,
@@ -230,6 +236,7 @@ impl Default for Replica {
             window: Window::default(),
             bulks: BTreeMap::new(),
             backfills: BTreeMap::new(),
+            catch_ups: CatchUps::default(),
             listeners: Listeners::default(),
             publications: Publications::default(),
             calendars: Calendars::default(),
@@ -245,6 +252,8 @@ impl Default for Replica {
             hooks: hooks::Hooks::default(),
             timers: timers::Timers::default(),
             backlogs: backlog::Backlogs::default(),
+            holds: starts::Holds::default(),
+            call_authors: calls::CallAuthors::new(),
             agents: agents::Agents::default(),
             restores: fencing::Restores::default(),
             alerts: Alerts::default(),
@@ -447,6 +456,7 @@ impl Replica {
     pub fn left_over(&self) -> bool {
         self.bulks.values().any(Bulk::committed)
             || self.chains.left_over()
+            || self.holds.has_reviews()
             || self.ready_backfills().next().is_some()
             || self.has_due_runs()
             || self.queue.next_workflow().is_some()

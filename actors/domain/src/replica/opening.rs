@@ -8,6 +8,7 @@ use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::extension::BindingExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Record;
 use crate::task::decide::OpenExecutions;
@@ -80,6 +81,7 @@ impl Replica {
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
         let actor = requester.or_else(|| Some(actor.clone()));
         let actor = actor.filter(|actor| self.supports(Capability::Requesters) && !actor.is_empty());
+        let priority = BindingExtension::of(binding.as_deref()).priority.unwrap_or(rules.priority);
         let mut execution = Execution {
             id,
             task,
@@ -92,7 +94,7 @@ impl Replica {
             queued_at: header.at,
             log_index: header.log_index,
             correlation_id: header.correlation_id.clone(),
-            priority: whole.as_ref().map_or(rules.priority, |whole| whole.priority),
+            priority: whole.as_ref().map_or(priority, |whole| whole.priority),
             rules,
             definition,
             turn: self.turns,
@@ -129,6 +131,7 @@ impl Replica {
         self.quotas.opened(&execution);
         self.accounts.opened(&execution);
         self.executions.insert(id, Arc::new(execution));
+        self.update_parking(id);
     }
 
     fn source_of_step(

@@ -4,6 +4,7 @@
 //! cancelled when its next attempt would start, so an API key that is replaced in time loses no work.
 //! Attempts that are running are left to finish.
 
+use super::Replica;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -17,15 +18,18 @@ impl ApplyContext<'_> {
     /// Refuses a manual run, retry or backfill of a task whose owner is disabled.
     pub(super) fn require_enabled_owner(&self, task: TaskId) -> Result<(), Rejection> {
         match self.replica.task(self.tenant, task) {
-            Some(task) if self.has_disabled_owner(task) => {
+            Some(task) if self.replica.has_disabled_owner(task) => {
                 Err(Rejection::OwnerDisabled { owner: task.owner.clone(), since: Since })
             }
             _ => Ok(()),
         }
     }
 
-    /// Cancels a queued execution whose task is deleted or has a disabled owner. Returns whether it did.
-    pub(super) fn cancel_if_disallowed(&mut self, id: ExecutionId) -> bool {
+    /// Cancels a queued execution whose task is deleted or has a disabled owner, or parks one that is held. Returns whether it did.
+    pub(super) fn dequeue_if_disallowed(&mut self, id: ExecutionId) -> bool {
+        if self.park_if_held(id) {
+            return true;
+        }
         // Called for every grant, and most clusters have no disabled user.
         if !self.replica.security.has_disabled_users() && !self.replica.backlogs.has_orphans() {
             return false;
@@ -33,7 +37,9 @@ impl ApplyContext<'_> {
         let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
         let task = self.replica.tasks.get(open.slot).filter(|task| task.id == open.task);
         let cause = match task {
-            Some(task) if self.has_disabled_owner(task) => CancelCause::OwnerDisabled { since: Since },
+            Some(task) if self.replica.has_disabled_owner(task) => {
+                CancelCause::OwnerDisabled { since: Since }
+            }
             None if open.is_backlog() => CancelCause::TaskDeleted,
             Some(_) | None => return false,
         };
@@ -44,9 +50,10 @@ impl ApplyContext<'_> {
         self.continue_after(&open);
         true
     }
+}
 
-    fn has_disabled_owner(&self, task: &Task) -> bool {
-        self.replica.supports(Capability::OwnerEnforcement)
-            && self.replica.security.is_disabled(task.tenant, &task.owner)
+impl Replica {
+    pub(super) fn has_disabled_owner(&self, task: &Task) -> bool {
+        self.supports(Capability::OwnerEnforcement) && self.security.is_disabled(task.tenant, &task.owner)
     }
 }

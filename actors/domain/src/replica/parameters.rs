@@ -73,6 +73,9 @@ impl Replica {
             }
             requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
             requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
+        } else if let Some(keyed) = binding.as_ref().filter(|binding| binding.extension.key.is_some()) {
+            // A retried job keeps the requesters who joined it.
+            requesters.clone_from(&keyed.requesters);
         }
         let title = title.map(|title| {
             // A title has few references, each of which may be to all values.
@@ -82,7 +85,9 @@ impl Replica {
         });
         let caller = binding.as_ref().and_then(|binding| binding.caller.clone());
         let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
+        let extension = binding.as_ref().map(|binding| binding.extension.clone()).unwrap_or_default();
         *binding = Some(Arc::new(Binding {
+            extension,
             parameters: Some(values),
             requesters,
             timer,

@@ -38,8 +38,11 @@ impl ApplyContext<'_> {
         let version = current.version;
         match current.phase() {
             Phase::Active => {}
-            Phase::Finished => return Err(Rejection::WrongPhase { phase: "finished".into() }),
-            Phase::Paused => self.record(self.tenant, Event::TaskResumed { slot, task }),
+            // The work that it holds may be its last.
+            Phase::Finished if !self.replica.is_held(current) => {
+                return Err(Rejection::WrongPhase { phase: "finished".into() });
+            }
+            Phase::Paused | Phase::Finished => self.record(self.tenant, Event::TaskResumed { slot, task }),
         }
         Ok(Accepted::Task { task, version })
     }
@@ -50,7 +53,7 @@ impl ApplyContext<'_> {
         for (slot, until) in items {
             let Some(task) = self.replica.tasks.get(*slot) else { continue };
             let is_over = task.activity.pause.until == Some(*until) && *until <= self.at;
-            if is_over && task.phase() == Phase::Paused {
+            if is_over && (task.phase() == Phase::Paused || self.replica.is_held(task)) {
                 let event = Event::TaskResumed { slot: *slot, task: task.id };
                 self.record(task.tenant, event);
             }

@@ -21,6 +21,7 @@ use crate::event::{Distribution, Event};
 use crate::execution::state::Occurrence;
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::json::Json;
+use crate::limits::JOBS_PER_TASK_MAX;
 use crate::limits::{
     EVENT_EXECUTIONS_LISTED_MAX, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX,
     LISTENERS_PER_COMMAND_MAX,
@@ -28,7 +29,6 @@ use crate::limits::{
 use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
-use crate::task::decide as task_rules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
@@ -245,11 +245,10 @@ impl ApplyContext<'_> {
         check_limit("bytes of an event's name", name.len(), EVENT_NAME_BYTES_MAX)?;
         check_limit("bytes of an event's payload", text.len(), bytes_max)?;
         let kept = self.replica.publications.counts.get(&self.tenant).copied().unwrap_or_default();
-        check_limit(
-            "events that are being handed out or whose executions are open",
-            kept + 1,
-            EVENTS_KEPT_MAX,
-        )?;
+        // With the lower limit, the backlog of one held task would refuse the events of all others.
+        let kept_max =
+            if self.replica.enforces_memory_limits() { JOBS_PER_TASK_MAX } else { EVENTS_KEPT_MAX };
+        check_limit("events that are being handed out or whose executions are open", kept + 1, kept_max)?;
         let client = self.client.filter(|_| Json::parse(text).is_some());
         let Some(event) = client.map(|client| client.command) else {
             return Err(Rejection::Unreadable {
@@ -318,21 +317,12 @@ impl ApplyContext<'_> {
             let filter =
                 task.rules.listens.as_ref().map_or(0, |listens| listens.cost(publication.payload.size()));
             self.charge(JSON_BYTE_COST * filter);
-            let decided = task_rules::match_event(
-                &self.with_host_overlap(task),
-                &self.replica.executions,
-                event,
-                at,
-                &payload,
-            );
-            let decided = self.skip_if_blocked(task, decided, task.next);
+            let decided = self.decide_event(task, event, at, &payload);
             dispatched.met += u32::from(!decided.is_empty());
-            for decision in decided {
-                if let Event::TaskScheduled { execution, .. } = &decision {
-                    dispatched.opened.push(*execution);
-                }
-                self.record(tenant, decision);
+            if let Some(Event::TaskScheduled { execution, .. }) = decided.last() {
+                dispatched.opened.push(*execution);
             }
+            self.record_decision(tenant, decided);
         }
         let (checked, rest) = listening.split_at(dispatched.checked);
         let up_to = checked.last().map(|(task, _)| *task).filter(|_| !rest.is_empty());

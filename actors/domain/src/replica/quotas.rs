@@ -9,21 +9,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Replica;
+use super::accounts::Tally;
 use super::apply::ApplyContext;
 use super::slots::Slots;
 use crate::codec::Since;
-use crate::event::{Event, PlacementEvent, SkipReason};
-use crate::execution::state::{Execution, Occurrence};
-use crate::extension::SkipReasonExtension;
+use crate::event::{Event, PlacementEvent};
+use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::planted::{self, Bug};
 use crate::quota::{Quota, QuotaRequest};
 use crate::response::{Accepted, Rejection};
-use crate::task::decide as task_rules;
-use crate::task::rules::Timing;
-use crate::task::state::Task;
-use crate::timestamp::Timestamp;
 
 /// The quotas, and the usage derived from tasks and executions.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +31,8 @@ pub(super) struct Quotas {
     step_bytes: BTreeMap<TenantId, usize>,
     /// Bytes of large parameter values in other open executions.
     value_bytes: BTreeMap<TenantId, usize>,
+    /// Bytes of the called executions.
+    call_bytes: Tally,
 }
 
 /// A tenant's usage.
@@ -44,6 +42,10 @@ pub struct QuotaUsage {
     pub tasks: u64,
     /// Executions that have not ended.
     pub open_executions: u64,
+}
+
+fn bytes_of_call(open: &Execution) -> usize {
+    SMALL_VALUE_BYTES_MAX + open.parameters().map_or(0, str::len)
 }
 
 impl Quotas {
@@ -60,6 +62,9 @@ impl Quotas {
     }
 
     pub(super) fn opened(&mut self, open: &Execution) {
+        if open.caller().is_some() {
+            self.call_bytes.add(open.tenant, bytes_of_call(open));
+        }
         self.change(open.tenant, |used| used.open_executions += 1);
         if let Some((held, bytes)) = self.held_by(open) {
             *held.entry(open.tenant).or_default() += bytes;
@@ -67,6 +72,9 @@ impl Quotas {
     }
 
     pub(super) fn closed(&mut self, open: &Execution) {
+        if open.caller().is_some() {
+            self.call_bytes.remove(open.tenant, bytes_of_call(open));
+        }
         self.change(open.tenant, |used| used.open_executions = used.open_executions.saturating_sub(1));
         if let Some((held, bytes)) = self.held_by(open) {
             let left = held.remove(&open.tenant).unwrap_or(0).saturating_sub(bytes);
@@ -112,6 +120,17 @@ impl Replica {
         most.is_some_and(|most| self.used(tenant).open_executions >= u64::from(most))
     }
 
+    /// Rejects executions beyond a tenant's quota of open ones.
+    pub(super) fn check_open_quota(&self, tenant: TenantId, added: usize) -> Result<(), Rejection> {
+        if self.holds_too_many_values(tenant) {
+            let what = "bytes of parameter values in open executions".into();
+            return Err(Rejection::TooMany { what, limit: OPEN_VALUES_BYTES_MAX as u64 });
+        }
+        let most = self.quota(tenant).open_executions;
+        let used = self.used(tenant);
+        within_quota("open executions", most, used.open_executions, added as u64)
+    }
+
     /// The fixed limit of a cluster that does not enforce its memory limits.
     pub(in crate::replica) fn holds_too_many_values(&self, tenant: TenantId) -> bool {
         self.is_metered()
@@ -119,12 +138,15 @@ impl Replica {
             && self.quotas.value_bytes.get(&tenant) >= Some(&OPEN_VALUES_BYTES_MAX)
     }
 
-    /// Whether a tenant's runs may open further steps. Otherwise each may have only one.
+    /// Whether a tenant's runs may open further steps. Otherwise each top-level run may have one, with its calls.
     #[must_use]
     pub fn has_capacity_for_steps(&self, tenant: TenantId) -> bool {
-        let is_full = self.is_at_quota(tenant)
-            || self.is_overdrawn(tenant)
-            || self.quotas.step_bytes.get(&tenant) >= Some(&OPEN_STEPS_BYTES_MAX);
+        let mut bytes = self.quotas.step_bytes.get(&tenant).map_or(0, |bytes| *bytes as u64);
+        if self.has_start_rules() {
+            bytes += self.quotas.call_bytes.of(Some(tenant)) + self.workflows.held.of(Some(tenant));
+        }
+        let is_full =
+            self.is_at_quota(tenant) || self.is_overdrawn(tenant) || bytes >= OPEN_STEPS_BYTES_MAX as u64;
         !is_full || !self.is_metered() || planted::has(Bug::StepsBeyondQuota)
     }
 
@@ -155,57 +177,6 @@ impl ApplyContext<'_> {
         let most = self.replica.quota(tenant).tasks;
         let used = self.replica.used(tenant).tasks;
         within_quota("tasks", most, used, more as u64)
-    }
-
-    /// Rejects a requested execution if the tenant is at its quota of open executions.
-    pub(super) fn check_open_quota(&self, tenant: TenantId) -> Result<(), Rejection> {
-        self.check_open_quota_for(tenant, 1)
-    }
-
-    pub(super) fn check_open_quota_for(&self, tenant: TenantId, added: usize) -> Result<(), Rejection> {
-        if self.replica.holds_too_many_values(tenant) {
-            let what = "bytes of parameter values in open executions".into();
-            return Err(Rejection::TooMany { what, limit: OPEN_VALUES_BYTES_MAX as u64 });
-        }
-        let most = self.replica.quota(tenant).open_executions;
-        let used = self.replica.used(tenant);
-        within_quota("open executions", most, used.open_executions, added as u64)
-    }
-
-    /// Turns a task's occurrences into skips if its owner is disabled or its tenant is at its quota of open
-    /// executions or its memory limit. `next` is the instant after a skipped occurrence.
-    pub(super) fn skip_if_blocked(
-        &self,
-        task: &Task,
-        events: Vec<Event>,
-        next: Option<Timestamp>,
-    ) -> Vec<Event> {
-        if self.replica.security.is_disabled(task.tenant, &task.owner) {
-            return task_rules::skip_run(events, next, SkipReason::OwnerDisabled { since: Since });
-        }
-        if self.check_open_quota(task.tenant).is_err() {
-            return task_rules::skip_run(events, next, SkipReason::QuotaReached { since: Since });
-        }
-        // A one-off task and the steps of a chain are work that was accepted, and so are the listeners of an event, within bounds.
-        let is_full = |event: &Event| match event {
-            _ if matches!(task.rules.timing, Timing::Once { .. }) => false,
-            Event::TaskScheduled {
-                occurrence: Occurrence::After { .. } | Occurrence::Joined { .. }, ..
-            } => false,
-            Event::TaskScheduled { occurrence: Occurrence::Event(_), .. } => {
-                self.replica.is_overdrawn(task.tenant)
-            }
-            Event::TaskScheduled { .. } => self.replica.full_account(Some(task.tenant)).is_some(),
-            _ => false,
-        };
-        if self.replica.enforces_memory_limits() && events.iter().any(is_full) {
-            return task_rules::skip_run(
-                events,
-                next,
-                SkipReason::Extension(SkipReasonExtension::MemoryFull(Since)),
-            );
-        }
-        events
     }
 
     /// Starts a new minute for throttled tenants that have waiting executions, and renews the rates that are due.

@@ -14,12 +14,13 @@ use serde::{Deserialize, Serialize};
 use super::accounts::Accounts;
 use super::agents::Agents;
 use super::alerts::Alerts;
-use super::backfills::Backfill;
+use super::backfills::{Backfill, CatchUps};
 use super::backlog::Backlogs;
 use super::bloom_index::BloomIndex;
 use super::budget::Budget;
 use super::bulk::Bulk;
 use super::calendars::{Calendars, CalendarsSnapshot};
+use super::calls::CallAuthors;
 use super::chains::{self, Chains, WorkflowRun, Workflows};
 use super::corrections::Corrections;
 use super::deadlines::{Deadlines, DeadlinesSnapshot};
@@ -40,6 +41,7 @@ use super::shards::Shards;
 use super::slots::{CHUNK, Chunk, Slots};
 use super::snapshot_executions::{read_executions, write_executions};
 use super::snapshot_parts::{PART_BYTES, PartWriter, read_part, read_part_if};
+use super::starts::Holds;
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
 use super::window::Window;
@@ -72,6 +74,7 @@ pub struct Snapshot {
     window: Window,
     bulks: BTreeMap<CommandId, Bulk>,
     backfills: BTreeMap<CommandId, Backfill>,
+    catch_ups: CatchUps,
     publications: Vec<(CommandId, Arc<Publication>)>,
     calendars: Calendars,
     chains: chains::ChainsSnapshot,
@@ -96,6 +99,8 @@ pub struct Snapshot {
     deadlines: DeadlinesSnapshot,
     shards: Shards,
     memory: MemoryState,
+    holds: Holds,
+    call_authors: CallAuthors,
     turns: u64,
     revisions: u64,
 }
@@ -158,6 +163,12 @@ struct Header {
     restores: Restores,
     #[serde(with = "Since::<24>")]
     memory: MemoryState,
+    #[serde(with = "Since::<24>")]
+    holds: Holds,
+    #[serde(with = "Since::<24>")]
+    call_authors: CallAuthors,
+    #[serde(with = "Since::<24>")]
+    catch_ups: CatchUps,
 }
 
 /// Why a snapshot cannot be restored.
@@ -213,6 +224,9 @@ impl Replica {
             deadlines: self.deadlines.to_snapshot(),
             shards: self.shards.clone(),
             memory: self.memory.clone(),
+            holds: self.holds.clone(),
+            catch_ups: self.catch_ups.clone(),
+            call_authors: self.call_authors.clone(),
             deletions: self.deletions.clone(),
             turns: self.turns,
             revisions: self.revisions,
@@ -268,10 +282,6 @@ impl Replica {
         let workers: Workers = workers.into_iter().collect();
         let mut queue = Queue::restore(queue, &workers, executions.values().map(|open| &**open));
         queue.adopt_format(header.format);
-        let mut backlogs = Backlogs::default();
-        for open in executions.values() {
-            backlogs.opened(open, tasks.get(open.slot).is_some_and(|task| task.id == open.task));
-        }
         Ok(Self {
             logged: header.logged,
             tenant_numbers: numbered.collect(),
@@ -293,7 +303,7 @@ impl Replica {
             legal_holds: header.legal_holds,
             hooks,
             timers,
-            backlogs,
+            backlogs: Backlogs::of_all(&executions, &tasks),
             alerts,
             agents: header.agents,
             restores: header.restores,
@@ -304,6 +314,9 @@ impl Replica {
             deletions: header.deletions,
             accounts: Accounts::default(),
             memory: header.memory,
+            holds: header.holds,
+            catch_ups: header.catch_ups,
+            call_authors: header.call_authors,
             deadlines: Deadlines::restore(header.deadlines),
             shards: if header.has_shards { Shards::restore(reader)? } else { Shards::default() },
             tasks,
@@ -385,11 +398,7 @@ impl Snapshot {
             trackers: self.notifications.trackers.len() as u64,
             workflows: self.workflows.len() as u64,
             hooks: self.hooks.all.len() as u64,
-            timers: self
-                .timers
-                .values()
-                .map(|pending| pending.count().div_ceil(TIMERS_PER_PART) as u64)
-                .sum(),
+            timers: self.timers.values().map(|it| it.count().div_ceil(TIMERS_PER_PART) as u64).sum(),
             agents: self.agents.clone(),
             restores: self.restores.clone(),
             has_alerts: self.alerts != Alerts::default(),
@@ -398,6 +407,9 @@ impl Snapshot {
             deadlines: self.deadlines.clone(),
             has_shards: !self.shards.is_empty(),
             memory: self.memory.clone(),
+            holds: self.holds.clone(),
+            catch_ups: self.catch_ups.clone(),
+            call_authors: self.call_authors.clone(),
             deletions: self.deletions.clone(),
         };
         writer.put(&header)?;

@@ -1,21 +1,16 @@
-//! Commands on tasks: create, update, start manually and fire.
+//! Commands on tasks: create, update, delete and fire.
 
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
-use crate::capability::Capability;
 use crate::command::{Change, Due, NewTask, Replanned};
 use crate::event::Event;
-use crate::execution::binding::Binding;
 use crate::execution::decide as execution_rules;
-use crate::execution::state::{CancelCause, Occurrence, Status};
-use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::limits::{
-    CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, REPLANS_PER_COMMAND_MAX,
-    TASKS_MAX,
-};
+use crate::execution::state::CancelCause;
+use crate::identifier::{TaskId, TenantId};
+use crate::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, REPLANS_PER_COMMAND_MAX, TASKS_MAX};
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::task::decide::OpenExecutions;
@@ -156,51 +151,8 @@ impl ApplyContext<'_> {
             next: next.filter(|next| *next > current.settled),
         };
         self.record(self.tenant, event);
-        self.as_scheduler(|step| step.release_by_change(task));
+        self.release_all((self.tenant, task));
         Ok(Accepted::Task { task, version })
-    }
-
-    fn release_by_change(&mut self, task: TaskId) {
-        let Ok(current) = self.own_task(task) else { return };
-        for event in task_rules::release_by_change(current, &self.replica.executions) {
-            self.record(self.tenant, event);
-        }
-    }
-
-    pub(super) fn run(&mut self, task: TaskId, parameters: Option<&Sealed>) -> Result<Accepted, Rejection> {
-        let current = self.own_task(task)?;
-        self.require_enabled_owner(task)?;
-        self.check_open_quota(self.tenant)?;
-        if !self.can_afford_start(current) {
-            // The proposer repeats it in a later entry.
-            return Err(Rejection::Overdue { due: self.at });
-        }
-        if self.replica.supports(Capability::Backlogs) {
-            if current.takes_jobs() {
-                return self.record_jobs(task, [parameters].into_iter());
-            }
-            check_limit(
-                "open executions of one task",
-                current.activity.open.len() + 1,
-                OPEN_EXECUTIONS_PER_TASK_MAX,
-            )?;
-        }
-        let is_metered = current.is_metered();
-        let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
-        let occurrence = Occurrence::Manual(command);
-        let execution = ExecutionId::of(task, occurrence, self.at);
-        let mut events =
-            task_rules::run(&self.with_host_overlap(current), &self.replica.executions, occurrence, self.at)?;
-        for event in &mut events {
-            if let Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } = event {
-                let given =
-                    |values: &Sealed| Binding { parameters: Some(values.clone()), ..Binding::default() };
-                *binding = parameters.map(given).map(Arc::new);
-            }
-        }
-        self.record_start(self.tenant, is_metered, events);
-        let status = self.replica.executions.get(&execution).map_or(Status::Skipped, |open| open.status());
-        Ok(Accepted::Execution { execution, status })
     }
 
     pub(super) fn fire(&mut self, items: &[Due]) -> Result<Accepted, Rejection> {
@@ -209,8 +161,8 @@ impl ApplyContext<'_> {
         for item in items {
             let decided = self.affordable_task(item.slot).map(|task| {
                 let revision = self.replica.revision(task);
-                let fire = |open: &OpenExecutions| {
-                    task_rules::fire(&self.with_host_overlap(task), revision, open, item, self.at)
+                let fire = |task: &Task, open: &OpenExecutions| {
+                    task_rules::fire(task, revision, open, item, self.at)
                 };
                 (task.tenant, self.decide_occurrence(task, item.next, fire))
             });
@@ -236,7 +188,7 @@ impl ApplyContext<'_> {
         let mut settled = Settled::default();
         for (slot, at) in items {
             let decided = self.affordable_task(*slot).map(|task| {
-                let fire = |open: &OpenExecutions| decide(&self.with_host_overlap(task), open, *at, self.at);
+                let fire = |task: &Task, open: &OpenExecutions| decide(task, open, *at, self.at);
                 (task.tenant, self.decide_occurrence(task, task.next, fire))
             });
             self.record_occurrence(*slot, decided, &mut settled);

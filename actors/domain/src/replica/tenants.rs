@@ -87,12 +87,12 @@ impl Replica {
             self.callers.remove((tenant, task), &gone.rules);
             self.forget_loan(&gone);
         }
-        for (_, backfill) in self.backfills.extract_if(.., |_, backfill| backfill.task == task) {
-            self.accounts.backfills.remove(backfill.tenant, backfill.bytes());
-        }
+        self.forget_backfills(tenant, task);
         self.chains.link(tenant, task, None);
         self.deadlines.forget((tenant, task));
         self.timers.forget((tenant, task));
+        self.holds.forget_task((tenant, task));
+        self.call_authors.remove(&(tenant, task));
         self.backlogs.task_deleted((tenant, task));
     }
 
@@ -104,6 +104,7 @@ impl Replica {
         self.detach_execution(id, None);
         self.reopened.remove(&id);
         if let Some(open) = self.executions.remove(&id) {
+            self.queue.forget_parked(&open);
             self.timers.closed(&open);
             self.backlogs.closed(&open);
             self.quotas.closed(&open);
@@ -126,6 +127,7 @@ impl Replica {
         self.memory.high.remove(&tenant);
         self.publications.forget(tenant);
         self.calendars.forget(tenant);
+        self.holds.forget(tenant);
         self.chains.forget(tenant);
         self.workflows.forget_tenant(tenant);
         self.security.forget(tenant);

@@ -1,4 +1,4 @@
-//! Decisions about a task: fire, skip, miss, or start manually.
+//! Decisions about a task: fire, skip, miss, or start manually. From format 24, `replica/starts` applies the overlap policy.
 //!
 //! An already settled occurrence yields no events rather than a rejection: after a failover the new leader
 //! proposes it again, and a duplicate must change nothing.
@@ -15,7 +15,6 @@ use crate::agent::{AgentEvent, AgentRejection};
 use crate::codec::Since;
 use crate::command::{Change, Due, NewTask, Replanned, SetBack, SkippedRange, SkippedRangeCause};
 use crate::event::{CorrectionEvent, Event, PauseCause, ReleaseCause, SkipReason};
-use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
@@ -282,30 +281,6 @@ pub fn run(
     Ok(start(task, open, occurrence, now, following))
 }
 
-/// Decides the execution that a step calls. It is never skipped. Where the policy forbids an overlap, it waits if it may.
-pub(crate) fn call(
-    task: &Task,
-    open: &OpenExecutions,
-    step: ExecutionId,
-    may_wait: bool,
-    binding: Binding,
-    now: Timestamp,
-) -> Event {
-    let occurrence = Occurrence::Called { step, since: Since };
-    Event::TaskScheduled {
-        slot: task.slot,
-        task: task.id,
-        execution: ExecutionId::of(task.id, occurrence, now),
-        occurrence,
-        scheduled_at: now,
-        task_version: task.version,
-        next: task.next,
-        held: may_wait && task.rules.overlap != Overlap::Allow && overlapping(task, open).next().is_some(),
-        binding: Some(Arc::new(binding)),
-        number: 0,
-    }
-}
-
 /// Decides a step of a chain: it is skipped if its condition cannot be met or its task is paused, else it
 /// begins under the overlap policy.
 #[must_use]
@@ -432,14 +407,12 @@ fn start(
     }
 }
 
-/// The open executions of a task that the overlap policy counts: a backfill has its own concurrency, and is
-/// none of them.
-fn overlapping<'a>(task: &Task, open: &'a OpenExecutions) -> impl Iterator<Item = &'a Arc<Execution>> {
-    task.activity
-        .open
-        .iter()
-        .filter_map(|id| open.get(id))
-        .filter(|other| !matches!(other.occurrence, Occurrence::Backfill { .. }))
+/// The open executions of a task that the overlap policy counts.
+pub(crate) fn overlapping<'a>(
+    task: &Task,
+    open: &'a OpenExecutions,
+) -> impl Iterator<Item = &'a Arc<Execution>> {
+    task.activity.open.iter().filter_map(|id| open.get(id)).filter(|other| other.takes_turns())
 }
 
 fn skipped(

@@ -6,6 +6,7 @@ use escapement_domain::command::Request;
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::replica::backfills::Backfill;
 use escapement_domain::response::Accepted;
+use escapement_domain::start::Way;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
@@ -50,10 +51,8 @@ impl<'a> ScheduleService<'a> {
         range: BackfillRange,
     ) -> Result<BackfillView, ServiceError> {
         let BackfillRange { from, to, concurrency } = range;
-        let committed = self
-            .task_service()
-            .operate(caller, task, Intent::Backfill { task, from, to, concurrency })
-            .await?;
+        caller.may_start(Way::Backfill, &self.task_service().require_task(caller, task).await?)?;
+        let committed = self.execute(caller, Intent::Backfill { task, from, to, concurrency }).await?;
         let Accepted::Backfill { backfill: id, total } = committed.accepted else {
             return Err(ServiceError::internal("unexpected response to a backfill command"));
         };

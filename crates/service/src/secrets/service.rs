@@ -184,6 +184,7 @@ impl<'a> SecretService<'a> {
     pub fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
         let mut found = warnings(definition, caller.tenant(), &self.process_rules.get());
         found.extend(plaintext_warnings(&definition.action));
+        found.extend(self.task_service().calendar_warnings(caller, definition));
         found.extend(self.task_service().call_warnings(caller, definition));
         found.extend(self.task_service().requester_warning(caller, definition));
         found.extend(self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica)));

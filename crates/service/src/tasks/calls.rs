@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_documents::tasks::TaskNames;
+use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Approval, Call, Step};
@@ -31,7 +32,10 @@ impl TaskService<'_> {
             let detail = match self.find_task(caller.tenant(), call.task).filter(|task| caller.reaches(task))
             {
                 Some(task) => {
-                    format!("you may not start the called task: {}", caller.may_start_task(&task).err()?)
+                    format!(
+                        "you may not start the called task: {}",
+                        caller.may_start(Way::Call, &task).err()?
+                    )
                 }
                 // The same request creates it.
                 None if names.values().any(|tasks| tasks.contains(&call.task)) => return None,

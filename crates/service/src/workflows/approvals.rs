@@ -334,6 +334,9 @@ impl<'a> WorkflowService<'a> {
     ) -> Result<u64, ServiceError> {
         let review = self.review_approval(caller, id).await?;
         review.approval.may_decide(caller, is_granted)?;
+        if is_granted {
+            self.start_service().check_approval(id).await?;
+        }
         if input.digest.is_some_and(|digest| digest != review.subject.digest()) {
             return Err(ApprovalError::DigestMismatch.into());
         }

@@ -100,7 +100,7 @@ impl ApplyContext<'_> {
                 continue;
             };
             left -= 1;
-            if self.cancel_if_disallowed(open.id) {
+            if self.dequeue_if_disallowed(open.id) {
                 continue;
             }
             if self.stop_past_failure_limit(open.id) {

@@ -107,6 +107,12 @@ impl Replica {
         })
     }
 
+    /// The latest end of a loan that is planned now.
+    #[must_use]
+    pub fn loan_horizon(offline: Span, now: Timestamp) -> Timestamp {
+        now.plus(offline).plus(WAIT_MAX).plus(Span(offline.0 / u64::from(STEPS)))
+    }
+
     /// Computes the next part of a task's loan. `None` if nothing can be lent.
     ///
     /// # Errors
@@ -114,7 +120,7 @@ impl Replica {
     pub fn plan_loan(&self, task: &Task, now: Timestamp) -> Result<Option<LoanPlan>, TimetableError> {
         let Some((from, offline)) = self.unlent_from(task).zip(task.rules.offline) else { return Ok(None) };
         let timetable = Timetable::of(task, self.calendars.named_by(task))?;
-        let horizon = now.plus(offline).plus(WAIT_MAX).plus(Span(offline.0 / u64::from(STEPS)));
+        let horizon = Self::loan_horizon(offline, now);
         let room = self.room_in_loan(task);
         let instants: Vec<Timestamp> = timetable.allowed(from, horizon).take(room).collect();
         let following =

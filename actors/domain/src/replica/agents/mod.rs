@@ -177,7 +177,12 @@ impl Replica {
                 self.agents.acceptances.insert((tenant, *execution), acceptance);
             }
             AgentEvent::Deferred { execution, until, .. } => {
-                self.move_to(&record.event, *execution, Stage::Retrying { until: *until }, |_| {});
+                let has_start_rules = self.has_start_rules();
+                self.move_to(&record.event, *execution, Stage::Retrying { until: *until }, |open| {
+                    if has_start_rules && open.rules.requirement.host().is_none() {
+                        open.change_options(|options| options.is_returned = true);
+                    }
+                });
             }
         }
     }

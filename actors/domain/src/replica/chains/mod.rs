@@ -225,7 +225,9 @@ impl Replica {
         self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
         if self.supports(Capability::Workflows) {
             let indirect = self.indirect_requesters(open.task, open.occurrence);
-            let requesters = indirect.into_iter().chain(open.requested_by.clone());
+            let joined =
+                open.binding.iter().filter(|it| it.extension.key.is_some()).flat_map(|it| &it.requesters);
+            let requesters = indirect.into_iter().chain(open.requested_by.clone()).chain(joined.cloned());
             self.chains.run_of(open).requesters.extend(requesters);
         }
         self.chains.ended(open, own, status, result, self.end_record(sequence));

@@ -8,20 +8,17 @@ use super::due::StepKey;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{RecalledRun, RecalledStep, Reopening};
-use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin, SkipReason};
+use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::limits::{CHAIN_TASKS_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
-use crate::replica::Replica;
+use crate::limits::{CHAIN_TASKS_MAX, STEPS_PER_COMMAND_MAX};
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::budget::{VISIT_COST, Work};
 use crate::replica::executions::require_uncalled;
 use crate::response::{Accepted, Rejection};
-use crate::task::decide as task_rules;
-use crate::task::definition::Overlap;
+use crate::start::Way;
 use crate::task::rules::Rules;
-use crate::task::state::Task;
 
 impl ApplyContext<'_> {
     /// Rejects dependencies on missing tasks, cycles, and chains that exceed the limits.
@@ -69,54 +66,15 @@ impl ApplyContext<'_> {
     /// Starts or skips a due step. Returns whether it did.
     fn follow_step(&mut self, (occurrence, task): StepKey) -> bool {
         let Some(due) = self.replica.chains.due.get(&(occurrence, task)) else { return false };
-        let tenant = due.tenant;
-        let Some(current) = self.replica.task(tenant, task) else { return false };
+        let Some(current) = self.replica.task(due.tenant, task) else { return false };
         self.charge(VISIT_COST * (1 + current.activity.open.len()));
-        let events = self.start_of_step(current, occurrence, due.unmet.clone());
-        let events = self.skip_if_blocked(current, events, current.next);
-        // If it replaces executions behind which steps of a backfill wait, their turn has come.
-        let has_backfills = current.activity.open.iter().any(|id| self.is_backfill_step(*id));
-        let replaced =
-            events.iter().filter(|event| has_backfills && matches!(event, Event::TaskCancelled { .. }));
-        let replaced: Vec<Arc<Execution>> =
-            replaced.filter_map(|event| self.replica.executions.get(&event.execution()?).cloned()).collect();
-        for event in events {
-            self.record(tenant, event);
+
+        if self.replica.has_start_rules() {
+            self.record_decision(due.tenant, self.decide_chained(current, occurrence, due.unmet.clone()));
+        } else {
+            self.legacy_follow(current.slot, occurrence, due.unmet.clone());
         }
-        replaced.iter().for_each(|ended| self.continue_after(ended));
         true
-    }
-
-    /// Decides a due step. Steps of a backfill wait for earlier executions. Other steps wait for those of a
-    /// backfill, and their overlap policy applies only among themselves.
-    fn start_of_step(&self, task: &Task, occurrence: Occurrence, unmet: Option<SkipReason>) -> Vec<Event> {
-        let (chains, open) = (&self.replica.chains, &self.replica.executions);
-        // A clock correction may have left the run's time in the future.
-        let scheduled_at =
-            chains.origin_of(occurrence).map_or(self.at, |origin| origin.scheduled_at.min(self.at));
-        let is_backfill = chains.is_backfill_step(occurrence);
-        let meets_backfill = is_backfill || task.activity.open.iter().any(|id| self.is_backfill_step(*id));
-        let is_full = task.activity.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX;
-        if !meets_backfill || is_full || task.rules.overlap == Overlap::Allow {
-            return task_rules::follow(&self.with_host_overlap(task), open, occurrence, unmet, scheduled_at);
-        }
-        let mut task = task.clone();
-        if is_backfill {
-            Arc::make_mut(&mut task.rules).overlap = Overlap::QueueAll;
-            return task_rules::follow(&task, open, occurrence, unmet, scheduled_at);
-        }
-        task.activity.change(|activity| activity.open.retain(|id| !self.is_backfill_step(*id)));
-        let mut events = task_rules::follow(&task, open, occurrence, unmet, scheduled_at);
-        if let Some(Event::TaskScheduled { held, .. }) = events.last_mut() {
-            *held = true;
-        }
-        events
-    }
-
-    fn is_backfill_step(&self, execution: ExecutionId) -> bool {
-        let Replica { chains, executions, .. } = &*self.replica;
-        !chains.backfilled.is_empty()
-            && executions.get(&execution).is_some_and(|open| chains.is_backfill_step(open.occurrence))
     }
 
     pub(in crate::replica) fn cancel_run(&mut self, id: ExecutionId) -> Result<Accepted, Rejection> {
@@ -178,7 +136,13 @@ impl ApplyContext<'_> {
             return Err(Rejection::NoSuchTask);
         }
         first.iter().try_for_each(|ended| require_uncalled(ended))?;
-        first.iter().try_for_each(|ended| self.require_enabled_owner(ended.task))?;
+        for ended in &first {
+            if self.replica.has_start_rules() {
+                self.check_start(self.own_task(ended.task)?, Way::Retry, 1)?;
+            } else {
+                self.require_enabled_owner(ended.task)?;
+            }
+        }
         first.iter().try_for_each(|ended| self.resumed_workflow(ended).map(drop))?;
         self.resume_run(id, Some(recalled), &first, &dropped);
         Ok(Accepted::Done)

@@ -31,10 +31,10 @@ impl ApplyContext<'_> {
         &self,
         task: &Task,
         next: Option<Timestamp>,
-        fire: impl FnOnce(&OpenExecutions) -> Vec<Event>,
+        fire: impl FnOnce(&Task, &OpenExecutions) -> Vec<Event>,
     ) -> Vec<Event> {
         let Some(monitor) = self.replica.monitors.get(task.tenant, task.id) else {
-            let events = self.skip_if_blocked(task, fire(&self.replica.executions), next);
+            let events = self.decide_scheduled(task, next, fire);
             let Some(needs) = task.rules.requirement.host() else { return events };
             return events
                 .into_iter()
@@ -42,7 +42,7 @@ impl ApplyContext<'_> {
                 .collect();
         };
         // The overlap policy does not apply: the job starts whether or not its last run has ended.
-        let mut events = fire(&OpenExecutions::new());
+        let mut events = fire(task, &OpenExecutions::new());
         let expectation = match events.first() {
             Some(&Event::TaskScheduled { slot, occurrence, scheduled_at, next, .. }) => {
                 let due =

@@ -99,7 +99,7 @@ impl LimitState {
     }
 
     /// Whether `amount` is available, under both its capacity and its rate.
-    pub(super) fn has(&self, amount: u64) -> bool {
+    pub(in crate::replica) fn has(&self, amount: u64) -> bool {
         self.held + amount <= u64::from(self.capacity)
             && self.window.as_ref().is_none_or(|window| window.has(amount))
     }

@@ -22,6 +22,7 @@ mod hosts;
 mod keys;
 mod limits;
 mod lines;
+mod parking;
 mod queue;
 mod rate_limit;
 mod rate_window;

@@ -49,6 +49,8 @@ pub struct Queue {
     pub(super) renewals: BTreeSet<(Timestamp, TenantId)>,
     /// Whether [reservations](TenantQueue::reservations) leave room for the steps of running workflows.
     pub(super) spares_runs: bool,
+    /// The [parked](super::parking) executions.
+    pub(super) parked: BTreeSet<(TenantId, ExecutionId)>,
 }
 
 /// The tenant order for one kind of worker.
@@ -83,11 +85,16 @@ pub struct QueueSnapshot {
     pub(in crate::replica) key_windows: Vec<KeyWindow>,
     #[serde(with = "Since::<22>")]
     suspended: Vec<TenantId>,
+    #[serde(with = "Since::<24>")]
+    parked: BTreeSet<(TenantId, ExecutionId)>,
 }
 
 impl Queue {
-    /// Enqueues an execution.
+    /// Enqueues an execution, unless it is parked.
     pub(in crate::replica) fn push(&mut self, execution: &Execution) {
+        if self.is_parked(execution) {
+            return;
+        }
         let tenant = execution.tenant;
         let level = level_of(execution);
         let tenant_queue = self.tenants.entry(tenant).or_default();
@@ -342,6 +349,7 @@ impl Queue {
             attended: self.attended.iter().map(|(queue, until)| (queue.clone(), *until)).collect(),
             rate_limits: self.rate_limits(),
             reported: self.reported.clone(),
+            parked: self.parked.clone(),
             suspended: self.tenants.keys().copied().filter(|tenant| self.is_suspended(*tenant)).collect(),
             key_window_count: key_windows.len() as u64,
             key_windows,
@@ -381,7 +389,13 @@ impl Queue {
         let ends = kept.attended.iter().map(|((tenant, queue), until)| (*until, *tenant, queue.clone()));
         let attendance_ends = ends.collect();
         let attended = kept.attended.into_iter().collect();
-        let mut queue = Self { attended, attendance_ends, reported: kept.reported, ..Self::default() };
+        let mut queue = Self {
+            attended,
+            attendance_ends,
+            reported: kept.reported,
+            parked: kept.parked,
+            ..Self::default()
+        };
         queue.update_capabilities(workers);
         for ((tenant, gate), stored) in &kept.limits {
             let tenant_queue = queue.tenants.entry(*tenant).or_default();

@@ -19,6 +19,7 @@ impl Queue {
         for ((tenant, queue), until) in transfer.entries(&source.attended) {
             self.attend(tenant, &queue, until);
         }
+        self.parked.extend(transfer.members(&source.parked));
         self.reported.extend(transfer.members(&source.reported));
         let Some(original) = source.tenants.get(&transfer.from) else { return };
         let copy = self.tenants.entry(transfer.to).or_default();

@@ -103,6 +103,7 @@ impl Replica {
             window,
             bulks,
             backfills,
+            catch_ups,
             publications,
             calendars,
             chains,
@@ -119,6 +120,8 @@ impl Replica {
             deadlines,
             restores,
             memory,
+            holds,
+            call_authors,
             // Copied by the functions below.
             tasks: _,
             executions: _,
@@ -177,6 +180,9 @@ impl Replica {
         self.notifications.transfer(notifications, transfer, cluster_head);
         self.legal_holds.transfer(legal_holds, transfer);
         self.hooks.transfer(hooks, transfer);
+        self.holds.transfer(holds, transfer);
+        self.catch_ups.transfer(catch_ups, transfer);
+        self.call_authors.extend(transfer.entries(call_authors));
         self.timers.transfer(timers, transfer);
         self.alerts.transfer(alerts, transfer);
         self.monitors.transfer(monitors, transfer);

@@ -102,6 +102,13 @@ fn a_cycle_through_the_overlap_of_a_called_task_is_broken() {
 }
 
 #[test]
+fn a_call_overtakes_an_execution_that_its_caller_blocks_through_a_reservation() {
+    let single = Definition { overlap: Overlap::QueueAll, ..job(&[("a", 1)]) };
+    let tasks = [single, holding(&[("a", 1)], call(1)), job(&[("a", 2)])];
+    assert_eq!(deadlocks(&[("a", 2)], &tasks, &[2, 3, 1]), [""; 0]);
+}
+
+#[test]
 fn an_execution_that_waits_for_a_run_does_not_reserve_the_pool_of_its_step() {
     let tasks = [holding(&[("a", 1)], work(&[("b", 1)])), job(&[("a", 1), ("b", 1)])];
     assert_eq!(deadlocks(&[("a", 1), ("b", 1)], &tasks, &[1, 2]), [""; 0]);

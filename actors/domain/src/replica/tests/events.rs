@@ -15,7 +15,7 @@ fn listener(filter: &[(&str, &str)]) -> Definition {
     Definition { trigger: on_finished(filter), ..definition() }
 }
 
-fn event(name: &str, payload: &str) -> Request {
+pub(super) fn event(name: &str, payload: &str) -> Request {
     Request::PublishEvent { name: name.into(), payload: Sealed::in_clear(payload.as_bytes().to_vec()) }
 }
 

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use crate::codec::Since;
 use crate::event::{Event, SkipReason};
-use crate::execution::binding::Binding;
 use crate::identifier::TaskId;
 use crate::limits::FIRES_PER_COMMAND_MAX;
 use crate::planted::{self, Bug};
 use crate::record::Record;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
+use crate::replica::starts::Start;
 use crate::response::{Accepted, Rejection};
+use crate::start::Way;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
@@ -33,49 +34,20 @@ impl Replica {
         for _ in 0..FIRES_PER_COMMAND_MAX {
             let first = step.replica.unblocked_timers(None).next().filter(|(at, _)| *at < step.at);
             let Some((_, task)) = first else { break };
-            let Some(event) = step.replica.settle_first_timer(task, Some(SkipReason::Missed)) else { break };
-            step.record(task.tenant, event);
+            let Some(start) = step.replica.first_timer(task) else { break };
+            step.record(task.tenant, start.skipped(task, SkipReason::Missed));
         }
         records
     }
 
-    /// The fire of a task's first timer, or its skip.
-    fn settle_first_timer(&self, task: &Task, skip: Option<SkipReason>) -> Option<Event> {
+    /// The start that a task's first timer requests.
+    fn first_timer(&self, task: &Task) -> Option<Start> {
         let timer = self.pending_timers(task.tenant, task.id)?.first()?;
-        let binding = Some(Arc::new(Binding {
-            parameters: timer.parameters().map(|text| Sealed::in_clear(text.into())),
-            timer: Some(TimerOrigin { key: timer.key().into(), set_by: timer.set_by().into() }),
-            is_backlog: skip.is_none() && self.timers.open_count(task) >= crate::timer::OPEN_PER_TASK_MAX,
-            ..Binding::default()
-        }));
-        let Task { slot, id: task, version: task_version, next, .. } = *task;
-        let id = timer.id();
-        let (execution, occurrence, scheduled_at) = (id.execution(task), id.occurrence(), id.at);
-        Some(match skip {
-            None => Event::TaskScheduled {
-                slot,
-                task,
-                execution,
-                occurrence,
-                scheduled_at,
-                task_version,
-                next,
-                held: false,
-                binding,
-                number: 0,
-            },
-            Some(reason) => Event::TaskSkipped {
-                slot,
-                task,
-                execution,
-                occurrence,
-                scheduled_at,
-                task_version,
-                next,
-                reason,
-                binding,
-            },
-        })
+        let mut start = Start::new(Way::Timer, task, timer.id().occurrence(), timer.id().at);
+        let binding = start.binding_mut();
+        binding.parameters = timer.parameters().map(|text| Sealed::in_clear(text.into()));
+        binding.timer = Some(TimerOrigin { key: timer.key().into(), set_by: timer.set_by().into() });
+        Some(start)
     }
 }
 
@@ -158,9 +130,9 @@ impl ApplyContext<'_> {
             let first = due.find(|(_, task)| self.can_afford_start(task));
             drop(due);
             let Some((at, task)) = first else { break };
-            let Some(event) = self.replica.settle_first_timer(task, None) else { break };
+            let Some(start) = self.replica.first_timer(task) else { break };
             position = Some((at, (task.tenant, task.id)));
-            self.record_start(task.tenant, task.is_metered(), [event]);
+            self.record_start(task.tenant, task.is_metered(), self.decide_start(task, start).into_events());
             fired += 1;
             bytes += self.recorded().last().map_or(0, |record| record.body.len());
         }

@@ -9,17 +9,15 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::accounts::Tally;
-use super::memory_limits::OVERDRAWN_OPEN_MAX;
-use crate::capability::Capability;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::limits::JOBS_PER_TASK_MAX;
 use crate::planted::{self, Bug};
 use crate::record::Record;
 use crate::replica::shards::Transfer;
+use crate::start::Way;
 use crate::task::sealed::Sealed;
-use crate::task::state::{Phase, Task};
-use crate::timer::{OPEN_PER_TASK_MAX, PendingTimers, Timer, TimerEvent, TimerId};
+use crate::task::state::Task;
+use crate::timer::{PendingTimers, Timer, TimerEvent, TimerId};
 use crate::timestamp::Timestamp;
 
 /// A task and its tenant.
@@ -136,23 +134,7 @@ impl Replica {
     /// Why a task's timers stay pending when they are due.
     #[must_use]
     pub fn timer_obstacle(&self, task: &Task) -> Option<&'static str> {
-        if task.phase() != Phase::Active {
-            Some("the task is paused")
-        } else if self.security.is_disabled(task.tenant, &task.owner) {
-            Some("the task's owner is disabled")
-        } else if self.timers.open_count(task) >= OPEN_PER_TASK_MAX
-            && (!self.supports(Capability::Backlogs)
-                || task.rules.is_workflow()
-                || self.open_count(task) >= JOBS_PER_TASK_MAX)
-        {
-            Some("the task has too many open executions")
-        } else if self.is_at_quota(task.tenant) || self.holds_too_many_values(task.tenant) {
-            Some("the tenant is at its quota of open executions")
-        } else if self.is_overdrawn(task.tenant) && self.open_count(task) >= OVERDRAWN_OPEN_MAX {
-            Some("the memory limit is exceeded, so they wait for the task's open executions")
-        } else {
-            None
-        }
+        self.deferral(task, Way::Timer)
     }
 
     /// The tasks whose timers may fire, by the time of their first, from a position on.

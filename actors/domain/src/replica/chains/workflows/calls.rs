@@ -16,13 +16,12 @@ use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::ExecutionId;
 use crate::json::Json;
-use crate::limits::{CALL_DEPTH_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, PARAMETER_VALUES_BYTES_MAX};
+use crate::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX};
 use crate::planted::{self, Bug};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::JSON_BYTE_COST;
 use crate::replica::evolve::result_in;
-use crate::task::decide as task_rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::template::{self, SubstitutionError};
@@ -59,8 +58,34 @@ impl Replica {
         let Some(caller) = open.caller().filter(|caller| self.executions.contains_key(&caller.step)) else {
             return;
         };
+        self.note_action(caller.run, open, event);
         let end = CallMove::Return { status, result: result_in(event).cloned(), error: error_in(event) };
         self.workflows.change(caller.run, |run| drop(run.calls.insert(caller.step, end)));
+    }
+
+    /// Notes in a run and its callers that they have something to clean up, unless the execution that has ended never ran.
+    pub(super) fn note_action(&mut self, run: ExecutionId, open: &Execution, event: &Event) {
+        if !self.has_start_rules() || self.workflow_run(run).is_none_or(|run| !run.is_called || run.has_acted)
+        {
+            return;
+        }
+        let last_attempt_ran = match event {
+            Event::TaskCompleted { ended, .. }
+            | Event::TaskFailed { ended, .. }
+            | Event::TaskTimedOut { ended: Some(ended), .. }
+            | Event::TaskCancelled { ended: Some(ended), .. } => {
+                ended.token != 0 && ended.failure != Some(FailureClass::Inputs)
+            }
+            other => matches!(other, Event::TaskLost { .. }),
+        };
+        if !last_attempt_ran && open.failures == 0 && open.losses == 0 {
+            return;
+        }
+
+        let callers = self.callers_from(self.executions.get(&run).and_then(|whole| whole.caller()));
+        for id in Vec::from_iter(callers.map(|whole| whole.id).chain([run])) {
+            self.workflows.change(id, |run| run.has_acted = run.is_called);
+        }
     }
 
     /// Passes the cancellation of a step on to the execution that it called, and notes when that has received one.
@@ -114,25 +139,32 @@ impl ApplyContext<'_> {
                 let tenant = std::mem::replace(&mut self.tenant, whole.tenant);
                 self.record_reopened(&reopening);
                 self.tenant = tenant;
-                return;
+                Ok(Vec::new())
             }
             (Ok(task), None) => self.values_of_call(&step, &call, task).map(|parameters| {
                 let binding = Binding { parameters, caller, ..Binding::default() };
-                let may_wait = !task.activity.open.is_empty() && !self.may_wait_for(task, whole);
-                task_rules::call(task, &self.replica.executions, id, may_wait, binding, self.at)
+                self.decide_call(whole, id, task, binding).into_events()
             }),
         };
-        let event = started.unwrap_or_else(|error| {
+        let events = started.unwrap_or_else(|error| {
             let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Inputs, error)));
-            Event::TaskFailed {
+            vec![Event::TaskFailed {
                 task: step.task,
                 execution: id,
                 ended,
                 result: None,
                 cause: GiveUpCause::NotRetried,
-            }
+            }]
         });
-        self.record(whole.tenant, event);
+        self.record_decision(whole.tenant, events);
+
+        if let Some(called) = step.callee().filter(|_| self.replica.has_start_rules()) {
+            self.admit_call(whole, called);
+            // Otherwise further calls would take the capacity that its steps need.
+            if self.replica.queue.next_workflow_of(whole.tenant) == Some(called) {
+                self.start_workflow(called);
+            }
+        }
     }
 
     fn callable(&self, whole: &Execution, call: &Call) -> Result<&Task, String> {
@@ -140,17 +172,11 @@ impl ApplyContext<'_> {
         if self.replica.callers_from(whole.caller()).count() >= CALL_DEPTH_MAX {
             return Err(format!("more than {CALL_DEPTH_MAX} calls would be nested"));
         }
-        if task.activity.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX {
-            return Err(format!("the called task has {OPEN_EXECUTIONS_PER_TASK_MAX} open executions"));
-        }
-        // A run at the quota still opens one step at a time, and its call is the work of that step.
-        if self.replica.holds_too_many_values(whole.tenant) {
-            return Err("the tenant's open executions have too many bytes of parameter values".into());
-        }
+        self.check_call(whole, task)?;
         Ok(task)
     }
 
-    /// Each attempt of the called task validates the values.
+    /// The service validates these values, and those of the calling run, before each attempt of the called task.
     fn values_of_call(&self, step: &Execution, call: &Call, task: &Task) -> Result<Option<Sealed>, String> {
         if call.parameters.is_empty() {
             return Ok(None);

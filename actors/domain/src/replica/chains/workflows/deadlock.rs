@@ -10,15 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::ended_without_worker;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::event::ReleaseCause;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
-use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::execution::state::{Execution, Stage};
+use crate::identifier::TaskId;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::STEPS_PER_COMMAND_MAX;
 use crate::planted::{self, Bug};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::placement::{ConcurrencyLimit, Demand, Resource};
+use crate::task::decide::overlapping;
 
 /// Bounds the search. A longer chain of waits hides a cycle only until the chain has become shorter.
 const ROUNDS_MAX: usize = 64;
@@ -39,6 +42,10 @@ type Blocker = (ExecutionId, Option<Resource>);
 struct Deadlock {
     run: ExecutionId,
     resource: Resource,
+    /// What the queued execution that has their turn waits for. The error names it, because it is the cause.
+    needed_ahead: Option<Resource>,
+    /// A call that ends the cycle by overtaking, so that nothing must fail.
+    overtaking: Option<(TaskId, ExecutionId)>,
 }
 
 fn parent_of(open: &Execution) -> Option<ExecutionId> {
@@ -105,7 +112,7 @@ impl Replica {
     /// What an execution needs to start, and what it keeps from others, including the shares that are reserved for it.
     fn candidate<'a>(&self, open: &'a Execution, reserved: &[(ExecutionId, Demand)]) -> Candidate<'a> {
         let has_turn = open.host().is_some() || !open.id.is_step();
-        let turn = (has_turn && !matches!(open.occurrence, Occurrence::Backfill { .. })).then(|| Demand {
+        let turn = (has_turn && open.takes_turns()).then(|| Demand {
             resource: Resource::Turn(open.task, open.host().cloned()),
             amount: 1,
             capacity: 1,
@@ -137,6 +144,30 @@ impl Replica {
         ids.into_iter().filter_map(|id| Some(self.candidate(self.execution(id)?, &reserved))).collect()
     }
 
+    /// Whether a held call could start if it had the turn of its task. One that could not would be overtaken in turn.
+    fn can_overtake(&self, open: &Execution) -> bool {
+        let fits = |demand: &Demand| match &demand.resource {
+            Resource::Limit(limit) => {
+                self.queue.limit(open.tenant, limit).is_none_or(|it| it.has(demand.amount.into()))
+            }
+            _ => true,
+        };
+        let others = self
+            .task(open.tenant, open.task)
+            .into_iter()
+            .flat_map(|task| overlapping(task, &self.executions));
+        let mut ahead = others.filter(|other| other.stage != Stage::Held);
+        let gives_way = |other: &Execution| {
+            other.stage == Stage::Queued
+                && (other.caller().is_none() || !self.queue.demands_of(other).iter().all(fits))
+        };
+        self.has_start_rules()
+            && open.stage == Stage::Held
+            && open.caller().is_some()
+            && self.queue.demands_of(open).iter().all(fits)
+            && ahead.all(|other| gives_way(other))
+    }
+
     fn is_clean_up(&self, open: &Execution) -> bool {
         let run = parent_of(open).and_then(|run| self.workflow_run(run));
         let mut steps = run.iter().flat_map(|run| run.steps.iter().zip(&run.plan.steps));
@@ -158,10 +189,14 @@ impl Replica {
         let cycle = walk(walk(candidates.first()?.open.id).nth(candidates.len())?).take(candidates.len());
         let waiting = cycle.filter_map(|id| {
             let open = self.execution(id)?;
+            let overtaking = self.can_overtake(open).then_some((open.task, id));
+            let (holder, resource) = blockers.get(&id)?.clone();
+            let ahead = blockers.get(&holder).filter(|_| self.has_start_rules() && open.stage == Stage::Held);
+            let needed_ahead = ahead.and_then(|(_, needed)| needed.clone());
             // A clean-up gives way only to another.
             Some((
-                (!self.is_clean_up(open), open.turn),
-                Deadlock { run: parent_of(open)?, resource: blockers.get(&id)?.1.clone()? },
+                (overtaking.is_some(), !self.is_clean_up(open), open.turn),
+                Deadlock { run: parent_of(open)?, resource: resource?, needed_ahead, overtaking },
             ))
         });
         waiting.max_by_key(|(turn, _)| *turn).map(|(_, deadlock)| deadlock)
@@ -188,15 +223,23 @@ impl ApplyContext<'_> {
         let replica = &*self.replica;
         let Some(tenant) = replica.workflow_run(run).map(|run| run.tenant) else { return };
         let deadlock = replica.runs_by_tenant().get(&tenant).and_then(|runs| replica.deadlock(tenant, runs));
-        let Some(Deadlock { resource, .. }) = deadlock.filter(|deadlock| deadlock.run == run) else { return };
+        let Some(Deadlock { resource, needed_ahead, overtaking, .. }) =
+            deadlock.filter(|deadlock| deadlock.run == run)
+        else {
+            return;
+        };
+        if let Some((task, call)) = overtaking {
+            return self.give_turn((tenant, task), call, ReleaseCause::OverlapAllowed);
+        }
+
         let waits =
             |open: &&Execution| replica.candidate(open, &[]).needs.iter().any(|it| it.resource == resource);
         let victims =
             replica.dependants(run, usize::MAX).into_iter().filter(waits).take(STEPS_PER_COMMAND_MAX);
         let victims: Vec<_> = victims.cloned().collect();
+        let cause = needed_ahead.as_ref().unwrap_or(&resource);
         for open in &victims {
-            let ended =
-                ended_without_worker(self.at, self.at, Some((FailureClass::Other, error_of(&resource))));
+            let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Other, error_of(cause))));
             let (task, execution, cause) = (open.task, open.id, GiveUpCause::Deadlock { since: Since });
             self.record(tenant, Event::TaskFailed { task, execution, ended, result: None, cause });
         }

@@ -4,7 +4,6 @@
 //!
 //! Invariant: of the executions that the policy counts for one host, at most one is not held.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::run::HostItem;
@@ -27,15 +26,8 @@ fn independent_step(plan: &Plan) -> Option<&PlannedStep> {
 }
 
 impl ApplyContext<'_> {
-    /// The task with the policy that decides about its next run as a whole: the run starts if any host can take part.
-    pub(in crate::replica) fn with_host_overlap<'t>(&self, task: &'t Task) -> Cow<'t, Task> {
-        let Some(overlap) = self.overlap_of_run(task) else { return Cow::Borrowed(task) };
-        let mut task = task.clone();
-        Arc::make_mut(&mut task.rules).overlap = overlap;
-        Cow::Owned(task)
-    }
-
-    fn overlap_of_run(&self, task: &Task) -> Option<Overlap> {
+    /// The policy that decides about a task's next run as a whole, if it differs from its own.
+    pub(in crate::replica) fn overlap_of_run(&self, task: &Task) -> Option<Overlap> {
         let applies = task.rules.is_workflow()
             && task.rules.overlap != Overlap::Allow
             && self.replica.supports(Capability::AgentInstances)
@@ -73,7 +65,7 @@ impl ApplyContext<'_> {
     /// The open runs that the policy counts. A backfill has its own concurrency.
     fn runs_of(&self, task: &Task) -> impl Iterator<Item = &Execution> {
         let runs = task.activity.open.iter().filter_map(|id| self.replica.executions.get(id));
-        runs.map(|run| &**run).filter(|run| !matches!(run.occurrence, Occurrence::Backfill { .. }))
+        runs.map(|run| &**run).filter(|run| run.takes_turns())
     }
 
     /// `None` if a run is done with a host, and otherwise its execution there, once it has one.

@@ -9,6 +9,7 @@ mod approvals;
 mod calls;
 mod deadlock;
 mod host_overlap;
+mod lead;
 mod moves;
 mod retry;
 mod rollout;
@@ -52,6 +53,8 @@ pub(in crate::replica) struct Workflows {
 struct DueRuns {
     /// Those whose move ends work, or opens their only step.
     unconditional: BTreeSet<ExecutionId>,
+    /// Those that would open their only step, but do not [lead].
+    trailing: BTreeSet<ExecutionId>,
     /// Those that have an open step, and may open another.
     growing: BTreeSet<ExecutionId>,
 }
@@ -71,7 +74,8 @@ impl Workflows {
         let Some(due) = self.due.get_mut(&tenant) else { return };
         due.unconditional.remove(&id);
         due.growing.remove(&id);
-        if due.unconditional.is_empty() && due.growing.is_empty() {
+        due.trailing.remove(&id);
+        if due.trailing.is_empty() && due.unconditional.is_empty() && due.growing.is_empty() {
             self.due.remove(&tenant);
         }
     }
@@ -118,12 +122,18 @@ impl Workflows {
         let bytes = run.bytes();
         self.held.replace(run.tenant, std::mem::replace(&mut run.counted_bytes, bytes), bytes);
         let (tenant, next) = (run.tenant, run.next_move());
-        let is_growing =
-            matches!(next, Some(Move::Decide(_) | Move::StartItem(..))) && run.open_steps().next().is_some();
+        let opens_step = matches!(next, Some(Move::Decide(_) | Move::StartItem(..)));
+        let is_growing = opens_step && run.open_steps().next().is_some();
+        let is_trailing = opens_step && run.is_trailing;
         self.unlist(tenant, id);
         if next.is_some() {
             let due = self.due.entry(tenant).or_default();
-            if is_growing { &mut due.growing } else { &mut due.unconditional }.insert(id);
+            let runs = match (is_growing, is_trailing) {
+                (true, _) => &mut due.growing,
+                (false, true) => &mut due.trailing,
+                (false, false) => &mut due.unconditional,
+            };
+            runs.insert(id);
         }
     }
 
@@ -156,20 +166,27 @@ impl Replica {
         let due = self.workflows.due.get(&tenant)?;
         due.unconditional
             .first()
-            .or_else(|| due.growing.first().filter(|_| self.has_capacity_for_steps(tenant)))
+            .or_else(|| {
+                due.trailing.first().or(due.growing.first()).filter(|_| self.has_capacity_for_steps(tenant))
+            })
             .copied()
     }
 
     /// Whether a run has a step that waits until its tenant has fewer open ones.
     #[must_use]
     pub fn is_run_throttled(&self, run: &Execution) -> bool {
-        let is_growing = self.workflows.due.get(&run.tenant).is_some_and(|due| due.growing.contains(&run.id));
+        let is_growing = self
+            .workflows
+            .due
+            .get(&run.tenant)
+            .is_some_and(|due| due.growing.contains(&run.id) || due.trailing.contains(&run.id));
         is_growing && !self.has_capacity_for_steps(run.tenant)
     }
 
     /// Handles the end of a step's execution.
     pub(in crate::replica) fn step_ended(&mut self, open: &Execution, status: Status, event: &Event) {
         let Occurrence::Step { run, step, item, .. } = open.occurrence else { return };
+        self.note_action(run, open, event);
         let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
             let was_stopped = run.has_reached_failure_limit(step);
@@ -183,6 +200,11 @@ impl Replica {
                 });
             }
         });
+        if open.callee().is_some()
+            && self.workflow_run(run).is_some_and(|run| run.leading_call == open.callee())
+        {
+            self.pass_lead(run);
+        }
     }
 
     /// Whether an execution must not begin, because too many other hosts of its step have failed.
@@ -221,6 +243,7 @@ impl Replica {
                 }
                 let is_called = open.caller().is_some();
                 self.workflows.change(*execution, |run| (run.round, run.is_called) = (*attempt, is_called));
+                self.assign_lead(*execution);
             }
             Event::Workflow(event, _) => self.evolve_workflow(record, event),
             // Most records concern no workflow.

@@ -45,8 +45,8 @@ impl ApplyContext<'_> {
     }
 
     /// Returns whether the run has left the queue.
-    fn start_workflow(&mut self, execution: ExecutionId) -> bool {
-        if self.cancel_if_disallowed(execution) {
+    pub(super) fn start_workflow(&mut self, execution: ExecutionId) -> bool {
+        if self.dequeue_if_disallowed(execution) {
             return true;
         }
         let Some(open) = self.replica.executions.get(&execution) else { return false };
@@ -333,12 +333,15 @@ impl Decider<'_, '_> {
     fn scheduled(&self, step: usize, item: Option<u32>, held: bool) -> Event {
         let (execution, occurrence) = self.identify(step, item);
         let mut binding = self.binding(step, item);
-        let callee = self.run.plan.steps[step].step.call().map(|call| {
-            let resumed =
-                self.context.resumable_call(self.whole, step, item).map(|resumed| resumed.execution);
-            let called = Occurrence::Called { step: execution, since: Since };
-            Box::new(resumed.unwrap_or_else(|| ExecutionId::of(call.task, called, self.now)))
-        });
+        let callee =
+            self.run.plan.steps[step].step.call().map(|call| {
+                let resumed =
+                    self.context.resumable_call(self.whole, step, item).map(|resumed| resumed.execution);
+                let called = Occurrence::Called { step: execution, since: Since };
+                Box::new(resumed.unwrap_or_else(|| {
+                    ExecutionId::of(call.task, called, self.context.time_of_call(self.whole))
+                }))
+            });
         // A call never waits in the queue. One whose matrix is invalid is held too, and calls nothing.
         let callee = callee.filter(|_| !held);
         let held = held || callee.is_some();

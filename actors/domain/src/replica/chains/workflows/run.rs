@@ -50,6 +50,15 @@ pub struct WorkflowRun {
     /// The step that failed first, and its host or item with the error.
     #[serde(with = "Since::<23>")]
     pub(super) first_failure: Option<(u16, Arc<str>)>,
+    /// Whether it does not [lead](super::lead), and so needs capacity even for its only step.
+    #[serde(with = "Since::<24>")]
+    pub(super) is_trailing: bool,
+    /// The called run that it last gave the lead.
+    #[serde(with = "Since::<24>")]
+    pub(super) leading_call: Option<ExecutionId>,
+    /// Whether it was called, and an action of it or of its calls may have run in this round.
+    #[serde(with = "Since::<24>")]
+    pub has_acted: bool,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -142,6 +151,9 @@ impl WorkflowRun {
             is_called: false,
             calls: BTreeMap::new(),
             first_failure: None,
+            is_trailing: false,
+            leading_call: None,
+            has_acted: false,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,

@@ -39,7 +39,9 @@ impl Replica {
             && task.rules.overlap != Overlap::Allow
             && !matches!(whole.occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. })
             && self.is_stalled(run, now)
-            && runs.any(|other| other.stage == Stage::Held)
+            && runs.any(|other| {
+                other.stage == Stage::Held && !other.is_delayed() && !self.queue.is_parked(other)
+            })
     }
 
     pub(super) fn is_stalled(&self, run: ExecutionId, now: Timestamp) -> bool {

@@ -1,0 +1,214 @@
+//! Turns occurrences, events, steps of chains, instants of backfills, calls and retries into starts.
+
+use std::sync::Arc;
+
+use super::{Decision, Start};
+use crate::codec::Since;
+use crate::command::Reopening;
+use crate::event::{Event, SkipReason};
+use crate::execution::binding::Binding;
+use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::identifier::{CommandId, ExecutionId};
+use crate::json::Json;
+use crate::replica::apply::ApplyContext;
+use crate::replica::backlog::LISTED_JOBS_MAX;
+use crate::start::{StartEvent, Way};
+use crate::task::decide::{self as task_rules, OpenExecutions};
+use crate::task::definition::Overlap;
+use crate::task::state::Task;
+use crate::timestamp::Timestamp;
+
+impl ApplyContext<'_> {
+    /// Decides an occurrence. `fire` says whether it is due, and `next_after_skip` is the instant that follows it.
+    pub(in crate::replica) fn decide_scheduled(
+        &self,
+        task: &Task,
+        next_after_skip: Option<Timestamp>,
+        fire: impl FnOnce(&Task, &OpenExecutions) -> Vec<Event>,
+    ) -> Vec<Event> {
+        if !self.replica.has_start_rules() {
+            let events = fire(&self.with_host_overlap(task), &self.replica.executions);
+            return self.skip_if_blocked(task, events, next_after_skip);
+        }
+
+        let events = fire(task, &OpenExecutions::new());
+        let [Event::TaskScheduled { execution, occurrence, scheduled_at, next: next_after_run, .. }] =
+            events[..]
+        else {
+            return events;
+        };
+        let way = Way::Schedule;
+        let start = Start {
+            way,
+            occurrence,
+            execution,
+            scheduled_at,
+            binding: None,
+            next_after_run,
+            next_after_skip,
+        };
+        self.decide_start(task, start).into_events()
+    }
+
+    /// Decides what an event that was published `at` does to a listener.
+    pub(in crate::replica) fn decide_event(
+        &self,
+        task: &Task,
+        event: CommandId,
+        at: Timestamp,
+        payload: &Json,
+    ) -> Vec<Event> {
+        if !self.replica.has_start_rules() {
+            let events = task_rules::match_event(
+                &self.with_host_overlap(task),
+                &self.replica.executions,
+                event,
+                at,
+                payload,
+            );
+            return self.skip_if_blocked(task, events, task.next);
+        }
+
+        if !task.rules.listens.as_ref().is_some_and(|listening| listening.is_met_by(payload, at)) {
+            return Vec::new();
+        }
+        self.decide_start(task, Start::new(Way::Event, task, Occurrence::Event(event), at)).into_events()
+    }
+
+    /// Decides a due step of a chain. `unmet` says why its condition does not hold.
+    pub(in crate::replica) fn decide_chained(
+        &self,
+        task: &Task,
+        occurrence: Occurrence,
+        unmet: Option<SkipReason>,
+    ) -> Vec<Event> {
+        // A clock correction may have left the run's time in the future.
+        let origin = self.replica.chains.origin_of(occurrence);
+        let scheduled_at = origin.map_or(self.at, |origin| origin.scheduled_at.min(self.at));
+
+        let start = Start::new(Way::Chain, task, occurrence, scheduled_at);
+        match unmet {
+            Some(reason) => vec![start.skipped(task, reason)],
+            None => self.decide_start(task, start).into_events(),
+        }
+    }
+
+    /// Decides an instant of a backfill or a catch-up. Returns no events if it is deferred.
+    pub(in crate::replica) fn decide_backfilled(
+        &self,
+        task: &Task,
+        way: Way,
+        backfill: CommandId,
+        instant: Timestamp,
+    ) -> Vec<Event> {
+        if !self.replica.has_start_rules() {
+            return vec![task_rules::backfill(task, backfill, instant)];
+        }
+
+        let mut start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
+        if way == Way::CatchUp {
+            start.binding_mut().extension.change(|options| options.is_catch_up = true);
+        }
+        self.decide_start(task, start).into_events()
+    }
+
+    /// The scheduled time of the executions that a run calls.
+    pub(in crate::replica) fn time_of_call(&self, whole: &Execution) -> Timestamp {
+        if self.replica.has_start_rules() { whole.scheduled_at.min(self.at) } else { self.at }
+    }
+
+    /// Why a run may not call a task. The text is stored in events.
+    pub(in crate::replica) fn check_call(&self, whole: &Execution, task: &Task) -> Result<(), String> {
+        if !self.replica.has_start_rules() {
+            return self.legacy_check_call(task);
+        }
+
+        let runs = self.replica.callers_from(whole.caller()).chain([whole]);
+        if runs
+            .filter_map(|run| self.replica.task(run.tenant, run.task))
+            .any(|it| self.replica.has_disabled_owner(it))
+        {
+            return Err("the owner of the calling task is disabled".into());
+        }
+        match self.replica.obstacle(task, Way::Call, 1, false) {
+            Some((_, obstacle)) => Err(format!("the called task cannot start: {}", obstacle.explanation())),
+            None => Ok(()),
+        }
+    }
+
+    /// Decides the call of a step, which [`check_call`](Self::check_call) has accepted.
+    pub(in crate::replica) fn decide_call(
+        &self,
+        whole: &Execution,
+        step: ExecutionId,
+        task: &Task,
+        mut binding: Binding,
+    ) -> Decision {
+        if !self.replica.has_start_rules() {
+            return Decision::Open(vec![self.legacy_call(whole, step, task, binding)]);
+        }
+
+        binding.requesters.extend(self.replica.author_as_requester(whole, task));
+        let start =
+            Start::new(Way::Call, task, Occurrence::Called { step, since: Since }, self.time_of_call(whole));
+        self.place(task, Start { binding: Some(Arc::new(binding)), ..start })
+    }
+
+    /// Gives a call that has just opened the override of its run, and its turn if it may overtake.
+    pub(in crate::replica) fn admit_call(&mut self, whole: &Execution, called: ExecutionId) {
+        self.record_override(called, whole.options().override_reason.clone());
+        self.offer_turn(called);
+    }
+
+    /// The binding of an execution that is reopened. Its delay and its place in the backlog were for its first start.
+    pub(in crate::replica) fn reopened_binding(
+        &self,
+        task: &Task,
+        reopening: &Reopening,
+    ) -> Option<Arc<Binding>> {
+        let mut binding = reopening.binding.clone();
+        let is_requested = matches!(
+            reopening.occurrence,
+            Occurrence::Manual(_)
+                | Occurrence::Event(_)
+                | Occurrence::Called { .. }
+                | Occurrence::After { .. }
+                | Occurrence::Joined { .. }
+        );
+        if !self.replica.has_start_rules() {
+            return binding;
+        }
+
+        let is_backlog = is_requested && task.takes_jobs() && task.activity.open.len() >= LISTED_JOBS_MAX;
+        if is_backlog || binding.is_some() {
+            let binding = Arc::make_mut(binding.get_or_insert_default());
+            if is_requested {
+                binding.is_backlog = is_backlog;
+            }
+            binding.extension.change(|options| {
+                options.delay = None;
+                options.override_reason = None;
+            });
+        }
+        binding
+    }
+
+    /// Holds an execution that was just reopened if it must wait: a call for its turn, and a job for its key.
+    pub(in crate::replica) fn admit_reopened(&mut self, id: ExecutionId) {
+        let Some(open) = self.replica.executions.get(&id).filter(|_| self.replica.has_start_rules()) else {
+            return;
+        };
+        let Some(task) = self.replica.task(open.tenant, open.task) else { return };
+
+        let is_ahead = |other: &Execution| other.id != id && other.stage != Stage::Held;
+        let follows_key =
+            open.options().key.as_ref().is_some_and(|key| self.replica.with_key(task, key).any(is_ahead));
+        let follows_turn = open.caller().is_some()
+            && task.rules.overlap != Overlap::Allow
+            && self.rivals(task).any(is_ahead);
+        if follows_key || follows_turn {
+            self.record(open.tenant, StartEvent::Yielded(open.task, id).into());
+        }
+        self.record_override(id, self.override_reason.clone());
+    }
+}

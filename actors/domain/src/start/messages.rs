@@ -1,0 +1,228 @@
+//! Requests, events and rejections about starts, holds and enforced calendars.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec::Since;
+use crate::command::{RecalledRun, Reopening, Request};
+use crate::event::Event;
+use crate::extension::{EventExtension, RejectionExtension, RequestExtension};
+use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use crate::response::Rejection;
+use crate::task::sealed::Sealed;
+use crate::task::state::PauseTerms;
+use crate::timestamp::{Span, Timestamp};
+
+/// One execution of a manual or bulk start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NewJob {
+    /// The given values of its parameters as a JSON object.
+    pub parameters: Option<Sealed>,
+    /// Of a task's jobs with one key, one runs and one waits.
+    pub key: Option<Arc<str>>,
+    /// How long it waits before it is queued.
+    pub delay: Option<Span>,
+    /// Replaces its task's priority.
+    pub priority: Option<u8>,
+}
+
+impl NewJob {
+    /// A job without options.
+    #[must_use]
+    pub fn new(parameters: Option<Sealed>) -> Self {
+        Self { parameters, ..Self::default() }
+    }
+}
+
+/// The execution that a [`NewJob`] became.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StartedJob {
+    /// The execution.
+    pub execution: ExecutionId,
+    /// Whether it was already waiting with the same key.
+    pub is_joined: bool,
+}
+
+/// Whether an enforced calendar allows work. The leader computes it, because replicas may have different time zone data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CalendarState {
+    /// Whether it allows work.
+    pub is_open: bool,
+    /// Until when that is known. From then on the calendar counts as closed, until the leader plans it again.
+    pub until: Timestamp,
+}
+
+impl CalendarState {
+    /// A state that lasts at least until a time.
+    #[must_use]
+    pub const fn new(is_open: bool, until: Timestamp) -> Self {
+        Self { is_open, until }
+    }
+}
+
+/// Why work that has not begun does not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Hold {
+    /// Its task is paused with a hold.
+    Paused,
+    /// This enforced calendar forbids it, at least until this time.
+    Calendar(Arc<str>, Timestamp),
+}
+
+/// A request about starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum StartRequest {
+    /// Starts all jobs or none. More than one are a bulk start.
+    Run {
+        /// The task.
+        task: TaskId,
+        /// The jobs.
+        jobs: Vec<NewJob>,
+        /// Why they run despite enforced calendars.
+        override_reason: Option<Arc<str>>,
+    },
+    /// As [`Request::RetryExecution`], despite enforced calendars, for this reason.
+    Retry(Box<Reopening>, Arc<str>),
+    /// As [`Request::RetryRun`], despite enforced calendars, for this reason.
+    RetryRun(Box<RecalledRun>, Arc<str>),
+    /// Lets an open execution run despite enforced calendars, for this reason.
+    Override(ExecutionId, Arc<str>),
+    /// As [`Request::PauseTask`], and keeps the task's executions from beginning until it is resumed.
+    Hold(TaskId, PauseTerms),
+    /// Sets the state of an enforced calendar.
+    PlanCalendar {
+        /// Its tenant.
+        tenant: TenantId,
+        /// Its name.
+        name: Arc<str>,
+        /// The version from which the state was computed.
+        version: u32,
+        /// The state.
+        state: CalendarState,
+    },
+    /// As [`Request::Backfill`], for occurrences that have never run. Its executions take turns with their task's.
+    CatchUp {
+        /// The task.
+        task: TaskId,
+        /// The occurrences, in order. At `as_of`, none had run, waited in a backfill, or was still to be settled.
+        instants: Vec<Timestamp>,
+        /// The maximum number of its open executions.
+        concurrency: u32,
+        /// The sequence through which the proposer has read the tenant's log. The request is rejected as
+        /// [`Rejection::Overtaken`] if the task was restored, or a backfill of it started, after that.
+        as_of: u64,
+    },
+}
+
+impl From<StartRequest> for Request {
+    fn from(request: StartRequest) -> Self {
+        Self::Extension(RequestExtension::Start(Box::new(request), Since))
+    }
+}
+
+impl Request {
+    /// The request, if it is about starts.
+    #[must_use]
+    pub fn start_request(&self) -> Option<&StartRequest> {
+        match self {
+            Self::Extension(RequestExtension::Start(request, _)) => Some(request),
+            _ => None,
+        }
+    }
+}
+
+/// An event about starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum StartEvent {
+    /// The pause of a task also holds its executions.
+    Held(TaskId),
+    /// An enforced calendar opened or closed, or its state was extended.
+    Calendar(Arc<str>, CalendarState),
+    /// An execution, and those that it calls, may run despite enforced calendars, for this reason.
+    Overridden(TaskId, ExecutionId, Arc<str>),
+    /// The record's actor started a job that was already waiting with the same key, and is one of its requesters.
+    Joined(TaskId, ExecutionId),
+    /// The delay of a job has passed. It is held until a `TaskReleased`.
+    DelayEnded(TaskId, ExecutionId),
+    /// A queued execution lets another of its task go first. It is held until a `TaskReleased`.
+    Yielded(TaskId, ExecutionId),
+    /// The backfill that has just started is a catch-up.
+    CatchUp(TaskId, CommandId),
+    /// A change of holds was applied to this execution, or else to the next part of a large backlog.
+    HoldsApplied(Option<ExecutionId>),
+}
+
+impl StartEvent {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::HoldsApplied(_) => "HoldsApplied",
+            Self::Held(_) => "TaskHeld",
+            Self::Calendar(_, state) if state.is_open => "CalendarOpened",
+            Self::Calendar(..) => "CalendarClosed",
+            Self::Overridden(..) => "CalendarOverridden",
+            Self::Joined(..) => "TaskStartJoined",
+            Self::DelayEnded(..) => "TaskDelayEnded",
+            Self::Yielded(..) => "TaskYielded",
+            Self::CatchUp(..) => "CatchUpStarted",
+        }
+    }
+
+    /// Its task, and its execution.
+    pub(crate) fn subject(&self) -> Option<(TaskId, Option<ExecutionId>)> {
+        match *self {
+            Self::Calendar(..) | Self::HoldsApplied(_) => None,
+            Self::Held(task) | Self::CatchUp(task, _) => Some((task, None)),
+            Self::Overridden(task, execution, _)
+            | Self::Joined(task, execution)
+            | Self::DelayEnded(task, execution)
+            | Self::Yielded(task, execution) => Some((task, Some(execution))),
+        }
+    }
+}
+
+impl From<StartEvent> for Event {
+    fn from(event: StartEvent) -> Self {
+        Self::Extension(EventExtension::Start(Box::new(event), Since))
+    }
+}
+
+impl Event {
+    /// The fact, if the event is about starts.
+    #[must_use]
+    pub fn start_event(&self) -> Option<&StartEvent> {
+        match self {
+            Self::Extension(EventExtension::Start(event, _)) => Some(event),
+            _ => None,
+        }
+    }
+}
+
+/// Why a start was rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartRejection {
+    /// This enforced calendar forbids it, at least until this time.
+    #[error(
+        "the calendar `{0}` forbids this task until at least {1}; an administrator can override it with a reason"
+    )]
+    Calendar(Arc<str>, Timestamp),
+    /// This execution waits with the same key and other values.
+    #[error("{1} waits with the key `{0}` and other values; cancel it, or use another key")]
+    KeyConflict(Arc<str>, ExecutionId),
+    /// Two jobs of the request have this key and different values.
+    #[error("two jobs of this request have the key `{0}` and different values")]
+    RepeatedKey(Arc<str>),
+}
+
+impl From<StartRejection> for Rejection {
+    fn from(rejection: StartRejection) -> Self {
+        Self::Extension(RejectionExtension::Start(Box::new(rejection), Since))
+    }
+}

@@ -1,0 +1,19 @@
+//! Starting work: the ways to start a task, the rules that apply to each, and their requests and events.
+//!
+//! Does not contain: the decisions, which are in `replica/starts`.
+
+mod messages;
+mod table;
+
+pub use self::messages::{CalendarState, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob};
+pub use self::table::{Effect, Rule, Way};
+use crate::timestamp::Span;
+
+/// Bytes of a job's key.
+pub const KEY_BYTES_MAX: usize = 256;
+/// The longest delay of a job.
+pub const DELAY_MAX: Span = Span::hours(366 * 24);
+/// Bytes of the reason for overriding a calendar.
+pub const REASON_BYTES_MAX: usize = 1_024;
+/// The requesters of one job with a key.
+pub const REQUESTERS_MAX: usize = 1_000;
