@@ -179,4 +179,11 @@ fn a_freeze_and_a_hold_outlast_an_unchanged_file() {
 
     cli("task resume deploy");
     await_status(&api, &text(&items(&api.get("/api/executions"))[0], "id"), "succeeded");
+
+    let notes = |line: &str| run_cli(&api, &Vec::from_iter(line.split(' ')), None).expect(0).err;
+    cli("event publish push");
+    assert!(notes("task run deploy --override-calendar outage --wait").contains("1 older execution "));
+    cli("task pause deploy --hold");
+    assert!(notes("task run deploy --override-calendar outage").contains("held until"));
+    assert!(notes("task run deploy --override-calendar outage").contains("overlap"));
 }

@@ -453,6 +453,12 @@ impl ExecutionRow {
             Event::Chain(run_event) => {
                 self.run_cancelled = matches!(run_event, RunEvent::RunCancelled { .. });
             }
+            // An override that overtakes at once has waited for nothing.
+            Event::TaskReleased { .. }
+                if self.fired_at == Some(at) && self.options().override_reason.is_some() =>
+            {
+                self.reason = None;
+            }
             Event::TaskCancelRequested { cause, .. } => self.reason = Some(Reason::Cancelled(*cause)),
             Event::TaskReopened { task_version, attempts, binding, .. } => {
                 self.rebind(binding.as_ref(), &record.header);

@@ -168,10 +168,17 @@ impl UndoCommand {
             .query("force", self.force.then_some(true));
         let mut response = client.execute(&request.clone().query("dry_run", Some(true))).await?;
         let planned: Undo = response.parse()?;
-        if screen.output == Output::Table {
-            screen.formatted(&differences(&planned.parts))?;
+        let is_blocked = planned.parts.iter().any(|part| part.is_overtaken) && !self.force;
+        if !self.dry_run && !is_blocked {
+            response = client.execute(&request.query("backfill", self.backfill.then_some(true))).await?;
         }
-        if planned.parts.iter().any(|part| part.is_overtaken) && !self.force {
+
+        // A simultaneous undo may have done what was planned, so only the last response is printed.
+        let undo: Undo = response.parse()?;
+        if screen.output == Output::Table {
+            screen.formatted(&differences(&undo.parts))?;
+        }
+        if is_blocked {
             print_remarks(&planned);
             let failure = Failure::stopped(format!(
                 "nothing was undone: parts of change {id} have changed again since"
@@ -180,11 +187,7 @@ impl UndoCommand {
                 "undo the later changes first, select parts with --only, or overwrite them with --force",
             ));
         }
-        if !self.dry_run {
-            response = client.execute(&request.query("backfill", self.backfill.then_some(true))).await?;
-        }
         screen.response(&response, |undo: &Undo, zone| self.outcome(undo, zone))?;
-        let undo: Undo = response.parse()?;
         print_remarks(&undo);
         if undo.is_backfill_incomplete {
             return Err(Failure::stopped(format!("change {id} is undone, but its backfill is incomplete"))

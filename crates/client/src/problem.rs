@@ -120,6 +120,12 @@ impl Problem {
             409 if self.code == "task_awaited" => {
                 "`task show ID` shows each; delete them first, or change their triggers and calls"
             }
+            409 if self.code == "calendar_closed" => {
+                "repeat it when the calendar opens; an administrator can start or retry with `--override-calendar REASON`"
+            }
+            409 if self.code == "key_conflict" => {
+                "cancel the waiting job with `escapement execution cancel ID`, or use its values or another key"
+            }
             409 => return self.conflict_advice(),
             412 => {
                 "it was changed concurrently: `show` it, merge the changes, and update with its new version"
@@ -200,6 +206,16 @@ mod tests {
             "Invalid task: 2 fields are wrong\n  /trigger/expression: minute 61\n  /name: empty"
         );
         assert_eq!(problem.advice(), Some("correct the fields named above and send it again"));
+    }
+
+    #[test]
+    fn a_refused_start_names_its_remedy() {
+        for (code, remedy) in
+            [("calendar_closed", "--override-calendar"), ("key_conflict", "execution cancel")]
+        {
+            let problem = Problem { status: 409, code: code.into(), ..Problem::default() };
+            assert!(problem.advice().is_some_and(|advice| advice.contains(remedy)), "{code}");
+        }
     }
 
     #[test]

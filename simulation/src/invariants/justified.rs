@@ -291,6 +291,11 @@ fn check_hold(
     if options.delay.is_some() || task.with_key_of(options).next().is_some() {
         return ensure(held, || "does not hold a job for its delay or its key".into());
     }
+    if options.key.is_some() && matches!(task.rules.overlap, Overlap::Skip | Overlap::QueueOne) {
+        return ensure(held == task.competing().next().is_some(), || {
+            format!("has held = {held} for a job with a key")
+        });
+    }
     if options.is_catch_up || matches!(occurrence, Occurrence::Called { .. }) {
         // Below format 24 a call need not wait, because a rival may need its caller's pool.
         let must_wait = task.rules.overlap != Overlap::Allow && task.competing().next().is_some();

@@ -355,7 +355,7 @@ impl PauseCause {
     }
 }
 
-/// Why an execution no longer waits for an earlier one of its task.
+/// Why a held execution is released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReleaseCause {
     /// The earlier execution ended.
@@ -363,7 +363,7 @@ pub enum ReleaseCause {
         /// The earlier execution.
         earlier: ExecutionId,
     },
-    /// Its task was changed, and its executions may overlap from now on.
+    /// Nothing holds it any longer: its task allows overlap, its delay has ended, or it overtakes blocked executions.
     OverlapAllowed,
 }
 

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::causes::causes_of;
 use super::execution_ref::ExecutionRef;
+use super::holds::warn_of_older;
 use super::logs::LogsOptions;
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
@@ -248,6 +249,8 @@ impl ExecutionCommand {
                 let request =
                     Request::post(execution.path(&["override-calendar"], client).await?).with_fresh_key()?;
                 let response = client.execute(&request.json(&json!({ "reason": reason }))?).await?;
+                let overriding: Execution = response.parse()?;
+                warn_of_older(&overriding, client).await;
                 screen.response(&response, |shown: &Execution, _| {
                     let state = shown.waiting_for.clone().unwrap_or_else(|| shown.status.to_string());
                     format!("calendars no longer apply to execution {}: {state}\n", execution.id)
@@ -331,7 +334,14 @@ impl RetryOptions {
         match screen.output {
             Output::Json => screen.line(&json!({ "retried": retried, "refused": refused }).to_string()),
             Output::Table => screen.formatted(&all_retried(&retried, &refused)),
+        }?;
+
+        // Other refusals keep their released exit status.
+        if retried.is_empty() && refused.iter().any(|one| one.code == "calendar_closed") {
+            return Err(Failure::stopped("nothing was retried: a calendar is closed")
+                .advise("repeat it later, or use `execution retry ID --override-calendar REASON`"));
         }
+        Ok(())
     }
 }
 

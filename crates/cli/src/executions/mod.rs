@@ -4,6 +4,7 @@ pub(crate) mod artifact;
 pub(crate) mod causes;
 pub(crate) mod execution;
 pub(crate) mod execution_ref;
+pub(crate) mod holds;
 pub(crate) mod log_renderer;
 pub(crate) mod logs;
 pub(crate) mod overview;

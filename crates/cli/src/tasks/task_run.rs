@@ -25,6 +25,7 @@ use super::task::ResolvedTask;
 use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
 use crate::executions::causes::causes_of;
+use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
@@ -100,7 +101,7 @@ impl RunOptions {
             declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
         }
         let response = self.start(task, &declared, &given, client).await?;
-        note_options(&response, screen)?;
+        self.note_start(&response, client, screen).await?;
         if !waits {
             return TaskOperation::Run.print(task, "", &response, screen);
         }
@@ -136,6 +137,21 @@ impl RunOptions {
             request = request.body(Json::Object(fields).to_string());
         }
         client.execute(&request).await
+    }
+
+    async fn note_start(
+        &self,
+        started: &ApiResponse,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        note_options(started, screen)?;
+        let execution: Execution = started.parse()?;
+        note_obstacle(&execution);
+        if self.override_calendar.is_some() && execution.status != Status::Skipped {
+            warn_of_older(&execution, client).await;
+        }
+        Ok(())
     }
 
     fn logs_of(&self, started: &ApiResponse) -> Result<Option<LogsOptions>, Failure> {
@@ -174,7 +190,7 @@ impl RunOptions {
         }
         let mut unsuccessful = tasks.len() - started.len();
         for mut response in started {
-            note_options(&response, screen)?;
+            self.note_start(&response, client, screen).await?;
             if waits {
                 announce(&response)?;
                 let logs = self.logs_of(&response)?;

@@ -22,6 +22,7 @@ use super::pause::paused;
 use super::task::{ResolvedTask, changed};
 use super::task_ref::{TaskRef, id_of};
 use crate::arguments::completion::task_names;
+use crate::executions::holds::note_obstacle;
 
 /// Selects one task, or all with a label.
 #[derive(Debug, Args)]
@@ -83,7 +84,13 @@ impl TaskOperation {
                 Request::delete(task.path(&[]))
             }
         };
-        client.execute(&request.with_fresh_key()?).await
+        let response = client.execute(&request.with_fresh_key()?).await?;
+        if matches!(self, Self::Run)
+            && let Ok(started) = response.parse::<Execution>()
+        {
+            note_obstacle(&started);
+        }
+        Ok(response)
     }
 
     /// `of` names the task in lines that otherwise would not.

@@ -22,6 +22,7 @@ use self::tracer::Tracer;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
+use crate::tasks::wait_reasons::behind_stalled_run;
 
 /// The steps of a run that an explanation reads, and that a page or a message reads for its first cause.
 const STEPS_MAX: usize = 25_000;
@@ -145,7 +146,13 @@ impl<'a> DelayService<'a> {
         id: ExecutionId,
     ) -> Result<DelayExplanation, ServiceError> {
         let row = self.execution_service().execution(caller, id).await?;
-        self.explain_within(caller, &row, STEPS_MAX).await
+        let mut explained = self.explain_within(caller, &row, STEPS_MAX).await?;
+
+        if let Some(current) = explained.periods.last_mut() {
+            let stall = self.deps.machine.read(|replica| behind_stalled_run(replica.execution(id)?, replica));
+            current.notes.extend(stall);
+        }
+        Ok(explained)
     }
 
     /// The longest wait of an execution that the caller has read.

@@ -232,6 +232,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/legal_hold.rs"),
             include_str!("../../../../actors/domain/src/alert.rs"),
             include_str!("../../../../actors/domain/src/memory.rs"),
+            include_str!("../../../../actors/domain/src/start/messages.rs"),
             include_str!("../../../../actors/domain/src/activity.rs"),
             include_str!("../../../../actors/domain/src/deadline.rs"),
             include_str!("../../../../actors/domain/src/incident/event.rs"),

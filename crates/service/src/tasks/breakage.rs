@@ -185,7 +185,7 @@ impl Check<'_> {
         let count = jobs.len() + dependents.open_count.saturating_sub(dependents.open.len());
         if let Some((parameter, found)) = self.misfits(&changed, jobs, count) {
             warnings.push(format!(
-                "the parameter `{}` changes while jobs are queued ({count}), which keep their earlier definition and values: {found}", parameter.name
+                "the parameter `{}` changes while jobs are queued ({count}), which keep their earlier definition and values; affected among them: {found}", parameter.name
             ));
         }
         warnings

@@ -18,6 +18,7 @@ use super::hosts::obstacle;
 
 /// Maximum open executions listed per task.
 const EXECUTIONS_MAX: usize = 100;
+const HELD: &str = "held until its task is resumed";
 const WAITING_FOR_APPROVAL: &str = "waiting for an approval";
 
 /// One reason for waiting.
@@ -198,8 +199,46 @@ fn frozen(calendar: &str, until: Timestamp) -> String {
 fn parked(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
     Some(match replica.hold_on(open)? {
         Hold::Calendar(name, until) => ("calendar", frozen(&name, until)),
-        _ => ("held", "held until its task is resumed".into()),
+        _ => ("held", HELD.into()),
     })
+}
+
+/// The first execution that a run has called, at any depth, and that a hold or a calendar keeps from beginning.
+fn parked_call(run: ExecutionId, replica: &Replica) -> Option<(ExecutionId, Hold)> {
+    let mut pending = vec![run];
+    for _ in 0..EXECUTIONS_MAX {
+        let Some(open) = replica.execution(pending.pop()?) else { continue };
+        if let Some(hold) = replica.hold_on(open) {
+            return Some((open.id, hold));
+        }
+        let steps = replica.workflow_run(open.id).into_iter().flat_map(WorkflowRun::open_steps);
+        pending.extend(steps.take(EXECUTIONS_MAX).chain(open.callee()));
+    }
+    None
+}
+
+/// Explains the wait for an earlier run whose call is parked. That run has begun, so no override overtakes it.
+pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<String> {
+    if open.stage != Stage::Held || open.id.is_step() || open.is_delayed() {
+        return None;
+    }
+    let task = replica.task(open.tenant, open.task).filter(|task| task.rules.overlap != Overlap::Allow)?;
+    let others = replica.open_executions_of(task).take(EXECUTIONS_MAX);
+    let run = others
+        .filter_map(|id| replica.execution(*id))
+        .find(|other| other.takes_turns() && matches!(other.stage, Stage::RunningSteps { .. }))?
+        .id;
+
+    let (call, hold) = parked_call(run, replica)?;
+    let (state, remedy) = match hold {
+        Hold::Calendar(name, until) => {
+            (frozen(&name, until), format!("use `execution override-calendar {call} --reason REASON`"))
+        }
+        _ => (HELD.to_owned(), "resume the called task".to_owned()),
+    };
+    Some(format!(
+        "waiting for the earlier run {run}, whose call {call} is {state}; cancel that run, or {remedy}"
+    ))
 }
 
 /// The waits that the stage does not show: for a hold, a calendar, a delay or a key, and after a worker handed it back.
@@ -218,6 +257,7 @@ fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, St
         Stage::Held if let Some(delay) = options.delay => {
             Some(("delay", format!("delayed until {}", open.queued_at.plus(delay))))
         }
+        Stage::Held if let Some(detail) = behind_stalled_run(open, replica) => Some(("overlap", detail)),
         Stage::Held => {
             let key = options.key.as_ref()?;
             let task = replica.task(open.tenant, open.task)?;

@@ -4,15 +4,16 @@
 //!
 //! *queue-timeout*: it counts from the end of a delay or hold, or from a lost attempt, and keeps running while workers hand the job back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, GiveUpCause, RequeueCause};
+use escapement_domain::event::{Event, GiveUpCause, RequeueCause, SkipReason};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::WorkflowEvent;
 
 use crate::evidence::{ClientRequest, Evidence};
 use crate::invariants::effects::settles_job;
@@ -36,15 +37,35 @@ pub(super) struct JobChecker {
     requested: BTreeMap<ExecutionId, RequestedJob>,
     delayed_until: BTreeMap<ExecutionId, Timestamp>,
     waits: BTreeMap<ExecutionId, QueueWait>,
+    /// The open retries that repeat only what failed. No start joins them.
+    partial: BTreeSet<ExecutionId>,
 }
 
 impl JobChecker {
     pub(super) fn read(&mut self, evidence: &Evidence, models: &TaskModels, record: &Record) -> Checked {
         self.suspend_waits(models, record);
+        self.follow_retries(&record.event);
         let Some((task, id)) = models.of(record).zip(record.event.execution()) else { return Ok(()) };
         self.read_request(evidence, task, id, record)
             .and(self.read_progress(evidence, task, id, record))
             .and(self.read_wait(evidence, task, id, record))
+    }
+
+    fn follow_retries(&mut self, event: &Event) {
+        match event {
+            Event::TaskReopened { execution, retry_items: Some(_), .. }
+            | Event::Workflow(WorkflowEvent::WorkflowResumed { run: execution, .. }, ..) => {
+                self.partial.insert(*execution);
+            }
+            Event::TaskCompleted { execution, .. }
+            | Event::TaskFailed { execution, .. }
+            | Event::TaskTimedOut { execution, .. }
+            | Event::TaskCancelled { execution, .. }
+            | Event::TaskLost { execution, .. } => {
+                self.partial.remove(execution);
+            }
+            _ => {}
+        }
     }
 
     fn read_request(
@@ -60,10 +81,17 @@ impl JobChecker {
         let job = jobs.get(*position).ok_or_else(|| ("job-key", format!("{id} was not requested")))?;
         *position += 1;
 
+        let is_skipped = matches!(
+            record.event,
+            Event::TaskSkipped { reason: SkipReason::Overlap | SkipReason::OverlapQueueFull, .. }
+        );
+        ensure(job.key.is_none() || !is_skipped, "job-key", || format!("{id} is skipped despite its key"))?;
+
         let mut waiting = task
             .open
             .iter()
-            .filter(|(_, open)| job.key.is_some() && open.options.key == job.key && !open.has_begun());
+            .filter(|(_, open)| job.key.is_some() && open.options.key == job.key && !open.has_begun())
+            .filter(|(other, _)| !self.partial.contains(*other));
         let (Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. }) = &record.event
         else {
             let has_values = self.requested.get(&id).is_some_and(|first| first.parameters == job.parameters);

@@ -81,6 +81,11 @@ impl ApplyContext<'_> {
             _ => return Ok(!Defect::OverlappingCall.is_planted()),
         }
 
+        // A job with another key does not do this one's work, so it is no reason to skip.
+        if options.key.is_some() && matches!(task.rules.overlap, Overlap::Skip | Overlap::QueueOne) {
+            return Ok(true);
+        }
+
         // The start waits for these, but they neither make it a skip nor are replaced by it.
         let overrides = self.override_reason.is_some();
         let will_park = self.replica.hold_on_task(task, overrides).is_some();

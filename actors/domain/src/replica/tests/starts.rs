@@ -279,6 +279,17 @@ fn of_the_jobs_with_one_key_one_runs_and_one_waits() {
 }
 
 #[test]
+fn jobs_with_different_keys_take_turns_instead_of_being_skipped() {
+    for overlap in [Overlap::Skip, Overlap::QueueOne] {
+        let mut world = world_of(&[with_number(overlap)]);
+        for job in ["a", "b", "c"].map(|key| run(&mut world, 1, keyed(key, "{}"))) {
+            let attempt = only_lease(&mut world, job);
+            complete(&mut world, attempt, SUCCEEDED).expect("accepted");
+        }
+    }
+}
+
+#[test]
 fn a_bulk_start_joins_its_own_keys_and_starts_nothing_if_they_conflict() {
     let mut world = world_of(&[with_number(Overlap::Allow)]);
     let conflict = start(&mut world, 1, &[keyed("a", "{}"), keyed("a", r#"{"n":2}"#)], None);

@@ -107,6 +107,25 @@ fn only_an_administrator_gets_work_past_a_freeze() {
 }
 
 #[test]
+fn a_wait_names_the_earlier_run_whose_call_is_frozen() {
+    let api = Client::start();
+    api.put("/api/calendars/freeze", &freeze(HOUR_MS));
+    api.create_id(&deploy(manual()));
+    let steps = json!({ "prod": { "call": { "task": "deploy" } } });
+    let release = json!({ "name": "release", "trigger": manual(), "overlap": "queue_all", "steps": steps });
+    let task = api.create_id(&release);
+    api.pass(HOUR_MS);
+    let earlier = run(&api, &task);
+
+    let hotfix = act(&api, &task, "run", json!({ "override_calendar": "outage" })).expect(202);
+    let wait = text(&hotfix, "waiting_for");
+    assert!(wait.contains(&earlier) && wait.contains("override-calendar"), "{wait}");
+    api.pass(5_000);
+    let why = api.get(&format!("/api/executions/{}/why", text(&hotfix, "id")));
+    assert!(why.to_string().contains(&wait), "{why}");
+}
+
+#[test]
 fn a_calendar_without_an_effect_or_a_zone_gets_a_warning() {
     let api = Client::start();
     let put = |calendar: Value| api.send("PUT", "/api/calendars/freeze", Some(&calendar.to_string()));

@@ -1,0 +1,48 @@
+//! Notes on standard error about starts that are skipped, held or frozen, and about overrides.
+
+use escapement_client::client::{Client, Request};
+use escapement_client::screen::note;
+use escapement_client::table::visible;
+use escapement_responses::executions::{Execution, Status};
+use serde_json::Value;
+
+/// The open executions that a task's explanation lists at most.
+const EXPLAINED_MAX: usize = 100;
+
+/// Says why a start will not run soon. Ordinary queueing gets no note, so that scripts stay quiet.
+pub(crate) fn note_obstacle(started: &Execution) {
+    // An execution's response has no code for its wait.
+    let is_lasting = |wait: &&String| wait.contains("held until") || wait.contains("frozen by");
+    let skip = started.reason.as_ref().filter(|_| started.status == Status::Skipped);
+    if let Some(reason) = skip.or(started.waiting_for.as_ref().filter(is_lasting)) {
+        note(&visible(&format!("{}: {reason}", started.run_label())));
+    }
+}
+
+/// Warns of the frozen executions and calls of its task that an override leaves behind.
+pub(crate) async fn warn_of_older(overriding: &Execution, client: &Client) {
+    let request = Request::get(["api", "scheduled-tasks", &overriding.task_id, "explain"]);
+    match client.fetch::<Value>(&request).await {
+        Ok(explained) => {
+            if let Some(older) = older_frozen(&explained, &overriding.id) {
+                let task = visible(overriding.task_label());
+                note(&format!(
+                    "warning: {older} of `{task}` will still run after the freeze; cancel any that would undo this one"
+                ));
+            }
+        }
+        // The override has succeeded, so the command must not fail.
+        Err(failure) => note(&visible(&format!("warning: cannot check for older executions: {failure}"))),
+    }
+}
+
+fn older_frozen(explained: &Value, id: &str) -> Option<String> {
+    let waits = explained["waits_for"].as_array()?.iter();
+    let open = Vec::from_iter(waits.filter_map(|wait| Some((wait["execution_id"].as_str()?, wait))));
+
+    // An ID begins with its scheduled time.
+    let count = open.iter().filter(|(other, wait)| *other < id && wait["reason"] == "calendar").count();
+    let bound = if open.len() >= EXPLAINED_MAX { "at least " } else { "" };
+    let noun = if count == 1 { "execution" } else { "executions" };
+    (count > 0).then(|| format!("{bound}{count} older {noun}"))
+}
