@@ -54,8 +54,8 @@ struct Combination {
 }
 
 impl Combination {
-    /// Every cause meets every kind of items. The sizes are random.
-    fn generate(generator: &mut Generator, rounds: usize) -> String {
+    /// Every cause meets every kind of items. The sizes are random, and differ from round to round.
+    fn generate(generator: &mut Generator, round: usize) -> String {
         let causes = [Cause::Event, Cause::Hook, Cause::Timers, Cause::Manual];
         let combination = |number: usize| {
             let items = [Items::One, Items::Matrix, Items::Hosts][number % 3];
@@ -69,7 +69,7 @@ impl Combination {
                 items,
             }
         };
-        json!((0..rounds * 12).map(combination).collect::<Vec<_>>()).to_string()
+        json!((0..round * 12).map(combination).collect::<Vec<_>>()[(round - 1) * 12..]).to_string()
     }
 
     fn document(self) -> String {
@@ -253,13 +253,23 @@ fn run_all(input: &str) {
         .for_each(Combination::run);
 }
 
-#[test]
-fn combined_features_take_bounded_memory_and_leave_other_tenants_their_turn() {
+/// Each round has its own process: on a slow host, two reach the processor time at which a case is killed.
+fn check_round(round: usize) {
     check(
         Budget { million_instructions: None, mebibytes: 128 },
-        |generator| Combination::generate(generator, 2),
+        |generator| Combination::generate(generator, round),
         run_all,
     );
+}
+
+#[test]
+fn combined_features_take_bounded_memory_and_leave_other_tenants_their_turn() {
+    check_round(1);
+}
+
+#[test]
+fn combined_features_of_other_sizes_do_so_too() {
+    check_round(2);
 }
 
 #[test]

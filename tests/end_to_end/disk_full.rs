@@ -51,11 +51,12 @@ impl SmallDisk {
         format!("/proc/{}/root{}/{name}", self.holder.id(), self.mount_point.path().display()).into()
     }
 
-    /// Leaves out sled's file, whose first segment is as large as all rows of this test.
-    fn bytes_in(&self, directory: &str) -> u64 {
-        let entries = fs::read_dir(self.path("data").join(directory)).expect("a directory");
+    /// Leaves out sled's file, whose first segment is as large as all rows of this test. A directory is absent before its first write,
+    /// and while it is replaced.
+    fn bytes_in(&self, directory: &str) -> Option<u64> {
+        let entries = fs::read_dir(self.path("data").join(directory)).ok()?;
         let files = entries.flatten().filter(|entry| entry.file_name() != "db");
-        files.filter_map(|entry| Some(entry.metadata().ok()?.len())).sum()
+        Some(files.filter_map(|entry| Some(entry.metadata().ok()?.len())).sum())
     }
 
     fn fill(&self) {
@@ -106,7 +107,7 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     let fields = json!({ "overlap": "allow", "parameters": { "text": { "type": "string" } } });
     let jobs = format!("/api/scheduled-tasks/{}/runs", api.create_id(&with(noop("job", &manual()), fields)));
     let mut started = 1;
-    while disk.bytes_in("events") < EVENT_BYTES {
+    while disk.bytes_in("events").unwrap_or(0) < EVENT_BYTES {
         let runs: Vec<_> = (started..started + 64)
             .map(|job| json!({ "parameters": { "text": incompressible(job) } }))
             .collect();
@@ -115,7 +116,8 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
         await_successes(&api, started);
     }
     cluster.terminate(1);
-    let before = ["store", "events", "output"].map(|directory| (directory, disk.bytes_in(directory)));
+    let before = ["store", "events", "output"]
+        .map(|directory| (directory, disk.bytes_in(directory).expect(directory)));
     disk.fill();
     cluster.restart(1);
     follow_runbook(RUNBOOK, "A disk fills up", &mut cluster, &[]);
@@ -128,7 +130,7 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     follow_runbook(RUNBOOK, "Free disk space", &mut cluster, &[]);
     for (directory, bytes) in before {
         until(&format!("{directory} has shrunk to half of {bytes} bytes"), || {
-            disk.bytes_in(directory) < bytes / 2
+            disk.bytes_in(directory).is_some_and(|left| left < bytes / 2)
         });
     }
     until("the warning is gone", || !cluster.status(1)["warnings"].to_string().contains("is full"));
