@@ -66,7 +66,7 @@ impl Lookalikes {
         let mut likenesses =
             vec![Likeness::Name(name.clone()), Likeness::ActionAndTrigger(action.clone(), trigger.clone())];
         if is_created_by_change {
-            // A task that has the action of one deleted task is not taken for another by its trigger.
+            // A task that matches one deleted task by action is not matched to another by trigger.
             let action = Likeness::Action(action);
             likenesses.push(if self.0.contains_key(&action) {
                 action
