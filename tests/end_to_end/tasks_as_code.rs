@@ -49,7 +49,7 @@ fn apply_makes_the_tasks_match_the_files() {
     // One invalid task prevents all changes.
     let invalid = format!("{}---\nname: bad\ntrigger: {{type: cron, expression: '61 * * * *'}}\n", TASKS);
     let refused = apply(&api, &invalid, &[]).expect(1);
-    let message = ["nothing was changed", "standard input, task 3: `bad`", "/trigger/expression", "/action"];
+    let message = ["nothing was changed", "standard input:12:23: `bad`", "/trigger/expression", "/action"];
     assert!(message.iter().all(|part| refused.err.contains(part)), "{}", refused.err);
     assert_eq!((version("nightly"), names(&api).len()), (json!(2), 2));
 
@@ -83,10 +83,10 @@ fn a_refusal_by_a_quota_or_a_cycle_leaves_nothing_behind() {
     let tenant = text(&api.get("/api/scheduled-tasks/by-name/y1"), "tenant");
     run_cli(&api, &["quota", "put", &tenant, "--tasks", "3"], None).expect(0);
     for (tasks, message) in [
-        (file(&[("a", &[]), ("b", &[]), ("c", &[])]), "task 2: `b`: the tenant's quota is reached"),
+        (file(&[("a", &[]), ("b", &[]), ("c", &[])]), "`b`: the tenant's quota is reached"),
         (
             file(&[("n1", &[]), ("y1", &["n1", "y2"])]),
-            "task 2: `y1`: /trigger/tasks/1: the tasks form a dependency cycle",
+            "`y1`: /trigger/tasks/1: the tasks form a dependency cycle",
         ),
     ] {
         for options in [&["--dry-run"][..], &[]] {

@@ -6,11 +6,20 @@ use std::fs;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
+use escapement_client::screen::note;
+use escapement_client::table::visible;
+use escapement_documents::tasks::changed_fields;
 use escapement_formats::text;
+use escapement_responses::received::Task;
 use serde_json::Value;
 
-use crate::tasks::files::manifest::tasks_in;
+use crate::tasks::files::loading::load_tasks;
+use crate::tasks::files::origin::{SourceFile, located_failure};
+use crate::tasks::files::{Manifest, VariableOptions};
+use crate::tasks::task::{LIST_ADVICE, print_warnings};
 
 /// The API's size limit for one request body.
 const BODY_BYTES_MAX: u64 = 1024 * 1024;
@@ -20,22 +29,95 @@ pub(crate) fn read_json(file: &Path, list_advice: &str) -> Result<String, Failur
     one_object(file, read(file)?, list_advice)
 }
 
-/// Reads one task as JSON text. TOML and YAML are recognized by file extension; anything else is read like
-/// [`read_json`].
-pub(crate) fn read_task(file: &Path, list_advice: &str) -> Result<String, Failure> {
-    let text = read(file)?;
-    let kind = file.extension().and_then(|kind| kind.to_str()).map(str::to_ascii_lowercase);
-    let kind = kind.as_deref();
-    // JSON is sent verbatim, whatever the file's name.
-    if !matches!(kind, Some("toml" | "yaml" | "yml")) || serde_json::from_str::<Value>(&text).is_ok() {
-        return one_object(file, text, list_advice);
-    }
-    match &tasks_in(&file.display().to_string(), kind, &text)?[..] {
-        [task] => one_object(file, task.to_string(), list_advice),
-        tasks => {
-            let message = format!("{} holds {} tasks, and one is expected", file.display(), tasks.len());
-            Err(Failure::stopped(message).advise("`escapement apply -f` takes any number"))
+/// One task from a file.
+pub(crate) struct TaskFile {
+    /// The task as JSON.
+    pub(crate) text: String,
+    manifest: Manifest,
+    /// The fields that options have replaced, so that the file is not to blame for them.
+    overridden: Vec<String>,
+}
+
+impl TaskFile {
+    /// Reads the file of a command, if it has one.
+    pub(crate) fn read_any(
+        path: Option<&Path>,
+        variables: &VariableOptions,
+    ) -> Result<Option<Self>, Failure> {
+        match path {
+            Some(path) => Self::read(path, variables).map(Some),
+            None => variables.require_none().map(|()| None),
         }
+    }
+
+    /// TOML and YAML are recognized by the file's extension; anything else must be JSON.
+    fn read(path: &Path, variables: &VariableOptions) -> Result<Self, Failure> {
+        let text = read(path)?;
+        let name = if path == Path::new("-") { "standard input".into() } else { path.display().to_string() };
+        let file = SourceFile::new(&name, text.clone());
+        let json = serde_json::from_str::<Value>(&text).ok();
+        if json.is_some() || !matches!(file.extension.as_deref(), Some("toml" | "yaml" | "yml" | "json")) {
+            one_object(path, text.clone(), LIST_ADVICE)?;
+        }
+
+        // JSON is read as such, whatever the file's name.
+        let file = if json.is_some() { file.as_json() } else { file };
+        let mut loader = load_tasks(&file, variables)?;
+        // JSON that needs no change is sent verbatim, which keeps every digit.
+        let is_verbatim = matches!(&loader.found.tasks[..], [only] if Some(&only.task) == json.as_ref());
+        if is_verbatim {
+            loader.warnings.clear();
+        }
+        let mut tasks = loader.finish()?.tasks;
+        if tasks.len() != 1 {
+            let message = format!("{name} holds {} tasks, and one is expected", tasks.len());
+            return Err(Failure::stopped(message).advise("`escapement apply -f` takes any number"));
+        }
+
+        let manifest = tasks.remove(0);
+        let text = if is_verbatim { text } else { one_object(path, manifest.task.to_string(), LIST_ADVICE)? };
+        Ok(Self { text, manifest, overridden: Vec::new() })
+    }
+
+    /// Records the task that is sent, after the options have been applied.
+    pub(crate) fn set_sent(&mut self, sent: &str) {
+        self.overridden =
+            changed_fields(&self.manifest.task, &serde_json::from_str(sent).unwrap_or_default());
+    }
+
+    fn is_overridden(&self, pointer: &str) -> bool {
+        pointer.split(['/', ':']).nth(1).is_some_and(|field| self.overridden.iter().any(|it| it == field))
+    }
+
+    /// Adds the positions in the file, if there is one, to a refusal of the task.
+    pub(crate) fn locate(file: Option<&Self>, failure: Failure) -> Failure {
+        let Some(file) = file else { return failure };
+        located_failure(failure, &|pointer, text| {
+            if file.is_overridden(pointer) {
+                visible(&format!("{pointer}: {text}"))
+            } else {
+                file.manifest.error(pointer, text)
+            }
+        })
+    }
+
+    /// Prints the node's warnings, with their positions if there is a file. JSON output already contains them.
+    pub(crate) fn print_warnings(
+        file: Option<&Self>,
+        response: &ApiResponse,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let Some(file) = file.filter(|_| output == Output::Table) else {
+            return print_warnings(response, output);
+        };
+        for warning in &response.parse::<Task>()?.warnings {
+            if file.is_overridden(warning) {
+                note(&format!("warning: {}", visible(warning)));
+            } else {
+                note(&file.manifest.warning(warning));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -99,7 +181,8 @@ mod tests {
         let read = |name: &str, contents: &str| {
             let path = directory.path().join(name);
             fs::write(&path, contents).expect("written");
-            read_task(&path, "").unwrap_or_else(|failure| failure.to_string())
+            TaskFile::read(&path, &VariableOptions::default())
+                .map_or_else(|failure| failure.to_string(), |it| it.text)
         };
         assert_eq!(read("a.toml", "priority = 7"), r#"{"priority":7}"#);
         assert_eq!(read("a.toml", "[[tasks]]\npriority = 7"), r#"{"priority":7}"#);
@@ -107,6 +190,8 @@ mod tests {
         assert_eq!(read("a.yml", "priority: 7"), r#"{"priority":7}"#);
         assert_eq!(read("a.yaml", r#"{"z": 1.0, "a": 2}"#), r#"{"z": 1.0, "a": 2}"#);
         assert!(read("a.yaml", "name: a\n---\nname: b").contains("holds 2 tasks"));
+        assert_eq!(read("a.json", r#"{"vars": {"a": 7}, "priority": "{{vars.a}}"}"#), r#"{"priority":7}"#);
+        assert!(read("a.yaml", "calendars: [{name: a}]").contains("holds calendar `a`, and only a task"));
         assert!(read("a.toml", "a = ").contains("is not TOML"));
         assert!(read("a.json", "priority: 7").contains("is not JSON"));
     }

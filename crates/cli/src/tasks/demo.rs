@@ -16,6 +16,7 @@ use escapement_responses::agents::{Agent, NewJoinToken};
 use escapement_responses::monitors::PingAddress;
 use serde_json::{Value, json};
 
+use crate::tasks::files::origin::Origin;
 use crate::tasks::files::setting::{Setting, SettingKind};
 
 const DEFINITIONS: &str = include_str!("demo.yaml");
@@ -86,7 +87,7 @@ async fn create_missing(
     for kind in SettingKind::ALL {
         let existing = kind.fetch(&client, "start without --demo").await?;
         for item in items(&definitions[kind.list()]) {
-            let setting = Setting::new(kind, "the demo".into(), item.clone())?;
+            let setting = Setting::new(kind, Origin::named("the demo"), item.clone())?;
             if existing.iter().all(|other| other.id != setting.id) {
                 client.execute(&Request::put(setting.id.path()).json(&setting.body)?).await?;
             }

@@ -16,9 +16,12 @@ use escapement_responses::received::Task;
 use serde_json::Value;
 
 use super::task::ResolvedTask;
+use crate::tasks::files::VariableOptions;
 use crate::tasks::files::export::editable;
 use crate::tasks::files::export_portability::{predecessors, rename_predecessors};
-use crate::tasks::files::manifest::{parse, to_yaml};
+use crate::tasks::files::loading::{Loader, load_tasks};
+use crate::tasks::files::manifest::to_yaml;
+use crate::tasks::files::origin::{SourceFile, located_failure};
 
 /// Opens a task in the editor and saves the result. Returns `None` if nothing changed.
 pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<ApiResponse>, Failure> {
@@ -40,14 +43,18 @@ pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<A
         );
         Failure::stopped(failure).advise(advice)
     };
-    let manifests = parse(&file.display().to_string(), None, &after).map_err(with_file_hint)?;
+    let loader =
+        load_tasks(&SourceFile::new(&file.display().to_string(), after), &VariableOptions::default());
+    let manifests = loader.and_then(Loader::finish).map_err(with_file_hint)?.tasks;
     let [changed] = &manifests[..] else {
         return Err(with_file_hint(Failure::stopped("one task is expected")));
     };
     let version = format!("\"{}\"", present.version);
     let body = with_ids(changed.task.clone(), &names).to_string();
     let request = Request::put(task.path(&[])).header("if-match", &version)?.body(body);
-    let response = client.execute(&request).await.map_err(with_file_hint)?;
+    let response = client.execute(&request).await.map_err(|failure| {
+        with_file_hint(located_failure(failure, &|pointer, text| changed.error(pointer, text)))
+    })?;
     remove(&file);
     Ok(Some(response))
 }
@@ -63,7 +70,8 @@ async fn names_of_others<'a>(client: &Client, task: &'a Value) -> BTreeMap<&'a s
     names
 }
 
-async fn unique_name(client: &Client, id: &str) -> Option<String> {
+/// The name of a task, if that identifies it.
+pub(crate) async fn unique_name(client: &Client, id: &str) -> Option<String> {
     let task: Task = client.fetch(&Request::get(["api", "scheduled-tasks", id])).await.ok()?;
     // A name that looks like an id would be parsed as one.
     let name = Some(task.definition.name).filter(|name| name.parse::<TaskId>().is_err())?;

@@ -15,8 +15,9 @@ use escapement_responses::received::Task;
 use serde::Deserialize;
 
 use super::definition::DefinitionOptions;
-use super::task::{LIST_ADVICE, changed, print_warnings};
-use crate::arguments::document::read_task;
+use super::task::changed;
+use crate::arguments::document::TaskFile;
+use crate::tasks::files::VariableOptions;
 
 /// The task to create.
 #[derive(Debug, Args)]
@@ -29,6 +30,8 @@ pub(crate) struct CreateOptions {
     /// The definition in JSON, which other options override; - for standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
+    #[command(flatten)]
+    variables: VariableOptions,
     /// Idempotency key: repeating the command with the same key within an hour creates no second task
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
@@ -44,24 +47,27 @@ struct Named {
 
 impl CreateOptions {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let task = match &self.file {
-            Some(file) => {
-                let written = read_task(file, LIST_ADVICE)?;
-                self.definition.changed_task(&written, self.name.as_deref(), client).await?
-            }
+        self.definition.check_input(self.file.as_deref())?;
+        let mut file = TaskFile::read_any(self.file.as_deref(), &self.variables)?;
+        let task = match &file {
+            Some(file) => self.definition.changed_task(&file.text, self.name.as_deref(), client).await?,
             None => self.definition.new_task(self.name.as_deref().unwrap_or_default(), client).await?,
         };
+        file.iter_mut().for_each(|file| file.set_sent(&task));
+        let file = file.as_ref();
+
         // The node reports a missing or invalid name.
         let name = serde_json::from_str::<Named>(&task).map(|task| task.name).unwrap_or_default();
         let is_interactive = io::stdin().is_terminal() && screen.style.is_terminal;
         let asks = is_interactive && self.idempotency_key.is_none();
         let replaces = !name.is_empty()
             && (self.replace || asks && count_named(&name, client).await == 1 && ask_to_replace(&name)?);
-        if replaces {
-            replace(client, screen, &name, task).await
+        let outcome = if replaces {
+            replace(client, screen, &name, task, file).await
         } else {
-            create(client, screen, task, self.idempotency_key).await
-        }
+            create(client, screen, task, self.idempotency_key, file).await
+        };
+        outcome.map_err(|failure| TaskFile::locate(file, failure))
     }
 }
 
@@ -82,7 +88,13 @@ fn ask_to_replace(name: &str) -> Result<bool, Failure> {
     }
 }
 
-async fn replace(client: &Client, screen: &mut Screen<'_>, name: &str, task: String) -> Result<(), Failure> {
+async fn replace(
+    client: &Client,
+    screen: &mut Screen<'_>,
+    name: &str,
+    task: String,
+    file: Option<&TaskFile>,
+) -> Result<(), Failure> {
     let verb = if count_named(name, client).await == 0 { "created" } else { "replaced" };
     let response =
         client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await;
@@ -91,7 +103,7 @@ async fn replace(client: &Client, screen: &mut Screen<'_>, name: &str, task: Str
             "if several tasks have this name, delete the others or use `escapement task update ID`",
         )
     })?;
-    print_warnings(&response, screen.output)?;
+    TaskFile::print_warnings(file, &response, screen.output)?;
     screen.response(&response, |task, zone| changed(verb, task, zone))
 }
 
@@ -100,6 +112,7 @@ async fn create(
     screen: &mut Screen<'_>,
     task: String,
     key: Option<String>,
+    file: Option<&TaskFile>,
 ) -> Result<(), Failure> {
     let key = key.unwrap_or_else(|| system::fresh_id().to_string());
     let request = Request::post(["api", "scheduled-tasks", ""]).key(&key)?.body(task);
@@ -110,7 +123,7 @@ async fn create(
             ));
         }
     })?;
-    print_warnings(&response, screen.output)?;
+    TaskFile::print_warnings(file, &response, screen.output)?;
     screen.response(&response, |task, zone| changed("created", task, zone))?;
     let Ok(task) = response.parse::<Task>() else { return Ok(()) };
     let name = visible(&task.definition.name);

@@ -9,6 +9,7 @@ mod fields;
 mod members;
 mod nearest;
 pub mod read;
+mod synonyms;
 mod writing;
 
 use std::borrow::Cow;

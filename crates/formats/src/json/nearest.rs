@@ -2,6 +2,8 @@
 
 use escapement_domain::spelling::distance_within;
 
+use super::synonyms::synonym;
+
 /// Maximum edit distance for a suggestion.
 const DISTANCE_MAX: usize = 3;
 /// Maximum length of a name that is compared or shown in full, in bytes.
@@ -28,7 +30,8 @@ pub fn unknown_name_error(found: &str, allowed: &[&str]) -> String {
 
 /// Lists the allowed names, with a suggestion for `found` if there is one.
 pub fn suggestion(found: &str, allowed: &[&str]) -> String {
-    match nearest(found, allowed) {
+    let synonym = (found.len() <= WORD_BYTES_MAX).then(|| synonym(found, allowed)).flatten();
+    match synonym.or_else(|| nearest(found, allowed)) {
         Some(word) => format!("did you mean `{word}`? Allowed: {}", allowed.join(", ")),
         None => format!("allowed: {}", allowed.join(", ")),
     }

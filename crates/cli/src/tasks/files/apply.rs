@@ -20,12 +20,13 @@ use escapement_client::table::visible;
 use escapement_documents::tasks::{BREAKING_CHANGE, SKIPPED_STEP_WARNING};
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
+use escapement_formats::json::nearest;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::Task;
 use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
-use super::apply_order::sort_by_dependency;
+use super::apply_order::{pointer_to_task, sort_by_dependency};
 use super::apply_report::{note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
@@ -33,8 +34,10 @@ use super::export_portability::{
     depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
     without_other_tasks,
 };
-use super::manifest::{Definitions, Manifest, read_all};
+use super::manifest::{Definitions, Manifest};
+use super::origin::{Origin, located_failure};
 use super::setting::{Setting, SettingKind};
+use super::{VariableOptions, load_files};
 
 /// The largest request body that a node accepts.
 const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -46,6 +49,7 @@ const TOO_LARGE: &str = "they are too many or too large for one request";
 const EXAMPLES: &str = "Examples:
   escapement apply -f tasks.yaml --dry-run     show what would change
   escapement apply -f tasks/                   every .yaml, .toml and .json file, recursively
+  escapement apply -f tasks.yaml --var-file production.yaml --var database=crm
   escapement export --label team=qa > tasks.yaml
   escapement apply -f tasks.yaml --prune team=qa
   escapement apply -f cluster.yaml --dry-run --check     exit with 1 if the cluster differs
@@ -68,6 +72,8 @@ pub(crate) struct ApplyCommand {
     /// A file or directory with definitions; - for standard input
     #[arg(short, long, value_name = "FILE|DIR", required = true)]
     file: Vec<PathBuf>,
+    #[command(flatten)]
+    variables: VariableOptions,
     #[command(flatten)]
     options: ApplyOptions,
     #[command(flatten)]
@@ -128,7 +134,7 @@ pub(crate) enum Change {
 
 impl ApplyCommand {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let input = read_all(&self.file)?;
+        let input = load_files(&self.file, &self.variables)?;
         let PruneOptions { prune_settings, allow_empty } = self.pruning;
         // Empty input usually means a failed generator or a wrong directory.
         if let Some(label) = &self.options.prune
@@ -184,12 +190,9 @@ pub(crate) async fn apply_imported(
     client: &Client,
     screen: &mut Screen<'_>,
 ) -> Result<(), Failure> {
-    let manifest = |task: Value| Manifest {
-        source: source.to_owned(),
-        name: task["name"].as_str().unwrap_or_default().to_owned(),
-        task,
-    };
-    let setting = |item| Setting::new(SettingKind::Notification, source.to_owned(), item);
+    let origin = Origin::named(source);
+    let manifest = |task| Manifest::new(task, origin.clone());
+    let setting = |item| Setting::new(SettingKind::Notification, origin.clone(), item);
     let input = Definitions {
         tasks: tasks.into_iter().map(manifest).collect(),
         lists_settings: !notifications.is_empty(),
@@ -230,7 +233,14 @@ async fn apply_all(
         obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, &mut breaks, client).await?;
     }
     print_changes(&plan, options.dry_run, screen)?;
-    breaks.iter().for_each(|warning| note(&format!("warning: {}", visible(warning))));
+    for warning in &breaks {
+        // The node starts each with the name of its task.
+        let task = changes.iter().find(|it| warning.starts_with(&format!("`{}`: ", it.name)));
+        note(&format!(
+            "warning: {}",
+            task.map_or_else(|| visible(warning), |it| it.origin.message("", warning))
+        ));
+    }
     note_kept_pauses(tasks);
     warn_of_blind_approvals(&plan);
     if options.dry_run {
@@ -260,7 +270,7 @@ async fn plan_all(
     let client = known.client;
     let mut settings = SettingsPlan::new(&input, prunes_settings, client).await?;
     let mut manifests = input.tasks;
-    for Manifest { source, name, task } in
+    for Manifest { origin, name, task } in
         manifests.iter_mut().filter(|found| depends_on_cluster(&found.task))
     {
         // Planning reports a task that cannot be looked up.
@@ -270,7 +280,8 @@ async fn plan_all(
         };
         if fit_to_cluster(task, stored.as_ref()) && stored.is_none() {
             note(&visible(&format!(
-                "note: {source}: `{name}` has finished, so it gets a manual trigger; remove `state: finished` to schedule it"
+                "note: {}: `{name}` has finished, so it gets a manual trigger; remove `state: finished` to schedule it",
+                origin.place()
             )));
         }
     }
@@ -292,8 +303,7 @@ fn reject(errors: &[String]) -> Result<(), Failure> {
     if errors.is_empty() {
         return Ok(());
     }
-    let lines: Vec<String> = errors.iter().flat_map(|error| error.split('\n')).map(visible).collect();
-    Err(Failure::stopped(format!("nothing was changed:\n{}", lines.join("\n")))
+    Err(Failure::stopped(format!("nothing was changed:\n{}", errors.join("\n")))
         .advise("fix the errors above"))
 }
 
@@ -307,11 +317,12 @@ async fn apply_singly(changes: Vec<&Manifest>, known: &mut TaskIdCache<'_>) -> R
             .ok_or_else(|| Failure::stopped("a predecessor task no longer exists"))?;
         let request =
             Request::put(["api", "scheduled-tasks", "by-name", &manifest.name]).body(task.to_string());
-        client.execute(&request).await.inspect_err(|_| {
+        client.execute(&request).await.map_err(|failure| {
             note(&format!(
                 "{done} tasks were changed before `{}`; run the same command again to apply the rest",
                 visible(&manifest.name)
             ));
+            located_failure(failure, &|pointer, text| manifest.error(pointer, text))
         })?;
         known.ids.remove(&manifest.name);
     }
@@ -362,8 +373,7 @@ async fn apply_atomically(
         return Ok(Some(obstacle));
     }
     let errors = problem.errors.iter().map(|error| {
-        let place = place(&error.pointer, changes, to_prune).unwrap_or_default();
-        visible(&format!("{place}{}", error.detail))
+        locate(&error.pointer, &error.detail, changes, to_prune).unwrap_or_else(|| visible(&error.detail))
     });
     let output =
         if problem.errors.is_empty() { problem.reason() } else { errors.collect::<Vec<_>>().join("\n") };
@@ -390,17 +400,29 @@ fn obstacle(problem: &Problem) -> Option<&'static str> {
     }
 }
 
-/// The file, task and field that a JSON pointer into the request refers to.
-fn place(pointer: &str, changes: &[&Manifest], to_prune: &[(String, String)]) -> Option<String> {
+/// Formats an error with the place that its JSON Pointer into the request refers to.
+fn locate(pointer: &str, text: &str, changes: &[&Manifest], to_prune: &[(String, String)]) -> Option<String> {
     let mut steps = pointer.splitn(4, '/').skip(1);
     let list = steps.next()?;
     let number = steps.next()?.parse::<usize>().ok()?;
     if list == "delete" {
-        return Some(format!("`{}` cannot be deleted: ", to_prune.get(number)?.1));
+        return Some(visible(&format!("`{}` cannot be deleted: {text}", to_prune.get(number)?.1)));
     }
-    let Manifest { source, name, .. } = changes.get(number)?;
-    let field = steps.next().map_or_else(String::new, |field| format!("/{field}: "));
-    Some(format!("{source}: `{name}`: {field}"))
+    let field = steps.next().map_or_else(String::new, |field| format!("/{field}"));
+    Some(changes.get(number)?.error(&field, text))
+}
+
+/// The error for a predecessor or a called task that does not exist.
+fn missing_task(manifest: &Manifest, other: &str, names: &BTreeSet<String>) -> String {
+    let pointer = pointer_to_task(&manifest.task, other);
+    let verb = if pointer.starts_with("/trigger") { "runs after" } else { "calls" };
+    let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| *name != manifest.name).collect();
+    let advice = nearest(other, &names).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
+    let text = format!(
+        "`{}` {verb} `{other}`, which is neither in the input nor in the cluster{advice}",
+        manifest.name
+    );
+    manifest.origin.message(&pointer, &text)
 }
 
 /// A cache of task ids by name.
@@ -455,7 +477,7 @@ async fn plan(
     let mut errors = Vec::new();
     let mut is_forbidden = false;
     for manifest in manifests {
-        let Manifest { source, name, task } = &manifest;
+        let Manifest { name, task, .. } = &manifest;
         let with_ids = known.with_ids(task).await?;
         let follows_new = with_ids.is_none();
         let checked = match with_ids {
@@ -463,12 +485,7 @@ async fn plan(
             None => {
                 for other in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
                     if !names.contains(&other) && known.id(&other).await?.is_none() {
-                        let is_awaited =
-                            task["trigger"]["tasks"].as_array().is_some_and(|it| it.contains(&json!(other)));
-                        let verb = if is_awaited { "runs after" } else { "calls" };
-                        errors.push(format!(
-                            "{source}: `{name}` {verb} `{other}`, which is neither in the input nor in the cluster"
-                        ));
+                        errors.push(missing_task(&manifest, &other, &names));
                     }
                 }
                 without_other_tasks(task)
@@ -485,7 +502,7 @@ async fn plan(
                 let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
                 let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
                 for warning in planned.warnings.iter().filter(|warning| !settings.resolves(task, warning)) {
-                    note(&format!("warning: {source}: {}", visible(warning)));
+                    note(&manifest.warning(warning));
                 }
                 let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
                 let change = match planned.change {
@@ -502,7 +519,7 @@ async fn plan(
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {
                 is_forbidden |= problem.status == 403;
-                errors.push(format!("{source}: `{name}`: {}", problem.reason()));
+                errors.push(manifest.refusal(&problem));
             }
             Err(failure) => return Err(failure),
         }

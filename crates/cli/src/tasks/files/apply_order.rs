@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
+use escapement_formats::json::escaped;
+use serde_json::Value;
 
-use super::export_portability::predecessors;
+use super::export_portability::{STEP_LISTS, predecessors};
 use super::manifest::Manifest;
 
 /// Sorts tasks so that predecessors come first.
@@ -17,10 +19,10 @@ pub(crate) fn sort_by_dependency(mut left: Vec<Manifest>) -> Result<Vec<Manifest
             .partition(|manifest| predecessors(&manifest.task).any(|name| waiting.contains(name)));
         if next.is_empty() {
             let names: Vec<String> = later.iter().map(|manifest| format!("`{}`", manifest.name)).collect();
-            return Err(Failure::stopped(format!(
-                "these tasks depend on each other in a cycle: {}",
-                names.join(", ")
-            )));
+            let text = format!("these tasks depend on each other in a cycle: {}", names.join(", "));
+            let first = &later[0];
+            let other = predecessors(&first.task).find(|name| waiting.contains(*name)).unwrap_or_default();
+            return Err(Failure::stopped(first.origin.message(&pointer_to_task(&first.task, other), &text)));
         }
         ordered.extend(next);
         left = later;
@@ -28,15 +30,38 @@ pub(crate) fn sort_by_dependency(mut left: Vec<Manifest>) -> Result<Vec<Manifest
     Ok(ordered)
 }
 
+/// The JSON Pointers of a task's steps.
+pub(super) fn step_pointers(task: &Value) -> Vec<String> {
+    let mut pointers = Vec::new();
+    for list in STEP_LISTS {
+        for (name, _) in task.pointer(list).and_then(Value::as_object).into_iter().flatten() {
+            pointers.push(format!("{list}/{}", escaped(name)));
+        }
+    }
+    pointers
+}
+
+/// The JSON Pointer at which a task names a predecessor, or a task that it calls.
+pub(super) fn pointer_to_task(task: &Value, other: &str) -> String {
+    let count = task["trigger"]["tasks"].as_array().map_or(0, Vec::len);
+    let awaited = (0..count).map(|index| format!("/trigger/tasks/{index}"));
+    let called = step_pointers(task).into_iter().map(|step| step + "/call/task");
+    awaited
+        .chain(called)
+        .find(|pointer| task.pointer(pointer).is_some_and(|name| name == other))
+        .unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::tasks::files::origin::Origin;
 
     fn manifest(name: &str, after: &[&str]) -> Manifest {
         let task = json!({ "name": name, "trigger": { "type": "after", "tasks": after } });
-        Manifest { source: "f".into(), name: name.into(), task }
+        Manifest::new(task, Origin::named("f"))
     }
 
     #[test]

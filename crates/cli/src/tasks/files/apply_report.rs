@@ -15,8 +15,7 @@ use super::action_difference::action_difference;
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::export_portability::steps_of;
-use super::manifest::Manifest;
-use super::setting::{SettingId, SettingKind};
+use super::setting::{Setting, SettingId, SettingKind};
 use super::setting_credentials::sends_mail;
 
 pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -111,19 +110,24 @@ pub(crate) fn note_kept_pauses(tasks: &[PlannedChange]) {
 
 /// Warns of `not_requester` behind a hook that this input creates or changes. The node has checked against the stored ones.
 pub(crate) fn warn_of_blind_approvals(plan: &Plan) {
-    let hooks =
-        plan.settings.writes().filter(|it| it.id.kind == SettingKind::Hook && it.body["sender"].is_null());
-    for hook in hooks {
-        for Manifest { source, task, .. } in plan.tasks.iter().map(|step| &step.manifest) {
-            let events = hook.body["event"].as_str().zip(task["trigger"]["name"].as_str());
-            let approval = steps_of(task).find(|(_, step)| step["approval"]["not_requester"] == true);
-            if let Some((step, _)) =
-                approval.filter(|_| events.is_some_and(|(hook, task)| may_publish(hook, task)))
-            {
-                note(&visible(&format!("warning: {source}: {}", blind_approval(step, &hook.id.name))));
-            }
+    for step in &plan.tasks {
+        for warning in blind_approvals(&step.manifest.task, &mut plan.settings.writes()) {
+            note(&step.manifest.warning(&warning));
         }
     }
+}
+
+/// A warning for each of these hooks that starts the task and defeats its `not_requester`.
+pub(super) fn blind_approvals(task: &Value, settings: &mut dyn Iterator<Item = &Setting>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let approval = steps_of(task).find(|(_, step)| step["approval"]["not_requester"] == true);
+    let Some(((step, _), event)) = approval.zip(task["trigger"]["name"].as_str()) else { return warnings };
+    for hook in settings.filter(|it| it.id.kind == SettingKind::Hook && it.body["sender"].is_null()) {
+        if hook.body["event"].as_str().is_some_and(|published| may_publish(published, event)) {
+            warnings.push(blind_approval(step, &hook.id.name));
+        }
+    }
+    warnings
 }
 
 /// Reports what a dry run cannot check, because the node has no dry run for settings.

@@ -10,12 +10,15 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_domain::collecting::CollectTree as _;
+use escapement_formats::json::escaped;
 use escapement_security::secrets_named;
 use serde_json::Value;
 
 use super::apply::{Change, PlannedChange};
+use super::apply_order::step_pointers;
 use super::export_portability::{STEP_LISTS, steps_of};
 use super::manifest::{Definitions, Manifest};
+use super::origin::{located_failure, refusal};
 use super::setting::{Setting, SettingId, SettingKind};
 use super::setting_credentials::{hidden, keep_stored, masked_fields};
 use super::setting_hooks::compare_hook;
@@ -61,10 +64,9 @@ impl SettingsPlan {
         let listed: BTreeSet<&SettingId> = wanted.iter().map(|setting| &setting.id).collect();
         let mut plan = Self::default();
         for setting in wanted {
-            let place = format!("{}: {}", setting.source, setting.id);
             match compare(setting, stored.get(&setting.id)) {
                 Ok(change) => plan.steps.push((setting.clone(), change)),
-                Err(errors) => plan.errors.extend(errors.iter().map(|error| format!("{place}: {error}"))),
+                Err(errors) => plan.errors.extend(errors.iter().map(|error| setting.located(error))),
             }
             for id in references(&setting.body).filter(|id| !listed.contains(id)) {
                 if prunes || !stored.contains_key(&id) {
@@ -73,14 +75,14 @@ impl SettingsPlan {
                     } else {
                         "is neither in the input nor in the cluster"
                     };
-                    plan.errors.push(format!("{place} uses {id}, which {reason}"));
+                    plan.errors.push(setting.error("/calendars", &format!("it uses {id}, which {reason}")));
                 }
             }
             if setting.id.limit_kind.as_deref() == Some("tenant") && !stored.contains_key(&setting.id) {
                 // The node rejects the name of another tenant, also in a read.
                 match client.execute(&Request::get(setting.id.path())).await {
                     Err(Failure::Refused(problem)) if problem.status == 422 => {
-                        plan.errors.push(format!("{place}: {}", problem.reason()));
+                        plan.errors.push(refusal(&problem, &|_, text| setting.error("/name", text)));
                     }
                     Ok(_) | Err(Failure::Refused(_)) => {}
                     Err(failure) => return Err(failure),
@@ -105,23 +107,27 @@ impl SettingsPlan {
     async fn warn_of_missing_secrets(&self, client: &Client) {
         let kinds = [SettingKind::Notification, SettingKind::Hook];
         let users = self.writes().filter(|setting| kinds.contains(&setting.id.kind));
-        let mut needed = BTreeSet::new();
+        let mut needed = Vec::new();
         for setting in users {
             let text = setting.body.to_string();
-            needed.extend(secrets_named(&text).into_iter().map(|name| (&setting.id, name.to_owned())));
+            let names: BTreeSet<&str> = secrets_named(&text).into_iter().collect();
+            needed.extend(names.into_iter().map(|name| (setting, name.to_owned())));
         }
         if needed.is_empty() {
             return;
         }
         // For a caller who may not list secrets, the node rejects a channel that uses a missing one.
         let Ok(secrets) = client.fetch_all::<Value>(&Request::get(["api", "secrets"])).await else { return };
-        for (id, name) in
+        for (setting, name) in
             needed.iter().filter(|(_, name)| !secrets.iter().any(|secret| secret["name"] == *name))
         {
-            let verb = if id.kind == SettingKind::Hook { "accept deliveries" } else { "send" };
-            note(&visible(&format!(
-                "warning: {id} cannot {verb} until the secret `{name}` exists: run `escapement secret put {name}`"
-            )));
+            let id = &setting.id;
+            let (pointer, verb) =
+                if id.kind == SettingKind::Hook { ("/secret", "accept deliveries") } else { ("", "send") };
+            let text = format!(
+                "{id} cannot {verb} until the secret `{name}` exists: run `escapement secret put {name}`"
+            );
+            note(&format!("warning: {}", setting.origin.message(pointer, &text)));
         }
     }
 
@@ -134,24 +140,10 @@ impl SettingsPlan {
         client: &Client,
     ) -> Result<(), Failure> {
         let deleted: BTreeSet<&SettingId> = self.deletions.iter().collect();
-        let pools = self.writes().filter(|setting| setting.id.kind == SettingKind::Pool);
-        let capacities: BTreeMap<&str, Option<u64>> =
-            pools.map(|pool| (&*pool.id.name, pool.body["capacity"].as_u64())).collect_tree();
-        let mut errors = Vec::new();
         let tasks: Vec<&Manifest> = steps.iter().map(|step| &step.manifest).collect();
         // The node checks a share only when its task is written.
         let written = steps.iter().filter(|step| !matches!(step.change, Change::None));
-        for Manifest { source, name, task } in written.map(|step| &step.manifest) {
-            for (pool, share) in shares(task) {
-                if let Some(Some(capacity)) = capacities.get(pool.as_str())
-                    && share.as_u64().is_some_and(|share| share > *capacity)
-                {
-                    errors.push(format!(
-                        "{source}: `{name}` needs {share} of pool `{pool}`, which has {capacity}"
-                    ));
-                }
-            }
-        }
+        let mut errors = oversized_shares(&mut written.map(|step| &step.manifest), &mut self.writes());
         let mut others: Vec<Value> = Vec::new();
         if deleted.iter().any(|id| {
             matches!(id.kind, SettingKind::Calendar | SettingKind::Pool | SettingKind::Notification)
@@ -169,11 +161,12 @@ impl SettingsPlan {
                 users.entry(id).or_insert_with(|| task["name"].as_str().unwrap_or_default());
             }
         }
-        errors.extend(
-            users
-                .iter()
-                .map(|(id, task)| format!("task `{task}` uses {id}, which --prune-settings would delete")),
-        );
+        for (id, name) in users {
+            let text = format!("task `{name}` uses {id}, which --prune-settings would delete");
+            let manifest = tasks.iter().find(|manifest| manifest.name == name);
+            errors
+                .push(manifest.map_or_else(|| visible(&text), |manifest| manifest.origin.message("", &text)));
+        }
         self.errors.extend(errors);
         Ok(())
     }
@@ -220,19 +213,20 @@ impl SettingsPlan {
 
     /// Creates and replaces settings.
     pub(crate) async fn write(&self, client: &Client) -> Result<(), Failure> {
-        for (done, Setting { source, id, body }) in self.writes().enumerate() {
+        for (done, setting) in self.writes().enumerate() {
+            let Setting { id, body, .. } = setting;
             let request = Request::put(id.path()).with_fresh_key()?.body(body.to_string());
-            let written: Value = client.fetch(&request).await.inspect_err(|_| {
-                note(&visible(&format!(
-                    "{source}: cannot write {id}; settings changed so far: {done}, tasks: 0"
-                )));
+            let written: Value = client.fetch(&request).await.map_err(|failure| {
+                let text = format!("cannot write {id}; settings changed so far: {done}, tasks: 0");
+                note(&visible(&format!("{}: {text}", setting.origin.place())));
+                located_failure(failure, &|pointer, text| setting.error(pointer, text))
             })?;
             // The URL is a credential, and this output often ends up in the log of a pipeline.
             if id.kind == SettingKind::Hook && written["version"] == 1 && written["deliveries"] == 0 {
                 note(&visible(&format!("note: `escapement hook show {}` prints the URL of {id}", id.name)));
             }
             for warning in written["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-                note(&visible(&format!("warning: {source}: {id}: {warning}")));
+                note(&format!("warning: {}", setting.located(warning)));
             }
         }
         Ok(())
@@ -254,6 +248,34 @@ impl SettingsPlan {
         }
         Ok(())
     }
+}
+
+/// An error for each share that exceeds the capacity of a pool among these settings.
+pub(super) fn oversized_shares(
+    tasks: &mut dyn Iterator<Item = &Manifest>,
+    settings: &mut dyn Iterator<Item = &Setting>,
+) -> Vec<String> {
+    let pools = settings.filter(|setting| setting.id.kind == SettingKind::Pool);
+    let capacities: BTreeMap<&str, Option<u64>> =
+        pools.map(|pool| (&*pool.id.name, pool.body["capacity"].as_u64())).collect_tree();
+    let mut errors = Vec::new();
+    for manifest in tasks {
+        for owner in step_pointers(&manifest.task).into_iter().chain([String::new()]) {
+            let shares = manifest.task.pointer(&format!("{owner}/resources")).and_then(Value::as_object);
+            for (pool, share) in shares.into_iter().flatten() {
+                if let Some(Some(capacity)) = capacities.get(pool.as_str())
+                    && share.as_u64().is_some_and(|share| share > *capacity)
+                {
+                    let text =
+                        format!("`{}` needs {share} of pool `{pool}`, which has {capacity}", manifest.name);
+                    errors.push(
+                        manifest.origin.message(&format!("{owner}/resources/{}", escaped(pool)), &text),
+                    );
+                }
+            }
+        }
+    }
+    errors
 }
 
 /// The shares of pools that a task and its steps claim.

@@ -28,6 +28,7 @@ use escapement_service::schedules::calendar_input::calendar;
 
 use super::export_portability::fit_to_cluster;
 use super::manifest::{Definitions, Manifest};
+use super::origin::split_pointer;
 use super::setting::{Setting, SettingKind};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -49,7 +50,17 @@ pub(super) struct BacktestOptions {
 
 fn proposed_setting(setting: &Setting, tenant: &str) -> Result<Option<(Subject, Proposed)>, String> {
     let describe = |errors: Vec<json::ValidationError>| {
-        errors.iter().map(|it| format!("{} {}", it.pointer, it.detail)).collect::<Vec<_>>().join("; ")
+        errors
+            .iter()
+            .map(|it| {
+                if it.pointer.is_empty() {
+                    it.detail.clone()
+                } else {
+                    format!("{}: {}", it.pointer, it.detail)
+                }
+            })
+            .collect::<Vec<_>>()
+            .join("; ")
     };
     setting.normalized().map_err(describe)?;
     let (id, text) = (&setting.id, setting.body.to_string());
@@ -140,18 +151,15 @@ fn proposal(
         ));
         names.entry(name.clone()).or_insert_with(|| vec![id]);
     }
-    let settings = input.settings.iter().map(|it| {
-        proposed_setting(it, &state.name).map_err(|error| format!("{}: {}: {error}", it.source, it.id))
-    });
+    let settings =
+        input.settings.iter().map(|it| proposed_setting(it, &state.name).map_err(|error| it.located(&error)));
     let tasks = input.tasks.iter().map(|it| {
-        proposed_task(it, state, &names)
-            .map(Some)
-            .map_err(|error| format!("{}: `{}`: {error}", it.source, it.name))
+        proposed_task(it, state, &names).map(Some).map_err(|error| {
+            let (pointer, text) = split_pointer(&error);
+            it.error(pointer, text)
+        })
     });
-    let items: Vec<_> = settings
-        .chain(tasks)
-        .collect::<Result<_, String>>()
-        .map_err(|error| Failure::stopped(visible(&error)))?;
+    let items: Vec<_> = settings.chain(tasks).collect::<Result<_, String>>().map_err(Failure::stopped)?;
     let mut proposal: Proposal = items.into_iter().flatten().collect();
     for subject in state
         .values

@@ -2,14 +2,15 @@
 //!
 //! Does not contain: the meaning of a document.
 
-use std::fmt::Display;
+use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
-use escapement_client::screen::note;
-use escapement_client::table::visible;
 use escapement_formats::text::odd_character;
 use escapement_formats::yaml::{self, Rejection, RespelledNumber};
 use serde_json::{Number, Value};
+
+use super::loading::is_blank;
+use super::origin::{Origin, SourceFile};
 
 /// The key under which the TOML crate stores an unquoted date.
 const TOML_DATE: &str = "$__toml_private_datetime";
@@ -18,49 +19,114 @@ const NUMBER_WARNINGS_MAX: usize = 20;
 /// A float holds any decimal number with this many digits.
 const EXACT_DIGITS: usize = 15;
 
-/// Parses the documents in a text. Without a known extension it is YAML, a superset of JSON.
-pub(crate) fn documents(source: &str, extension: Option<&str>, text: &str) -> Result<Vec<Value>, Failure> {
-    // A no-break space is valid YAML, but becomes part of a key.
-    if let Some(found) = odd_character(text, None) {
-        note(&visible(&format!("warning: {source}, {found}")));
+/// What parsing has lost of a file.
+pub(super) struct Syntax {
+    respelled: Vec<RespelledNumber>,
+    /// The lines and texts of the numbers whose spelling was restored.
+    kept: BTreeSet<(usize, String)>,
+}
+
+impl Syntax {
+    /// The text of a number or a boolean as it is written at a pointer below `origin`.
+    pub(super) fn keep_spelling(&mut self, value: &Value, origin: &Origin, pointer: &str) -> String {
+        let is_plain = |text: &str| !text.is_empty() && !text.contains(['"', '\'', ' ']);
+        let Some((line, text)) = origin.spelling(pointer).filter(|(_, text)| is_plain(text)) else {
+            return value.to_string();
+        };
+        self.kept.insert((line, text.to_owned()));
+        text.to_owned()
     }
-    let wrong =
-        |what: &str, error: &dyn Display| Failure::stopped(format!("{source} is not {what}: {error}"));
-    let (documents, respelled) = match extension.map(str::to_ascii_lowercase).as_deref() {
+
+    /// Adds the warnings about characters and numbers that may be misread.
+    pub(super) fn warn(mut self, file: &SourceFile, warnings: &mut Vec<String>) {
+        warnings.extend(odd_character_warning(file));
+
+        self.respelled.retain(|number| !self.kept.contains(&(number.line, number.written.clone())));
+        for RespelledNumber { line, written, read } in self.respelled.iter().take(NUMBER_WARNINGS_MAX) {
+            let line_start = file.byte_at(*line, 1);
+            let start = line_start + file.text[line_start..].find(written).unwrap_or_default();
+            let text = format!("{written} is read as the number {read}; put it into quotes if it is text");
+            warnings.push(file.message(start..start + written.len(), &text));
+        }
+        if self.respelled.len() > NUMBER_WARNINGS_MAX {
+            warnings.push(format!(
+                "{}: {} more such numbers",
+                file.name,
+                self.respelled.len() - NUMBER_WARNINGS_MAX
+            ));
+        }
+    }
+}
+
+/// A no-break space is valid YAML, but becomes part of a key.
+fn odd_character_warning(file: &SourceFile) -> Option<String> {
+    let found = odd_character(&file.text, None)?;
+    let mut numbers = found.split([' ', ',']).filter_map(|word| word.parse().ok());
+    let at = file.byte_at(numbers.next()?, numbers.next()?);
+    Some(file.message(at..at, &found))
+}
+
+/// Parses the documents of a file that are not empty. Without a known extension it is YAML, a superset of JSON.
+pub(super) fn parse(file: &SourceFile) -> Result<(Vec<Value>, Syntax), Failure> {
+    let text = &file.text;
+    let (mut documents, respelled) = match file.extension.as_deref() {
         Some("toml") => {
-            (vec![dated(toml::from_str(text).map_err(|error| wrong("TOML", &error))?)], Vec::new())
+            let document = toml::from_str(text).map_err(|error| {
+                syntax_error(file, error.span().map(|bytes| bytes.start), "is not TOML", error.message())
+            })?;
+            (vec![dated(document)], Vec::new())
         }
         Some("json") => {
-            (vec![serde_json::from_str(text).map_err(|error| wrong("JSON", &error))?], rounded_numbers(text))
+            let document = serde_json::from_str(text).map_err(|error| {
+                let at = file.byte_at(error.line(), 1) + error.column().saturating_sub(1);
+                syntax_error(file, Some(at), "is not JSON", &error.to_string())
+            })?;
+            (vec![document], rounded_numbers(text))
         }
         _ => {
-            let parsed = yaml::parse(text).map_err(|error| {
-                let number = error.location().and_then(|location| usize::try_from(location.line()).ok());
-                let line = number.and_then(|number| text.lines().nth(number.checked_sub(1)?));
-                match Rejection::of(&error) {
-                    Rejection::Number => {
-                        Failure::stopped(format!("{source} has a number that is out of range: {error}"))
-                            .advise("put the number into quotes to keep it as text")
-                    }
-                    Rejection::Limit => Failure::stopped(format!("{source} exceeds a size limit: {error}"))
-                        .advise("use fewer aliases or less nesting"),
-                    Rejection::Syntax if line.is_some_and(has_unquoted_schedule) => wrong("YAML", &error)
-                        .advise("put the expression into quotes, such as \"*/5 * * * *\" or \"@daily\""),
-                    Rejection::Syntax => wrong("YAML", &error),
-                }
-            })?;
+            let parsed = yaml::parse(text).map_err(|error| yaml_error(file, &error))?;
             (parsed.documents, parsed.respelled)
         }
     };
-    for RespelledNumber { line, written, read } in respelled.iter().take(NUMBER_WARNINGS_MAX) {
-        note(&visible(&format!(
-            "warning: {source}, line {line}: {written} is read as the number {read}; put it into quotes if it is text"
-        )));
+    documents.retain(|document| !document.is_null());
+    Ok((documents, Syntax { respelled, kept: BTreeSet::new() }))
+}
+
+fn syntax_error(file: &SourceFile, at: Option<usize>, problem: &str, detail: &str) -> Failure {
+    let mut message = match at.filter(|_| !is_blank(&file.text)) {
+        Some(at) => {
+            let detail = detail.rsplit_once(" at line ").map_or(detail, |(detail, _)| detail);
+            // The end of the file is shown at its last line.
+            let at = at.min(file.text.trim_end().len());
+            file.message(at..at, &format!("the file {problem}: {detail}"))
+        }
+        None => format!("{} {problem}: {detail}", file.name),
+    };
+    if let Some(warning) = odd_character_warning(file) {
+        message += &format!("\nwarning: {warning}");
     }
-    if respelled.len() > NUMBER_WARNINGS_MAX {
-        note(&format!("warning: {source}: {} more such numbers", respelled.len() - NUMBER_WARNINGS_MAX));
+    Failure::stopped(message)
+}
+
+fn yaml_error(file: &SourceFile, error: &serde_saphyr::Error) -> Failure {
+    let place = error.location().map(|location| (location.line() as usize, location.column() as usize));
+    let line =
+        place.and_then(|(number, _)| file.text.lines().nth(number.checked_sub(1)?)).unwrap_or_default();
+    let at = place.map(|(line, column)| file.byte_at(line, column));
+    // The parser's advice about its own options is of no use to the author of a file.
+    let detail =
+        error.without_snippet().to_string().replace(", set DuplicateKeyPolicy in Options if acceptable", "");
+    let failure = |problem| syntax_error(file, at, problem, &detail);
+    match Rejection::of(error) {
+        Rejection::Number => failure("has a number that is out of range")
+            .advise("put the number into quotes to keep it as text"),
+        Rejection::Limit => failure("exceeds a size limit").advise("use fewer aliases or less nesting"),
+        Rejection::Syntax if has_unquoted_schedule(line) => failure("is not YAML")
+            .advise("put the expression into quotes, such as \"*/5 * * * *\" or \"@daily\""),
+        Rejection::Syntax if line.contains("{{") => failure("is not YAML")
+            .advise("put a value with a reference into quotes, such as \"{{vars.database}}\""),
+        Rejection::Syntax => failure("is not YAML"),
     }
-    Ok(documents)
 }
 
 /// Whether a line has a schedule that YAML misreads: `*` starts an alias, `@` is reserved, and a comma ends a
@@ -111,12 +177,22 @@ fn dated(value: Value) -> Value {
 mod tests {
     use super::*;
 
+    fn error(name: &str, text: &str) -> String {
+        let failure = parse(&SourceFile::new(name, text.into())).err().expect(text);
+        failure.error_text().expect("a text")
+    }
+
+    #[test]
+    fn a_syntax_error_has_its_position() {
+        assert!(error("f.json", "{\n  a").contains("f.json:2:3: the file is not JSON: "));
+        assert!(error("f.toml", "a = 1\nb = ").contains("f.toml:2:4: the file is not TOML: "));
+        assert!(error("f", "a: 1\n---\nb: *c").contains("f:3:4: the file is not YAML: "));
+        assert!(error("f", "name: {{vars.a}}-b").contains("put a value with a reference into quotes"));
+    }
+
     #[test]
     fn an_unquoted_schedule_gets_advice() {
-        let is_advised = |text: &str| {
-            let error = documents("f", None, text).expect_err(text).error_text().expect("a text");
-            error.contains("put the expression into quotes")
-        };
+        let is_advised = |text: &str| error("f", text).contains("put the expression into quotes");
         for expression in ["* * * * *", "*/5 * * * *", "@daily", "@every 5m"] {
             assert!(is_advised(&format!("trigger:\n  expression: {expression}\nname: a\n")), "{expression}");
             assert!(is_advised(&format!("trigger: {{expression: {expression}}}")), "{expression}");
@@ -132,11 +208,10 @@ mod tests {
             ("a: .inf", "put the number into quotes"),
             (&bomb, "f exceeds a size limit"),
         ] {
-            let error = documents("f", None, text).expect_err(expected).error_text().expect("a text");
+            let error = error("f", text);
             assert!(error.contains(expected) && !error.contains("not YAML"), "{error}");
         }
-        let error = documents("f", None, "a: [number out of range").expect_err("unclosed").to_string();
-        assert!(error.starts_with("f is not YAML"), "{error}");
+        assert!(error("f", "a: [number out of range").contains("is not YAML"));
     }
 
     #[test]

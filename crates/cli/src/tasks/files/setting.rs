@@ -21,6 +21,7 @@ use escapement_service::notifications::input::{notification, notification_name};
 use escapement_service::schedules::calendar_input::{CalendarBody, calendar, calendar_name};
 use serde_json::{Map, Value, json};
 
+use super::origin::{Origin, split_pointer};
 use super::setting_credentials::hide_queries;
 
 /// Response fields that are state rather than definition.
@@ -107,7 +108,7 @@ impl SettingKind {
             }
             items => items?,
         };
-        items.into_iter().map(|item| Setting::new(self, "the node's response".into(), item)).collect()
+        items.into_iter().map(|item| Setting::new(self, Origin::named("the node's response"), item)).collect()
     }
 }
 
@@ -139,10 +140,9 @@ impl fmt::Display for SettingId {
 }
 
 /// A setting, from a file or from the node.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Setting {
-    /// The file that it is in.
-    pub(crate) source: String,
+    pub(crate) origin: Origin,
     pub(crate) id: SettingId,
     /// Its other fields, as an object.
     pub(crate) body: Value,
@@ -150,18 +150,33 @@ pub(crate) struct Setting {
 
 impl Setting {
     /// Reads an item of a list.
-    pub(crate) fn new(kind: SettingKind, source: String, item: Value) -> Result<Self, Failure> {
+    pub(crate) fn new(kind: SettingKind, origin: Origin, item: Value) -> Result<Self, Failure> {
         let noun = kind.noun();
         let Value::Object(mut fields) = item else {
-            return Err(Failure::stopped(format!("{source}: each {noun} must be an object with a `name`")));
+            return Err(Failure::stopped(
+                origin.message("", &format!("each {noun} must be an object with a `name`")),
+            ));
         };
         let mut take = |field: &str| match fields.remove(field) {
             Some(Value::String(text)) => Ok(text),
-            _ => Err(Failure::stopped(format!("{source}: each {noun} needs a `{field}`, as a string"))),
+            _ => Err(Failure::stopped(
+                origin.child(field).message("", &format!("each {noun} needs a `{field}`, as a string")),
+            )),
         };
         let name = take("name")?;
         let limit_kind = if kind == SettingKind::Limit { Some(take("kind")?) } else { None };
-        Ok(Self { source, id: SettingId { kind, limit_kind, name }, body: fields.into() })
+        Ok(Self { origin, id: SettingId { kind, limit_kind, name }, body: fields.into() })
+    }
+
+    /// Formats a message, which may start with a JSON Pointer, with its file, line and excerpt.
+    pub(crate) fn located(&self, message: &str) -> String {
+        let (pointer, text) = split_pointer(message);
+        self.error(pointer, text)
+    }
+
+    /// Formats an error at a JSON Pointer in the same way.
+    pub(crate) fn error(&self, pointer: &str, text: &str) -> String {
+        self.origin.about(&self.id.to_string(), pointer, text)
     }
 
     /// Validates it, and returns its fields as the node would: normalized and with all defaults.

@@ -1,0 +1,220 @@
+//! Turns a definition as a file has it into the document for the node: fills in variables, reads script files, and
+//! keeps the spelling of numbers in `env`.
+//!
+//! Invariant: the text of a script is never changed by a variable.
+
+use std::fs;
+use std::io::Read as _;
+
+use escapement_formats::json::{escaped, shown, suggestion};
+use escapement_formats::text;
+use serde_json::{Map, Value};
+
+use super::manifest_syntax::Syntax;
+use super::origin::Origin;
+use super::variables::{Variables, references};
+
+/// Maximum size of a script file: that of a request. The node has the exact limit.
+const SCRIPT_FILE_BYTES_MAX: u64 = 1024 * 1024;
+/// Fields that take only text, or collections of text. A number in a variable is text there.
+const TEXT_FIELDS: [&str; 24] = [
+    "name",
+    "description",
+    "title",
+    "shell",
+    "args",
+    "command",
+    "entrypoint",
+    "interpreter",
+    "env",
+    "stdin",
+    "user",
+    "queue",
+    "image",
+    "headers",
+    "labels",
+    "match",
+    "names",
+    "needs",
+    "calendars",
+    "notify",
+    "artifacts",
+    "secret",
+    "subject",
+    "file",
+];
+/// Fields that hold the user's own JSON, whose keys mean nothing here.
+const JSON_FIELDS: [&str; 6] = ["body", "payload", "parameters", "filter", "if", "matrix"];
+
+/// Expands one task or setting.
+pub(super) struct Expansion<'a> {
+    pub(super) origin: &'a Origin,
+    /// `None` if the file has no `vars`: references are then text.
+    pub(super) variables: Option<&'a mut Variables>,
+    pub(super) syntax: &'a mut Syntax,
+    pub(super) errors: &'a mut Vec<String>,
+    pub(super) warnings: &'a mut Vec<String>,
+    /// Whether every reference and script file could be resolved.
+    pub(super) is_complete: bool,
+}
+
+/// The steps of a pointer below its task or its step, and below the `action` of that.
+pub(super) fn within_program(pointer: &str) -> Vec<&str> {
+    let path: Vec<&str> = pointer.split('/').skip(1).collect();
+    let path = match &path[..] {
+        ["steps" | "finally", _, rest @ ..] | ["action", "steps", _, rest @ ..] => rest,
+        all => all,
+    };
+    path.strip_prefix(&["action"]).unwrap_or(path).to_vec()
+}
+
+fn takes_text(path: &[&str]) -> bool {
+    let mut fields = path.iter().take_while(|field| !JSON_FIELDS.contains(field));
+    !matches!(path, ["resources", ..]) && fields.any(|field| TEXT_FIELDS.contains(field))
+}
+
+impl Expansion<'_> {
+    /// Expands the value at a pointer into the definition.
+    pub(super) fn expand(&mut self, value: &mut Value, pointer: &str) {
+        let path = within_program(pointer);
+        match value {
+            _ if path == ["script"] => self.script(value, pointer),
+            Value::Number(_) | Value::Bool(_) if matches!(path[..], ["env", _]) => {
+                let written = self.syntax.keep_spelling(value, self.origin, pointer);
+                if written != value.to_string() {
+                    *value = written.into();
+                }
+            }
+            Value::String(text) => match self.fill(text, pointer, takes_text(&path)) {
+                Ok(filled) => *value = filled.unwrap_or_else(|| value.take()),
+                Err(text) => self.fail(pointer, text),
+            },
+            Value::Array(items) => {
+                for (index, item) in items.iter_mut().enumerate() {
+                    self.expand(item, &format!("{pointer}/{index}"));
+                }
+            }
+            Value::Object(fields) => self.object(fields, pointer),
+            _ => {}
+        }
+    }
+
+    fn fail(&mut self, pointer: &str, text: Option<String>) {
+        self.is_complete = false;
+        self.errors.extend(text.map(|text| self.origin.message(pointer, &text)));
+    }
+
+    fn object(&mut self, fields: &mut Map<String, Value>, pointer: &str) {
+        for (key, mut value) in std::mem::take(fields) {
+            let place = format!("{pointer}/{}", escaped(&key));
+            self.expand(&mut value, &place);
+
+            match self
+                .variables
+                .as_mut()
+                .map_or_else(|| Ok(key.clone()), |variables| variables.substitute(&key))
+            {
+                Ok(key) if fields.contains_key(&key) => {
+                    self.fail(
+                        &place,
+                        Some(format!("with its variables, the key `{}` appears twice", shown(&key))),
+                    );
+                }
+                Ok(key) => drop(fields.insert(key, value)),
+                Err(text) => self.fail(&place, text),
+            }
+        }
+    }
+
+    /// The value of a string, if it has references.
+    fn fill(&mut self, text: &str, pointer: &str, takes_text: bool) -> Result<Option<Value>, Option<String>> {
+        let found = references(text);
+        let Some(variables) = self.variables.as_mut().filter(|_| !found.is_empty()) else { return Ok(None) };
+        if let Some((bytes, _)) = found.iter().find(|(bytes, _)| text[..bytes.start].ends_with('$')) {
+            let text =
+                format!("the `$` before `{}` stays in the value; a reference has none", &text[bytes.clone()]);
+            self.warnings.push(self.origin.message(pointer, &text));
+        }
+        let Some(variable) = variables.whole(text)? else {
+            return Ok(Some(variables.substitute(text)?.into()));
+        };
+
+        // A collection is text only as the value of one environment variable, header or argument.
+        let is_scalar = !variable.value.is_array() && !variable.value.is_object();
+        let is_element = matches!(within_program(pointer)[..], ["env" | "headers" | "args", _]);
+        match variable.text {
+            Some(written) if takes_text && is_scalar || is_element => return Ok(Some(written.into())),
+            Some(written) if variable.value.is_number() && written != variable.value.to_string() => {
+                let text = format!(
+                    "`{text}` is {written}, which is read as the number {}; put it into quotes in `vars` if it is text",
+                    variable.value
+                );
+                self.warnings.push(self.origin.message(pointer, &text));
+            }
+            _ => {}
+        }
+        Ok(Some(variable.value))
+    }
+
+    fn script(&mut self, script: &mut Value, pointer: &str) {
+        let mut source = "the script".to_owned();
+        if let Value::Object(fields) = script {
+            match self.script_file(fields, pointer) {
+                Ok((path, text)) => {
+                    source = path;
+                    *script = text.into();
+                }
+                Err((place, text)) => return self.fail(&place, text),
+            }
+        }
+
+        let Some(text) = script.as_str().filter(|_| self.variables.is_some()) else { return };
+        if let Some((bytes, name)) = references(text).into_iter().next() {
+            let line = text[..bytes.start].matches('\n').count() + 1;
+            let reference = shown(&text[bytes]);
+            let variable = shown(&name.to_ascii_uppercase().replace('-', "_"));
+            let text = format!(
+                "line {line} of {source} has `{reference}`, but a script is not a template; pass the value with \
+                 `env: {{{variable}: \"{reference}\"}}`, and use \"${variable}\""
+            );
+            self.fail(pointer, Some(text));
+        }
+    }
+
+    /// Reads `{file: PATH}`, and returns the path and the text. An error has its pointer.
+    fn script_file(
+        &mut self,
+        fields: &mut Map<String, Value>,
+        pointer: &str,
+    ) -> Result<(String, String), (String, Option<String>)> {
+        if let Some(key) = fields.keys().find(|key| *key != "file") {
+            let text = format!("`{}` is not a field of `script`; {}", shown(key), suggestion(key, &["file"]));
+            return Err((format!("{pointer}/{}", escaped(key)), Some(text)));
+        }
+        let place = format!("{pointer}/file");
+        let Some(Value::String(written)) = fields.get("file") else {
+            return Err((place, Some("`script` takes the text of a script, or {file: PATH}".into())));
+        };
+        let filled = self.fill(written, &place, true).map_err(|text| (place.clone(), text))?;
+        let path =
+            self.origin.file.directory.join(filled.as_ref().and_then(Value::as_str).unwrap_or(written));
+
+        let failed =
+            |reason: String| (place.clone(), Some(format!("cannot read {}: {reason}", path.display())));
+        // Opening a pipe or a device could wait forever.
+        let metadata = fs::metadata(&path)
+            .map_err(|error| failed(format!("{error}; the path is relative to this file")))?;
+        if !metadata.is_file() {
+            return Err(failed("it is not a regular file".into()));
+        }
+        if metadata.len() > SCRIPT_FILE_BYTES_MAX {
+            return Err(failed("it is larger than the 1 MiB that the API accepts".into()));
+        }
+        let text = fs::File::open(&path).and_then(|file| text::read(file.take(SCRIPT_FILE_BYTES_MAX)));
+        // A checkout on Windows must give the same task, and a shell would take each CR as part of a word.
+        Ok((
+            path.display().to_string(),
+            text.map_err(|error| failed(error.to_string()))?.replace("\r\n", "\n"),
+        ))
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests of the forms of definition files, their variables and their script files.
+
+use super::*;
+use crate::tasks::files::manifest::to_yaml;
+
+fn load(name: &str, text: &str, assignments: &[(&str, &str)]) -> Loader {
+    let assignments = assignments.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+    let mut loader =
+        Loader::new(&VariableOptions { assignments, variable_files: Vec::new() }).expect("no files");
+    loader.add_file(&SourceFile::new(name, text.into())).expect("valid syntax");
+    loader.errors.extend(loader.overrides.unknown());
+    loader
+}
+
+#[track_caller]
+fn tasks(name: &str, text: &str, assignments: &[(&str, &str)]) -> Vec<Value> {
+    let loader = load(name, text, assignments);
+    assert_eq!((loader.errors, loader.warnings), (Vec::new(), Vec::new()));
+    loader.found.tasks.into_iter().map(|found| found.task).collect()
+}
+
+#[track_caller]
+fn names(name: &str, text: &str) -> Vec<Value> {
+    tasks(name, text, &[]).iter().map(|task| task["name"].clone()).collect()
+}
+
+#[test]
+fn tasks_are_read_in_each_form() {
+    assert_eq!(names("f", "name: a\n---\n- name: b\n- name: c\n---\n"), ["a", "b", "c"]);
+    assert_eq!(names("f.json", r#"{"tasks": [{"name": "a"}, {"name": "b"}]}"#), ["a", "b"]);
+    assert_eq!(names("f", "$schema: s.json\nx-base: &base {name: a}\ntasks: [*base]"), ["a"]);
+    let dated = tasks("f.toml", "[[tasks]]\nname = \"a\"\nstart_at = 2026-03-01T02:00:00Z\n", &[]);
+    assert_eq!(dated, [json!({ "name": "a", "start_at": "2026-03-01T02:00:00Z" })]);
+    let extended = tasks("f", "x-note: 1\nname: a\ncalendars: []\n---\nx-only: 1", &[]);
+    assert_eq!(extended, [json!({ "name": "a", "calendars": [] })]);
+}
+
+#[test]
+fn each_mistake_is_reported_once_with_its_position() {
+    let doubling: String =
+        (0..40).map(|n| format!("  v{}: '{{{{vars.v{n}}}}}{{{{vars.v{n}}}}}'\n", n + 1)).collect();
+    for (text, expected) in [
+        ("defaults: {}\ntasks: []", "f:1:1: unknown top-level key `defaults`"),
+        ("task: [{name: a}]", "if `task` is meant as a top-level list, did you mean `tasks`?"),
+        ("pools: {name: a}", "f:1:1: `pools` must be a list"),
+        ("limits: [{name: a}]", "f:1:10: each limit needs a `kind`"),
+        ("name: 2024", "put the name into quotes"),
+        ("name: a\n---\n---\nkind: report", "f:4:1: the task has no `name`"),
+        ("vars: {a: }\nname: '{{vars.a}}'", "f:1:8: the variable `a` has no value"),
+        (
+            "vars: {host: a}\nname: a-{{vars.hots}}",
+            "f:2:9: `{{vars.hots}}` is not a variable of this file; did you mean `host`?",
+        ),
+        ("vars: {a: [1]}\nname: a-{{vars.a}}", "must be the whole value"),
+        ("vars: {a: '{{vars.a}}'}\nname: '{{vars.a}}'", "cycle of variables"),
+        ("vars: {a: 1}\n---\nvars: {a: 2}", "f:3:8: `a` has another default at f:1"),
+        ("vars: [a]", "`vars` takes names"),
+        (&format!("vars:\n  v0: xxxxxxxx\n{doubling}"), "more than 64 MiB"),
+        ("vars: {a: 1}\nname: a\nscript: |\n  true\n  echo {{ vars.a }}\n", "f:5:8: line 2 of the script"),
+        (
+            "vars: {a: 1}\nname: a\nfinally: {b: {action: {script: '{{vars.a}}'}}}",
+            "`env: {A: \"{{vars.a}}\"}`",
+        ),
+        ("name: a\nscript: {file: /nowhere}", "f:2:10: cannot read /nowhere"),
+        ("name: a\nscript: {file: /}", "not a regular file"),
+        ("name: a\nscript: {fiel: a}", "did you mean `file`?"),
+    ] {
+        let errors = load("f", text, &[]).errors;
+        assert!(matches!(&errors[..], [error] if error.contains(expected)), "{text}: {errors:?}");
+    }
+    assert!(load("f", "vars: {host: a}", &[("hots", "b")]).errors[0].contains("did you mean `host`?"));
+    assert!(load("f", "vars: {hosts: [a]}", &[("hosts", "b")]).errors[0].contains("must be a list"));
+}
+
+#[test]
+fn a_whole_reference_keeps_its_type_unless_the_field_takes_text() {
+    let text = "
+vars: {port: 80, version: 1.10, hosts: [a], tag: x, url: 'http://{{vars.tag}}:{{vars.port}}', retries: }
+name: '{{vars.tag}}'
+retry: '{{ vars.retries }}'
+hosts: {names: '{{vars.hosts}}'}
+resources: {'db-{{vars.tag}}': '{{vars.port}}'}
+steps:
+  script: {action: {args: ['{{vars.port}}', '{{vars.version}}'], body: {script: '{{vars.url}}', name: '{{vars.port}}'}}}
+";
+    let action = json!({ "args": ["81", "1.10"], "body": { "script": "http://7:81", "name": 81 } });
+    let expected = json!({ "name": "7", "retry": 3, "hosts": { "names": ["b", "c"] }, "resources": { "db-7": 81 },
+        "steps": { "script": { "action": action } } });
+    assert_eq!(
+        tasks("f", text, &[("port", "81"), ("tag", "7"), ("hosts", "[b, c]"), ("retries", "3")]),
+        [expected]
+    );
+    assert_eq!(names("f", "name: '{{vars.a}}'"), ["{{vars.a}}"]);
+    assert_eq!(names("f", "name: '{{vars.a}}'\n---\nvars: {a: b}"), ["b"]);
+}
+
+#[test]
+fn a_number_in_env_keeps_its_spelling() {
+    let expected = json!({ "A": "1.10", "B": 1, "C": true });
+    for (name, text) in [
+        ("f", "x-env: &env {A: 1.10, B: 1}\nname: a\nenv: {<<: *env, C: true}"),
+        ("f.json", r#"{"name": "a", "env": {"A": 1.10, "B": 1, "C": true}}"#),
+        ("f.toml", "name = 'a'\n[env]\nA = 1.10\nB = 1\nC = true"),
+    ] {
+        assert_eq!(tasks(name, text, &[])[0]["env"], expected, "{name}");
+    }
+    assert!(
+        load("f", "name: a\npayload: {env: {A: 1.10}}", &[]).warnings[0]
+            .starts_with("f:2:20: 1.10 is read as")
+    );
+}
+
+#[test]
+fn text_that_looks_like_another_type_survives_an_export() {
+    let texts = [
+        "01234", "1.10", "12e3", "0x1F", "0o7", "1_000", "+49", ".5", "no", "~", "", "* * *", "@daily", "***",
+    ];
+    let lines = ["a\n b\n\n", " a\nb", "a\r\nb", "---\n", "a: b # c", &"word ".repeat(40)];
+    let task = json!({ "name": "a", "texts": texts, "lines": lines, "keys": { "<<": { "a": 1 }, "01": 1, "1": 2, "null": 3 } });
+    assert_eq!(load("f", &to_yaml(&task).expect("a text"), &[]).found.tasks[0].task, task);
+}
+
+#[test]
+fn a_directory_is_read_in_order_with_its_scripts_and_names_must_be_unique() {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let write = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().expect("a directory")).expect("made");
+        fs::write(path, text).expect("written");
+    };
+    write("b.yaml", "vars: {name: }\nname: '{{vars.name}}'\n");
+    write("a/one.json", r#"{"name": "first", "script": {"file": "bin/one.sh"}}"#);
+    write("a/bin/one.sh", "\u{feff}true\r\nfalse\r\n");
+    write("tasks.TOML", "[[tasks]]\nname = \"third\"");
+    write("README.md", "no task");
+    write(".hidden/values.yaml", "name: second\n");
+    let variable_files = vec![directory.path().join(".hidden/values.yaml")];
+    let options = VariableOptions { assignments: Vec::new(), variable_files };
+    let read = || load_files(&[directory.path().to_path_buf()], &options);
+
+    let found = read().expect("valid").tasks;
+    assert_eq!(found.iter().map(|found| &found.name).collect::<Vec<_>>(), ["first", "second", "third"]);
+    assert_eq!(found[0].task["script"], "true\nfalse\n");
+
+    write("c.yml", "name: first\n");
+    let message = read().expect_err("twice").to_string();
+    assert!(message.contains("c.yml:1:1: task `first` is defined twice"), "{message}");
+}

@@ -1,0 +1,343 @@
+//! Where a definition is written, and messages about it with the file, the line and an excerpt.
+//!
+//! Invariant: a message is safe for a terminal, and its excerpt has no value that looks like a credential, because
+//! it often ends up in a CI log.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use escapement_client::failure::Failure;
+use escapement_client::problem::Problem;
+use escapement_client::table::visible;
+use escapement_domain::json::steps;
+use escapement_formats::json::escaped;
+use escapement_service::tasks::redaction::is_credential_name;
+
+use super::positions::{Position, Positions};
+
+/// How much of a long line is shown on each side of the place, in bytes.
+const CONTEXT_BYTES: usize = 80;
+/// How much of a line is searched for credentials and counted for the column. Generated JSON may be one line.
+const LINE_BYTES_MAX: usize = 4_096;
+
+/// The text of a definition file.
+#[derive(Debug, Default)]
+pub(crate) struct SourceFile {
+    /// Its name in messages.
+    pub(super) name: String,
+    /// Its extension, in lower case.
+    pub(crate) extension: Option<String>,
+    /// The directory to which its paths are relative.
+    pub(super) directory: PathBuf,
+    pub(super) text: String,
+    // Most files cause no message, and are never indexed.
+    positions: OnceLock<Positions>,
+    line_starts: OnceLock<Vec<usize>>,
+}
+
+impl SourceFile {
+    /// `name` is a path, or a description such as `standard input`.
+    pub(crate) fn new(name: &str, text: String) -> Arc<Self> {
+        let path = PathBuf::from(name);
+        Arc::new(Self {
+            name: name.to_owned(),
+            extension: path.extension().map(|extension| extension.to_string_lossy().to_ascii_lowercase()),
+            directory: path.parent().map(PathBuf::from).unwrap_or_default(),
+            text,
+            ..Self::default()
+        })
+    }
+
+    /// The same file, to be read as JSON whatever its extension.
+    pub(crate) fn as_json(&self) -> Arc<Self> {
+        let Self { name, directory, text, .. } = self;
+        let extension = Some("json".into());
+        Arc::new(Self {
+            name: name.clone(),
+            extension,
+            directory: directory.clone(),
+            text: text.clone(),
+            ..Self::default()
+        })
+    }
+
+    fn line_starts(&self) -> &[usize] {
+        self.line_starts.get_or_init(|| {
+            let mut starts = vec![0];
+            for (at, byte) in self.text.bytes().enumerate() {
+                if byte == b'\n' || byte == b'\r' && !self.text[at..].starts_with("\r\n") {
+                    starts.push(at + 1);
+                }
+            }
+            starts
+        })
+    }
+
+    /// The number of the line with this byte, from 1.
+    pub(super) fn line_of(&self, byte: usize) -> usize {
+        self.line_starts().partition_point(|start| *start <= byte)
+    }
+
+    /// The byte at a line and a column in characters, both from 1.
+    pub(super) fn byte_at(&self, line: usize, column: usize) -> usize {
+        let start = self.line_starts().get(line.saturating_sub(1)).copied().unwrap_or(self.text.len());
+        let mut characters = self.text[start..].char_indices();
+        characters.nth(column.saturating_sub(1)).map_or(self.text.len(), |(at, _)| start + at)
+    }
+
+    /// Formats `FILE:LINE:COLUMN: text`, followed by the line with these bytes marked.
+    pub(super) fn message(&self, bytes: Range<usize>, text: &str) -> String {
+        let at = self.text.floor_char_boundary(bytes.start);
+        let number = self.line_of(at);
+        let line_start = self.line_starts()[number - 1];
+        let start = self.text.ceil_char_boundary(line_start.max(at.saturating_sub(LINE_BYTES_MAX)));
+        let end = self.text.floor_char_boundary(at + LINE_BYTES_MAX);
+        let line = self.text[start..end].split(['\n', '\r']).next().unwrap_or_default();
+        let column = start - line_start + self.text[start..at].chars().count() + 1;
+
+        let marked = at - start..bytes.end.max(at + 1) - start;
+        let (excerpt, marks) = excerpt(line, &marked);
+        let heading = visible(&format!("{}:{number}:{column}: {text}", self.name));
+        let margin = " ".repeat(number.to_string().len());
+        format!("{heading}\n  {number} | {excerpt}\n  {margin} | {marks}")
+    }
+}
+
+/// The part of a line around the marked bytes, and the marks to print below it.
+fn excerpt(line: &str, marked: &Range<usize>) -> (String, String) {
+    let shown = marked.start.saturating_sub(CONTEXT_BYTES)..marked.start + CONTEXT_BYTES;
+    let hidden = credentials(line);
+    let mut excerpt = String::new();
+    let mut marks = String::new();
+    for (at, character) in line.char_indices() {
+        let piece = match hidden.iter().find(|bytes| bytes.contains(&at)) {
+            _ if !shown.contains(&at) && (at == 0 || at + character.len_utf8() == line.len()) => {
+                "…".to_owned()
+            }
+            _ if !shown.contains(&at) => continue,
+            Some(bytes) if bytes.start == at => "***".to_owned(),
+            Some(_) => continue,
+            None if character.is_control() => " ".to_owned(),
+            None => character.to_string(),
+        };
+        marks += &if marked.contains(&at) { "^" } else { " " }.repeat(piece.chars().count());
+        excerpt += &piece;
+    }
+
+    if !marks.contains('^') {
+        marks.push('^');
+    }
+    marks.truncate(marks.trim_end().len());
+    (excerpt, marks)
+}
+
+/// The bytes of a line that look like credentials: values with a telling name, and the private parts of URLs.
+fn credentials(line: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    let mut end = 0;
+    for piece in line.split_inclusive(|it: char| !it.is_ascii_alphanumeric() && !matches!(it, '_' | '-')) {
+        let word = piece.trim_end_matches(|it: char| !it.is_ascii_alphanumeric());
+        let rest = &line[end + word.len()..];
+        end += piece.len();
+
+        if let Some(url) = rest.strip_prefix("://") {
+            let start = line.len() - url.len();
+            let url =
+                url.split([' ', '"', '\'']).next().unwrap_or_default().trim_end_matches([',', '}', ']']);
+            found.extend(url.rfind('@').filter(|at| !url[..*at].contains("{{")).map(|at| start..start + at));
+            // The path of a chat's webhook is its credential.
+            let path = url.find('/').filter(|at| {
+                ["hook", "logic.azure", "powerplatform"].iter().any(|it| url[..*at].contains(it))
+            });
+            found.extend(path.map(|at| start + at + 1..start + url.len()));
+            continue;
+        }
+
+        let name = word.trim_start_matches('-');
+        let after_name = rest.strip_prefix(['"', '\'']).unwrap_or(rest).trim_start();
+        let value = after_name.strip_prefix([':', '=', ',']).unwrap_or(after_name).trim_start();
+        let is_assigned = after_name.starts_with([':', '=']) || word.starts_with("--");
+        if !is_assigned || !(is_credential_name(name) || name == "routing_key") {
+            continue;
+        }
+        let is_in_flow = line[..line.len() - value.len()].contains(['{', '[']);
+        let length = match value.chars().next() {
+            Some(quote @ ('"' | '\'')) => value
+                .match_indices(quote)
+                .skip(1)
+                .find(|(at, _)| {
+                    !value[..*at].ends_with('\\')
+                        && !value[..*at].ends_with(quote)
+                        && !value[at + 1..].starts_with(quote)
+                })
+                .map(|(at, _)| at + 1),
+            _ if is_in_flow => value.find([',', '}', ']']),
+            _ => None,
+        };
+        let text = &value[..length.unwrap_or(value.len())];
+        // A reference is no credential, and it is often what the message is about.
+        if !text.contains("{{") && !text.starts_with(['{', '[']) {
+            let start = line.len() - value.len();
+            found.push(start..start + text.len());
+        }
+    }
+    found
+}
+
+/// A value in a file, such as a task.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub(super) file: Arc<SourceFile>,
+    /// Its JSON Pointer in the list of the file's documents.
+    pub(super) pointer: String,
+}
+
+impl Origin {
+    /// The list of a file's documents.
+    pub(super) fn of(file: &Arc<SourceFile>) -> Self {
+        Self { file: file.clone(), pointer: String::new() }
+    }
+
+    /// A source without a text, such as an importer.
+    pub(crate) fn named(name: &str) -> Self {
+        Self::of(&SourceFile::new(name, String::new()))
+    }
+
+    /// A field or an element of this value.
+    pub(super) fn child(&self, step: &str) -> Self {
+        Self { file: self.file.clone(), pointer: format!("{}/{}", self.pointer, escaped(step)) }
+    }
+
+    fn position(&self, pointer: &str) -> Option<Position> {
+        let SourceFile { extension, text, positions, .. } = &*self.file;
+        let positions = positions.get_or_init(|| match extension.as_deref() {
+            Some("toml") => Positions::of_toml(text),
+            _ => Positions::of_yaml(text),
+        });
+        let path = steps(&format!("{}{pointer}", self.pointer)).filter(|_| pointer.starts_with('/'));
+        positions.find(&path.or_else(|| steps(&self.pointer))?)
+    }
+
+    /// The line and the text of the scalar at a pointer below this value.
+    pub(super) fn spelling(&self, pointer: &str) -> Option<(usize, &str)> {
+        let bytes = self.position(pointer).filter(|position| position.is_exact)?.value;
+        Some((self.file.line_of(bytes.start), self.file.text.get(bytes)?))
+    }
+
+    /// `FILE:LINE`.
+    pub(super) fn place(&self) -> String {
+        let Some(Position { key, value, .. }) = self.position("") else { return self.file.name.clone() };
+        format!("{}:{}", self.file.name, self.file.line_of(key.unwrap_or(value).start))
+    }
+
+    /// A message that is located at a pointer below this value.
+    pub(crate) fn message(&self, pointer: &str, text: &str) -> String {
+        let Some(Position { key, value, alias, is_exact }) = self.position(pointer) else {
+            return visible(&format!("{}: {text}", self.file.name));
+        };
+
+        // In a long string, such as a script, the reference that the message quotes is the better place.
+        let written = self.file.text.get(value.clone()).unwrap_or_default();
+        let mut references = text.split('`').skip(1).step_by(2).filter(|quoted| quoted.contains("{{"));
+        let quoted = references.find_map(|quoted| Some((value.start + written.find(quoted)?, quoted.len())));
+        let bytes = match (quoted, key) {
+            (Some((start, length)), _) => start..start + length,
+            (None, Some(key)) if is_exact => key.start..key.end.max(value.end),
+            (None, Some(key)) => key,
+            (None, None) => value,
+        };
+
+        let mut message = self.file.message(bytes, text);
+        if let Some(alias) = alias {
+            message += &format!("\n  note: it is included by the alias on line {}", self.file.line_of(alias));
+        }
+        message
+    }
+
+    /// A message about a field of `subject`, which is this value. The pointer may be empty.
+    pub(crate) fn about(&self, subject: &str, pointer: &str, text: &str) -> String {
+        let separator = if pointer.is_empty() { "" } else { ": " };
+        self.message(pointer, &format!("{subject}: {pointer}{separator}{text}"))
+    }
+}
+
+/// Splits a message such as `/retry: has no effect` into its JSON Pointer, which may be empty, and the rest.
+pub(super) fn split_pointer(message: &str) -> (&str, &str) {
+    message.split_once(": ").filter(|_| message.starts_with('/')).unwrap_or(("", message))
+}
+
+/// Formats each error of a refused request with `locate`, which takes a pointer and a text.
+pub(super) fn refusal(problem: &Problem, locate: &dyn Fn(&str, &str) -> String) -> String {
+    if problem.errors.is_empty() {
+        return locate("", &problem.reason());
+    }
+    let errors: Vec<String> =
+        problem.errors.iter().map(|error| locate(&error.pointer, &error.detail)).collect();
+    errors.join("\n")
+}
+
+/// Locates the errors of a request that was refused for its fields. Other failures are not about the file.
+pub(crate) fn located_failure(failure: Failure, locate: &dyn Fn(&str, &str) -> String) -> Failure {
+    match failure {
+        Failure::Refused(problem) if !problem.errors.is_empty() => Failure::Stopped {
+            message: format!("{}:\n{}", visible(&problem.title), refusal(&problem, locate)),
+            advice: problem.advice().map(Into::into),
+        },
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message(name: &str, text: &str, pointer: &str) -> String {
+        Origin::of(&SourceFile::new(name, text.into())).message(pointer, "wrong")
+    }
+
+    #[test]
+    fn a_field_is_marked_in_each_format() {
+        let expected = "a.yaml:5:11: wrong\n  5 |   größe: {neds: one}\n    |           ^^^^^^^^^";
+        assert_eq!(
+            message("a.yaml", "a: 1\r\n---\r\n---\r\nb:\r\n  größe: {neds: one}\r\n", "/1/b/größe/neds"),
+            expected
+        );
+        assert!(message("a.json", "{\n\t\"a\": [1,\n\t\t2]\n}", "/0/a/1").starts_with("a.json:3:3: "));
+        assert!(message("a.toml", "[[a]]\nb = 1\n[[a]]\nb = 2", "/0/a/1/b").starts_with("a.toml:4:1: "));
+        assert!(message("f", "a: 1\nb:\n  c: 2", "/0/b/missing").starts_with("f:2:1: "));
+        assert!(message("f", "a: 1\n'x-{{vars.y}}':\n  c: 2", "/0/x-1/c").starts_with("f:3:3: "));
+        assert_eq!(Origin::named("import").message("/name", "wrong"), "import: wrong");
+    }
+
+    #[test]
+    fn a_merged_field_is_found_at_its_anchor() {
+        let text = "a: &a {x: 1, y: 1}\nb: &b {<<: *a, x: 2, z: 2}\nc:\n  <<: [*b, *a]\n  z: 3\n";
+        for (field, line, is_merged) in [("x", 2, true), ("y", 1, true), ("z", 5, false)] {
+            let found = message("f", text, &format!("/0/c/{field}"));
+            assert!(found.starts_with(&format!("f:{line}:")), "{found}");
+            assert_eq!(found.ends_with("the alias on line 4"), is_merged, "{found}");
+        }
+    }
+
+    #[test]
+    fn an_excerpt_hides_credentials_and_is_short() {
+        for line in [
+            "DB_PASSWORD: hunter2, hunter2",
+            "env: {TOKEN: 'hunter2''s, hunter2', visible: 1}",
+            r#"{"Authorization": "Bearer \" hunter2", "visible": 1}"#,
+            "args: [--password, hunter2, visible]",
+            "url: https://ada:hunter2@visible/?token=hunter2",
+            "channel: {url: https://hooks.slack.com/hunter2, visible: 1}",
+        ] {
+            let (shown, _) = excerpt(line, &(0..1));
+            assert!(
+                !shown.contains("hunter") && shown.contains("visible") == line.contains("visible"),
+                "{shown}"
+            );
+        }
+        let reference = r#"PASSWORD: "{{secret.x}}""#;
+        assert_eq!(excerpt(reference, &(0..1)).0, reference);
+        assert!(message("f", &format!("[{}]", "ü, ".repeat(9_000)), "/0/5000").len() < 500);
+    }
+}
