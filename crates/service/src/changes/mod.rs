@@ -8,6 +8,7 @@ mod history;
 mod outcomes;
 mod reverting;
 mod sequel;
+mod successors;
 mod suppressed;
 mod undo;
 mod values;

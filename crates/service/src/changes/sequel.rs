@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use escapement_documents::tasks::definition_json;
-use escapement_domain::change::{Saved, Subject};
+use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
 use super::history::UNDO_PREFIX;
+use super::successors::Successors;
 use super::{Change, ChangeService};
 use crate::error::ServiceError;
 use crate::read_models::Mark;
@@ -24,6 +25,8 @@ pub(super) struct StandIn {
     pub(super) name: String,
     /// Whether it replaced a deleted task and has its trigger. Its instants may still differ, as those of intervals do.
     pub(super) has_same_trigger: bool,
+    /// Whether it is only a [possible successor](Successors), whose occurrences say nothing about particular instants.
+    pub(super) is_uncertain: bool,
 }
 
 /// What has happened since a change.
@@ -93,6 +96,7 @@ impl ChangeService<'_> {
         tenant_name: &str,
         change: &Change,
         earlier: &BTreeMap<TaskId, Sealed>,
+        successors: &mut Successors,
     ) -> Result<Sequel, ServiceError> {
         let mut wanted = BTreeMap::new();
         let mut lookalikes = Lookalikes::default();
@@ -113,6 +117,12 @@ impl ChangeService<'_> {
         let undo = format!("{UNDO_PREFIX}{}-", change.id);
         let has_deletions = change.parts.iter().any(|part| part.action == "deleted");
         self.each_marked(tenant, &Mark::Change, change.id..u64::MAX, false, &mut |record| {
+            // A task that was changed or deleted since is in the state no more as it was.
+            if let Event::Change(event, _) = &record.event
+                && let ChangeEvent::Replaced(Subject::Task(id), Saved::Task(then)) = &**event
+            {
+                successors.add(*id, then.lineage.created_at, &then.definition)?;
+            }
             let Some((subject, value)) = Subject::set_by(&record.event) else {
                 return Ok(ControlFlow::Continue(()));
             };
@@ -143,7 +153,8 @@ impl ChangeService<'_> {
         for (id, likenesses) in wanted {
             let found = likenesses.iter().flat_map(|it| &lookalikes.0[it]).map(|(other, (name, trigger))| {
                 let has_same_trigger = likenesses.contains(&Likeness::Trigger(trigger.clone()));
-                (*other, StandIn { name: name.clone(), has_same_trigger })
+                successors.explain(*other);
+                (*other, StandIn { name: name.clone(), has_same_trigger, is_uncertain: false })
             });
             sequel.stand_ins.insert(id, found.collect());
         }

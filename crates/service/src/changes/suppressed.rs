@@ -22,7 +22,8 @@ use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::outcomes::{EVENTS_MAX, Outcomes, Present, Unknown};
-use super::sequel::{STAND_INS_MAX, Sequel};
+use super::sequel::{STAND_INS_MAX, Sequel, StandIn};
+use super::successors::Successors;
 use super::{Change, ChangeService};
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -185,7 +186,7 @@ impl Search {
     }
 
     /// Leaves out the instants up to a time, and says why.
-    fn drop_unknown(&mut self, name: &str, instants: &mut Vec<Timestamp>, until: Timestamp, reason: Unknown) {
+    fn drop_unknown(&mut self, name: &str, instants: &mut Vec<Timestamp>, until: Timestamp, reason: &str) {
         let count = instants.partition_point(|instant| *instant <= until);
         if count > 0 {
             let [first, last] = [instants[0], instants[count - 1]];
@@ -238,6 +239,14 @@ impl Search {
             let shifted = shifted_instants(&lacking, &other, end);
             // A stand-in that remains is about to run what is due.
             let due_from = self.present[&id].unsettled_from.filter(|_| !self.present[&id].is_paused);
+            if stand_in.is_uncertain {
+                let first = other.settled.range(self.change.at.plus(Span(1))..).next().copied();
+                if first.into_iter().chain(due_from).any(|at| at <= end) {
+                    let reason = format!("task `{}` may have replaced it", stand_in.name);
+                    self.drop_unknown(name, &mut instants, end, &reason);
+                }
+                continue;
+            }
             let is_taken = |at: &mut Timestamp| {
                 other.covers(*at)
                     || stand_in.has_same_trigger && shifted.contains(at)
@@ -271,6 +280,28 @@ impl Search {
         }
         Ok(())
     }
+}
+
+/// Adds the possible successors of a deleted task to its stand-ins.
+fn add_successors(
+    sequel: &mut Sequel,
+    successors: &Successors,
+    task: &Affected,
+    calendars: &Calendars,
+    deleted_at: Timestamp,
+) -> Result<(), ServiceError> {
+    let Some(timetable) = timetable(task, &task.definition.open_definition()?, calendars) else {
+        return Ok(());
+    };
+    let is_new = |created_at: Timestamp| {
+        created_at > task.created_at && timetable.allowed(created_at, deleted_at).next().is_none()
+    };
+
+    let stand_ins = sequel.stand_ins.entry(task.id).or_default();
+    for (id, name) in successors.of_task(task.id, &is_new) {
+        stand_ins.entry(id).or_insert(StandIn { name, has_same_trigger: false, is_uncertain: true });
+    }
+    Ok(())
 }
 
 /// The tenant's calendars before and after a change.
@@ -307,11 +338,22 @@ impl<'a> ChangeService<'a> {
         self.await_applied_history().await?;
         let tenant_name = caller.tenant().to_owned();
         let shared = change.clone();
+        let has_deletions = change.parts.iter().any(|part| part.action == "deleted");
+        let (others, [calendars, _]) = self.deps.machine.read(|replica| {
+            let others = replica.tasks_of(tenant, None).take_while(|_| has_deletions);
+            let others = others.map(|task| (task.id, (task.created_at, task.definition.clone())));
+            (others.collect(), calendars_around(replica, tenant, change))
+        });
         let read_changes = move |service: &crate::Service| {
             let service = service.change_service();
             tasks.iter_mut().try_for_each(|task| service.recall_definition(tenant, &shared, task))?;
             let earlier = tasks.iter().map(|task| (task.id, task.definition.clone())).collect();
-            service.sequel_of(tenant, &tenant_name, &shared, &earlier).map(|sequel| (tasks, sequel))
+            let mut successors = Successors::of(&shared, &others)?;
+            let mut sequel = service.sequel_of(tenant, &tenant_name, &shared, &earlier, &mut successors)?;
+            for task in tasks.iter().filter(|_| has_deletions) {
+                add_successors(&mut sequel, &successors, task, &calendars, shared.at)?;
+            }
+            Ok::<_, ServiceError>((tasks, sequel))
         };
         let (tasks, sequel) = self.offload(caller.tenant(), read_changes).await?;
 

@@ -96,7 +96,7 @@ fn what_ran_under_another_name_is_not_repeated() {
         (noop("old", &every_second()), noop("new", &every_second()), vec![]),
         (cron("old", "*"), with(cron("new", "*"), edited.clone()), vec![]),
         (cron("old", "*"), cron("new", "*/2"), vec![1, 3]),
-        (cron("old", "*"), with(cron("unrelated", "*/2"), edited), vec![1, 2, 3]),
+        (cron("old", "*"), with(cron("not-due", "30"), edited), vec![1, 2, 3]),
         (cron("old", "*"), with(cron("new", "*"), json!({ "state": "paused" })), vec![1, 2, 3]),
     ];
     for (old, new, expected) in cases {
@@ -107,6 +107,34 @@ fn what_ran_under_another_name_is_not_repeated() {
         let change = last_change(&api);
         api.work(2_800);
         assert_eq!(backfill(&api, &change), expected, "{new}");
+    }
+}
+
+#[test]
+fn nothing_is_started_while_another_task_may_have_done_the_work() {
+    let edited = |task| with(task, json!({ "action": { "type": "process", "program": "/bin/true" } }));
+    // The task that exists first, for how long it runs beside the old one, the task that the deletion creates, and the result.
+    let cases = [
+        (None, 0, Some(edited(cron("new", "*/2"))), true),
+        (Some(cron("new", "*")), 2_000, None, true),
+        (Some(edited(cron("new", "*"))), 0, None, true),
+        (Some(edited(cron("unrelated", "*"))), 2_000, None, false),
+    ];
+    for (earlier, beside, created, is_unknown) in cases {
+        let api = Client::start();
+        let task = api.create_id(&cron("old", "*"));
+        api.work(300);
+        earlier.iter().for_each(|task| _ = api.create_id(task));
+        api.work(beside);
+        let apply = json!({ "tasks": Vec::from_iter(&created), "delete": [task] });
+        api.post(&format!("{TASKS}/apply"), &apply).expect(200);
+        let change = last_change(&api);
+        api.work(2_800);
+
+        let undone = undo(&api, &change, "backfill=true").expect(200);
+        assert_eq!(undone["is_backfill_incomplete"] == true, is_unknown, "{undone}");
+        assert_eq!(undone["suppressed"] == json!([]), is_unknown, "{undone}");
+        assert_eq!(undone["notes"].to_string().contains("`new`"), is_unknown, "{undone}");
     }
 }
 
