@@ -13,5 +13,6 @@ action:
   env: {PACKAGE: "{{parameters.package}}", HOST: "{{matrix.host}}"}
   # Stands for a package manager. On web-2, the upgrade of nginx fails.
   shell: |
+    set -e
     if [ "$HOST $PACKAGE" = "web-2 nginx" ]; then echo "no space left on device" >&2; exit 1; fi
     echo "upgraded $PACKAGE on $HOST"

@@ -94,6 +94,7 @@ pub(super) fn build_environment(
     let backup_entropy = entropy.clone();
     let keys = keys.clone();
     let store = artifacts.clone();
+    let public_url = node_config.public_url.clone();
     let containers = rules.containers.clone();
     let make = move |projections: &Projections, service: &Service| -> Result<Executors, String> {
         let backups = backups(
@@ -104,6 +105,7 @@ pub(super) fn build_environment(
             backup_vault,
             backup_entropy,
         );
+        service.start_service().link_runs_to(&public_url);
         service.agent_service().issue_id_tokens_with(options.id_tokens.clone());
         let housekeeping = housekeeping(machine, projections.clone(), executor_clock.clone(), retention);
         let options =

@@ -93,6 +93,7 @@ mod runbooks;
 mod s3_archive;
 mod sandbox;
 mod schedules;
+mod scripts;
 mod secret_scopes;
 mod secrets;
 mod settings_as_code;

@@ -13,6 +13,11 @@ macro_rules! exhaustive {
     (escapement_domain::incident::Kind, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::execution::binding::Binding, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::schedule::calendar::Calendar, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::task::action::ProcessAction, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::task::action::ContainerAction, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::task::definition::Definition, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::task::rules::Requirement, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::workflow::Step, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::response::Accepted, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::response::Rejection, $($pattern:tt)*) => { extended!($($pattern)*) };
 

@@ -140,6 +140,8 @@ capabilities! {
     CompactBlocks = 24,
     /// One table of rules for all starts; holds, enforced calendars, and the keys, delays and priorities of jobs.
     StartRules = 24,
+    /// Scripts, a task's `env`, and the values of runs.
+    Scripts = 24,
 }
 
 impl Capability {

@@ -3,6 +3,7 @@
 //! A new variant breaks programs that match a released enum exhaustively. Each such enum therefore ends in one variant
 //! `Extension`, whose type is here and takes all later additions. A struct ends in such a field, `extension`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,8 @@ use crate::memory::{MemoryEvent, MemoryPressure, MemoryRequest};
 use crate::schedule::calendar::DatedWindow;
 use crate::sparse_box::Sparse;
 use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
+use crate::task::rules::Requirement;
+use crate::task::script::Script;
 use crate::timestamp::Span;
 
 /// Later variants of [`Request`](crate::command::Request).
@@ -82,6 +85,69 @@ pub enum AcceptedExtension {
     Started(Vec<StartedJob>, Since<24>),
 }
 
+/// Later variants of [`Requirement`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RequirementExtension {
+    /// This work, on a host whose release knows [scripts](crate::agent::SCRIPTS_FACT).
+    Scripts(Arc<Requirement>, Since<24>),
+}
+
+/// Later fields of [`Definition`](crate::task::definition::Definition).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DefinitionExtension {
+    /// Whether it has an `env` of its own. The actions hold the variables.
+    pub has_env: bool,
+}
+
+/// Later fields of [`Step`](crate::workflow::Step).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StepExtension {
+    /// A human-readable description.
+    pub description: String,
+}
+
+/// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
+/// [`ContainerAction`](crate::task::action::ContainerAction).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ActionExtension {
+    /// The script that the program or the entry point runs.
+    pub script: Option<Script>,
+    /// The names of the variables that come from its task's `env`.
+    pub inherited: BTreeSet<String>,
+}
+
+/// Implements [`Sparse`] for a struct whose empty value has these fields.
+macro_rules! sparse {
+    ($($type:ident $fields:tt)*) => {$(
+        impl Sparse for $type {
+            const NONE: &'static Self = &Self $fields;
+
+            fn is_none(&self) -> bool {
+                self == Self::NONE
+            }
+        }
+    )*};
+}
+
+sparse! {
+    DefinitionExtension { has_env: false }
+    StepExtension { description: String::new() }
+    ActionExtension { script: None, inherited: BTreeSet::new() }
+    BindingExtension {
+        key: None,
+        delay: None,
+        priority: None,
+        is_catch_up: false,
+        override_reason: None,
+        is_returned: false,
+        number: None,
+    }
+}
+
 /// Later fields of [`Calendar`](crate::schedule::calendar::Calendar).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -108,6 +174,8 @@ pub struct BindingExtension {
     pub override_reason: Option<Arc<str>>,
     /// Only in the state: a worker has handed it back without starting it, and it is not yet offered again.
     pub is_returned: bool,
+    /// Its number among the runs of its task, if an attempt [may need it](crate::run_values).
+    pub number: Option<u64>,
 }
 
 impl BindingExtension {
@@ -118,20 +186,5 @@ impl BindingExtension {
             Some(binding) => &binding.extension,
             None => Self::NONE,
         }
-    }
-}
-
-impl Sparse for BindingExtension {
-    const NONE: &'static Self = &Self {
-        key: None,
-        delay: None,
-        priority: None,
-        is_catch_up: false,
-        override_reason: None,
-        is_returned: false,
-    };
-
-    fn is_none(&self) -> bool {
-        self == Self::NONE
     }
 }

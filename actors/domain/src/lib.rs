@@ -60,6 +60,7 @@ pub mod record;
 mod released;
 pub mod replica;
 pub mod response;
+pub mod run_values;
 pub mod schedule;
 pub mod security;
 pub mod shard;

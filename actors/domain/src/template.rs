@@ -52,12 +52,22 @@ pub fn child<'a>(value: &'a Json, name: &str) -> Option<&'a Json> {
 /// Malformed ones are included, so that they are reported and not sent as text.
 #[must_use]
 pub fn value_references(text: &str) -> Vec<(Range<usize>, ValueReference<'_>)> {
+    references_below(&ROOTS, text)
+}
+
+/// As [`value_references`], for the [values of the run](crate::run_values).
+#[must_use]
+pub fn run_references(text: &str) -> Vec<(Range<usize>, ValueReference<'_>)> {
+    references_below(&["run"], text)
+}
+
+fn references_below<'a>(roots: &[&str], text: &'a str) -> Vec<(Range<usize>, ValueReference<'a>)> {
     let mut found = Vec::new();
     let mut from = 0;
     while let Some(close) = text[from..].find("}}").map(|at| from + at) {
         if let Some(open) = text[from..close].rfind("{{").map(|at| from + at) {
             let inside = text[open + 2..close].trim_matches(' ');
-            let mut rests = ROOTS.iter().filter_map(|root| inside.strip_prefix(root));
+            let mut rests = roots.iter().filter_map(|root| inside.strip_prefix(root));
             if rests.any(|rest| rest.is_empty() || rest.starts_with(['.', '['])) {
                 found.push((open..close + 2, ValueReference(inside)));
             }

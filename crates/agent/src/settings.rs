@@ -1,6 +1,6 @@
 //! What a host lets its attempts do, and what it reports about itself.
 
-use escapement_domain::agent::AgentReport;
+use escapement_domain::agent::{AgentReport, SCRIPTS_FACT};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::WorkerCapabilities;
 use escapement_executor::{ProcessRules, Route};
@@ -30,6 +30,7 @@ impl HostSettings {
             ("os", std::env::consts::OS),
             ("arch", std::env::consts::ARCH),
             ("hostname", &host_name),
+            (SCRIPTS_FACT, "yes"),
         ];
         let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
         let facts = facts.map(|(name, value)| (name.into(), value.into())).collect_tree();

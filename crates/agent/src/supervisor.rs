@@ -29,6 +29,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Completion};
+use escapement_domain::task::script::may_be_program;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{
     Callbacks, Cidr, EgressRule, ExecutorOptions, ProcessDefaults, ProcessPolicy, executors,
@@ -259,7 +260,7 @@ fn check_action(action: &Action, settings: &HostSettings) -> Result<bool, String
             Err("a call that completes by callback cannot run with `hosts` or `lost_after`".into())
         }
         Action::Http(_) => Ok(true),
-        Action::Process(process) if matches!(&settings.programs.policy, ProcessPolicy::Listed(listed) if !listed.contains(&process.program)) => {
+        Action::Process(process) if matches!(&settings.programs.policy, ProcessPolicy::Listed(listed) if !listed.iter().any(|entry| may_be_program(entry, &process.program))) => {
             Err(format!(
                 "this host does not allow {}: list it in `--allow` or `execution.process_allow`",
                 process.program

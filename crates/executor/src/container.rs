@@ -24,6 +24,7 @@ use escapement_formats::json::shown;
 use serde::{Deserialize, Serialize};
 
 use super::launcher::Launch;
+use super::script;
 use super::user::RunAs;
 use engine::Engine;
 use owner::{Owner, scope_label};
@@ -162,7 +163,14 @@ impl<'a> Container<'a> {
         args.extend(sandbox.filter(|sandbox| !sandbox.network).map(|_| "--network=none".to_owned()));
         args.extend(limit_options(limits));
         args.extend(self.mounts.iter().cloned());
-        args.extend(share_attempt_files(&launch.directory, keeps_files)?);
+        args.extend(share_attempt_files(&launch.directory, keeps_files, self.action)?);
+        let script = self.action.extension.script.as_ref();
+        let entrypoint = match script {
+            Some(script) => {
+                &script::script_command(script, entrypoint, &Launch::script(Path::new(ATTEMPT_FILES)))
+            }
+            None => entrypoint,
+        };
         // Docker's option takes one word, so the others precede the command.
         args.extend(entrypoint.first().map(|program| format!("--entrypoint={program}")));
         args.push(image.clone());
@@ -201,7 +209,11 @@ fn limit_options(limits: &ProcessLimits) -> impl Iterator<Item = String> {
 /// Creates the files for the result and the failed items, and returns the options that mount them and the
 /// artifacts of earlier steps. The image chooses its user, so the files are open to all, and their directory
 /// keeps the host's users out.
-fn share_attempt_files(directory: &Path, keeps_files: bool) -> io::Result<Vec<String>> {
+fn share_attempt_files(
+    directory: &Path,
+    keeps_files: bool,
+    action: &ContainerAction,
+) -> io::Result<Vec<String>> {
     std::fs::set_permissions(directory, Permissions::from_mode(0o700))?;
     let inside = Path::new(ATTEMPT_FILES);
     let option = |source: &Path, target: &Path, read_only| {
@@ -211,7 +223,12 @@ fn share_attempt_files(directory: &Path, keeps_files: bool) -> io::Result<Vec<St
         io::Result::Ok(format!("--volume={source}:{}:{mode}Z", target.display()))
     };
     let mut options = Vec::new();
-    for file in [Launch::result, Launch::failed_items] {
+    let mut written: Vec<fn(&Path) -> PathBuf> = vec![Launch::result, Launch::failed_items];
+    if let Some(script) = &action.extension.script {
+        options.push(option(&script::write(script, directory, inside)?, &Launch::script(inside), true)?);
+        written.push(Launch::failed_line);
+    }
+    for file in written {
         std::fs::File::create(file(directory))?.set_permissions(Permissions::from_mode(0o666))?;
         options.push(option(&file(directory), &file(inside), false)?);
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
+use escapement_domain::limits::{FAILED_ITEMS_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_formats::json::{self, Node};
 use serde_json::value::RawValue;
 
@@ -13,6 +13,8 @@ use serde_json::value::RawValue;
 const FAILED_ITEMS: &str = "failed_items";
 /// The request field that lists the items to retry.
 const RETRY_ITEMS: &str = "retry_items";
+/// The error of a script that has succeeded otherwise.
+pub(crate) const INVALID_RESULT: &str = "the script's result is invalid or too long; its output says why";
 
 /// Reads the list of failed items from a response's body: its field `failed_items`, if it is an object with
 /// one.
@@ -51,6 +53,18 @@ pub(crate) fn result_of_file(text: &str, bytes_max: usize) -> Result<String, Str
         return Err(format!("the limit is {bytes_max} bytes, but the result has {}", result.len()));
     }
     Ok(result)
+}
+
+/// As [`result_of_file`]. A script may also write lines.
+pub(crate) fn result_of_program(text: &str, bytes_max: usize, is_script: bool) -> Result<String, String> {
+    if !is_script {
+        return result_of_file(text, bytes_max);
+    }
+    // The guardian cuts off a file that is far too long, perhaps at the end of a line.
+    if text.len() > STEP_RESULTS_BYTES_MAX {
+        return Err(format!("the limit is {bytes_max} bytes, but the file has at least {}", text.len()));
+    }
+    result_of_file(&crate::script::result_json(text)?, bytes_max)
 }
 
 /// The error message for a list that is too large.

@@ -96,6 +96,16 @@ impl Launch {
         directory.join("result")
     }
 
+    /// The file of a script.
+    pub(crate) fn script(directory: &Path) -> PathBuf {
+        directory.join("script")
+    }
+
+    /// Where a script reports the line that has failed.
+    pub(crate) fn failed_line(directory: &Path) -> PathBuf {
+        directory.join("failed-line")
+    }
+
     /// Where a step finds the artifacts of earlier steps.
     pub(crate) fn artifacts(directory: &Path) -> PathBuf {
         directory.join("artifacts")
@@ -142,6 +152,8 @@ pub(crate) enum GuardianMessage {
     FailedItems(String),
     /// The program's result file, possibly truncated.
     Result(String),
+    /// The line in which a script has failed.
+    FailedLine(u32),
     /// The program could not be started.
     Refused(String),
     /// The program was started, but its exit status is unknown.

@@ -40,6 +40,7 @@ mod reloading;
 mod remote;
 mod removal;
 mod rules;
+mod script;
 mod secrets;
 mod tenant_threads;
 mod umask;
@@ -69,6 +70,7 @@ pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherComm
 pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
+pub use script::{script_command, script_file};
 pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
     with_secrets,

@@ -46,10 +46,10 @@ use super::removal::remove;
 use super::rules::ProcessRules;
 use super::secrets::{MaskingExecutor, SecretUse};
 use super::tenant_threads::TenantShares;
-use super::{ExecutorError, failed, failure, items};
+use super::{ExecutorError, failed, failure};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{fetch_inputs, receive};
-use end::{Stopped, end};
+use end::{Stopped, Written, end};
 pub(crate) use environment::own_variables;
 use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
 pub use pattern::ArtifactPattern;
@@ -386,7 +386,7 @@ impl Attempt {
         transcript: &Transcript,
         writer: Option<Box<dyn ArtifactWriter>>,
     ) -> Finished {
-        let AttemptOrder { timeout, result_bytes_max, .. } = *order;
+        let timeout = order.timeout;
         let out_of_time = tokio::time::sleep(
             left.saturating_add(self.kill_grace.unwrap_or_default() + GRACE_FOR_ARTIFACTS),
         );
@@ -399,8 +399,7 @@ impl Attempt {
         ));
         let mut copied = false;
         let mut stopped = None;
-        let mut failed_items = None;
-        let mut result = None;
+        let mut written = Written::default();
         let mut usage = None;
         let mut alarm = Box::pin(tokio::time::sleep(left));
         let last = loop {
@@ -422,14 +421,9 @@ impl Attempt {
                         transcript.system(error);
                     }
                     Some(GuardianMessage::Used(used)) => usage = Some(used),
-                    Some(GuardianMessage::FailedItems(text)) => match parse_file(items::of_file, text, transcript) {
-                        Ok(items) => failed_items = Some(items),
-                        Err(error) => transcript.system(format!("failed items not stored: {error}")),
-                    },
-                    Some(GuardianMessage::Result(text)) => match parse_file(|text| items::result_of_file(text, result_bytes_max), text, transcript) {
-                        Ok(text) => result = Some(text),
-                        Err(error) => transcript.system(format!("result not stored: {error}")),
-                    },
+                    Some(GuardianMessage::FailedItems(text)) => written.read_failed_items(text, transcript),
+                    Some(GuardianMessage::Result(text)) => written.read_result(text, order, transcript),
+                    Some(GuardianMessage::FailedLine(line)) => written.failed_line = Some(line),
                     last => break last,
                 },
                 () = cancel.cancelled(), if stopped.is_none() => {
@@ -454,9 +448,8 @@ impl Attempt {
             transcript.system("the output pipes stayed open after the program exited");
         }
         transcript.finish();
-        let are_named_by_engine = failed_items.is_some();
-        let mut finished =
-            Finished { usage, ..end(stopped, last, result, failed_items.flatten(), transcript).into() };
+        let are_named_by_engine = written.failed_items.is_some();
+        let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };
         if let Some(writer) = writer {
             let mut files = AttemptFiles::new(writer, transcript);
             if let Some(pattern) = order.action.junit() {

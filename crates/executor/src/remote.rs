@@ -45,7 +45,9 @@ pub fn prepare_remote_container(
         return Err(failure(FailureClass::NotAllowed, "it is not a container"));
     };
     let mut variables = own_variables(order, Path::new(""));
-    variables.retain(|name, _| !name.ends_with("_FILE") && name != "ESCAPEMENT_ARTIFACTS");
+    variables.retain(|name, _| {
+        !(name.starts_with("ESCAPEMENT_") && name.ends_with("_FILE")) && name != "ESCAPEMENT_ARTIFACTS"
+    });
     Ok((container, variables))
 }
 
@@ -98,10 +100,32 @@ impl RemoteOutput {
     /// The result that the container wrote, if it did. The output says why one is not stored.
     #[must_use]
     pub fn result(&self, text: &str, bytes_max: usize) -> Option<String> {
-        let text = Some(text).filter(|it| !it.trim().is_empty())?;
-        let result =
-            parse_file(|text| items::result_of_file(text, bytes_max), text.to_owned(), &self.transcript);
-        result.map_err(|error| self.system(format!("result not stored: {error}"))).ok()
+        self.read_result(text, bytes_max, false).ok()?
+    }
+
+    /// As [`RemoteOutput::result`], for a script.
+    ///
+    /// # Errors
+    /// The failure of a script whose result cannot be stored.
+    pub fn script_result(&self, text: &str, bytes_max: usize) -> Result<Option<String>, AttemptFailure> {
+        self.read_result(text, bytes_max, true)
+    }
+
+    fn read_result(
+        &self,
+        text: &str,
+        bytes_max: usize,
+        is_script: bool,
+    ) -> Result<Option<String>, AttemptFailure> {
+        if text.trim().is_empty() {
+            return Ok(None);
+        }
+
+        let parse = |text: &str| items::result_of_program(text, bytes_max, is_script);
+        parse_file(parse, text.to_owned(), &self.transcript).map(Some).map_err(|error| {
+            self.system(format!("result not stored: {error}"));
+            failure(FailureClass::Other, items::INVALID_RESULT)
+        })
     }
 
     /// Masks the result and the error of an end.

@@ -18,6 +18,7 @@ use escapement_actors::ports::{
 };
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{Action, Operation};
+use escapement_domain::template::run_references;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -52,7 +53,7 @@ pub fn with_secrets(tenant: &str, source: &SecretSource, text: &str) -> Result<S
 
 /// Replaces the references to values in JSON text that cannot refer to secrets.
 pub(crate) fn substitute_values(json: &mut String, document: &str) -> Result<(), String> {
-    if value_references(json).is_empty() {
+    if value_references(json).is_empty() && run_references(json).is_empty() {
         return Ok(());
     }
     let values = parse_values(document)?;

@@ -188,6 +188,8 @@ pub struct Service {
     forecasts: Arc<schedules::forecast::Forecasts>,
     alert_memory: Arc<alerts::current::AlertMemory>,
     gateway: Arc<agents::gateway::Gateway>,
+    /// The URL under which users reach this node.
+    site: Arc<std::sync::OnceLock<Arc<str>>>,
     shards: Arc<shards::ShardState>,
     result_copies: Arc<test_results::ResultCopies>,
     /// Set only in the copy that [`Service::overriding_calendars`] returns.
@@ -218,6 +220,7 @@ impl Service {
             forecasts: Arc::default(),
             alert_memory: Arc::default(),
             gateway: Arc::default(),
+            site: Arc::default(),
             shards: Arc::default(),
             result_copies: Arc::default(),
             override_reason: None,

@@ -16,6 +16,7 @@ use super::protocol::{AttemptId, EncodedOrder, LoanAssignment, LoanReport, MESSA
 use crate::codec::{self, Since};
 use crate::execution::state::Occurrence;
 use crate::identifier::{ExecutionId, TaskId};
+use crate::run_values::RunValues;
 use crate::schedule::jitter_of;
 use crate::task::definition::Misfire;
 use crate::timestamp::{Span, Timestamp};
@@ -272,11 +273,9 @@ impl Borrowed {
         let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("an order", &template.0).map_or_else(
             |_| template.clone(),
             |order| {
-                EncodedOrder(codec::encode(&Order {
-                    scheduled_at: at,
-                    correlation_id: id.0.to_string(),
-                    ..order
-                }))
+                let mut order = Order { scheduled_at: at, correlation_id: id.0.to_string(), ..order };
+                RunValues::complete_loan(&mut order, id.0);
+                EncodedOrder(codec::encode(&order))
             },
         );
         self.attempts.insert(id);

@@ -245,7 +245,7 @@ pub enum LoanObstacle {
     #[error("the task is not active")]
     NotActive,
     /// No agent matches.
-    #[error("its host has not joined, was revoked, or lacks the labels")]
+    #[error("its host has not joined, was revoked, lacks the labels, or is too old for this task")]
     NoHost,
     /// The agent is drained.
     #[error("its host is drained")]

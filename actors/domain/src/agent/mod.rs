@@ -23,12 +23,15 @@ use crate::command::WorkerCapabilities;
 use crate::execution::state::Status;
 use crate::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use crate::record::Hash;
+use crate::task::rules::Requirement;
 use crate::timestamp::{Span, Timestamp};
 
 crate::released::format_constant!(FORMAT = Agents);
 crate::released::format_constant!(TOKEN_NAMES_SINCE = JoinTokenNames);
 /// The fact with which an agent says that it runs Kubernetes Jobs. Its value lists the namespaces.
 pub const KUBERNETES_FACT: &str = "kubernetes";
+/// The fact with which an agent says that it knows scripts and the [values of runs](crate::run_values).
+pub const SCRIPTS_FACT: &str = "scripts";
 /// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
 pub const LOST_AFTER: Span = Span::minutes(10);
 
@@ -100,6 +103,12 @@ pub struct AgentResult {
 }
 
 impl Agent {
+    /// Whether its release can run such work. An older one would fail it, or send `{{run.date}}` as text.
+    #[must_use]
+    pub fn understands(&self, needs: &HostRequirement) -> bool {
+        !matches!(needs.work, Requirement::Extension(_)) || self.report.facts.contains_key(SCRIPTS_FACT)
+    }
+
     /// The number of free slots.
     #[must_use]
     pub fn free(&self) -> u32 {
@@ -114,7 +123,7 @@ pub struct AgentReport {
     pub slots: u32,
     /// What its configuration allows.
     pub offers: WorkerCapabilities,
-    /// Facts for display, such as its version and operating system. Only [`KUBERNETES_FACT`] has an effect.
+    /// Facts for display, such as its version and operating system. Only [`KUBERNETES_FACT`] and [`SCRIPTS_FACT`] have an effect.
     pub facts: Labels,
 }
 

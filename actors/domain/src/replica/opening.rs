@@ -38,11 +38,20 @@ pub(super) fn share_names(execution: &mut Execution, others: &OpenExecutions) {
 impl Replica {
     /// Gives the next number to a run that an event creates.
     pub(super) fn number_run(&self, task: &Task, event: &mut Event) {
-        if let Event::TaskScheduled { execution, number, .. } = event
+        if let Event::TaskScheduled { execution, number, binding, .. } = event
             && self.supports(Capability::RunNumbers)
             && !execution.is_step()
         {
             *number = task.activity.last_number + 1;
+
+            // The state keeps the number only for attempts that can read it, so that jobs stay small.
+            let is_read = task.rules.requirement.is_program()
+                || task.rules.is_workflow()
+                || task.definition.may_use(Capability::Scripts);
+            if is_read && self.supports(Capability::Scripts) {
+                let binding = Arc::make_mut(binding.get_or_insert_default());
+                binding.extension.change(|extension| extension.number = Some(*number));
+            }
         }
     }
 

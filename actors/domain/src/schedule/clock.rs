@@ -98,6 +98,13 @@ impl LocalClock {
         day.and_then(|day| DAYS.get(day)).copied().unwrap_or_default()
     }
 
+    /// The day before an instant and its own day on this clock, such as `2027-01-31`.
+    pub(crate) fn dates(self, instant: Timestamp) -> [String; 2] {
+        let day = self.local(instant).map(|local| local.date_naive());
+        [day.and_then(|day| day.pred_opt()), day]
+            .map(|day| day.map(|day| day.to_string()).unwrap_or_default())
+    }
+
     fn local(self, instant: Timestamp) -> Option<DateTime<FixedOffset>> {
         local_time(self.0, instant)
     }

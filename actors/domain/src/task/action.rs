@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::script::Script;
 use crate::codec::Since;
+use crate::extension::ActionExtension;
+use crate::sparse_box::{Sparse as _, SparseBox};
 use crate::timestamp::Span;
 use crate::words::words;
 use crate::workflow::Step;
@@ -100,7 +103,7 @@ pub enum Completion {
 /// A program to run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessAction {
-    /// The absolute path of the program.
+    /// The absolute path of the program. The interpreter of a script may be a name, which its host looks up.
     pub program: String,
     /// Its arguments.
     pub args: Vec<String>,
@@ -127,9 +130,58 @@ pub struct ProcessAction {
     /// The time between SIGTERM and SIGKILL, if not the default.
     #[serde(with = "Since::<23>")]
     pub kill_grace: Option<Span>,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: SparseBox<ActionExtension>,
 }
 
 impl Action {
+    /// The later fields of a program or container.
+    #[must_use]
+    pub fn extension(&self) -> &ActionExtension {
+        match self {
+            Self::Process(ProcessAction { extension, .. })
+            | Self::Container(ContainerAction { extension, .. }, _) => extension,
+            _ => ActionExtension::NONE,
+        }
+    }
+
+    /// Changes the later fields of a program or container.
+    pub fn change_extension(&mut self, change: impl FnOnce(&mut ActionExtension)) {
+        if let Self::Process(ProcessAction { extension, .. })
+        | Self::Container(ContainerAction { extension, .. }, _) = self
+        {
+            extension.change(change);
+        }
+    }
+
+    /// The script of a program or container.
+    #[must_use]
+    pub fn script(&self) -> Option<&Script> {
+        self.extension().script.as_ref()
+    }
+
+    /// The variables of a program or container.
+    #[must_use]
+    pub fn env(&self) -> Option<&BTreeMap<String, String>> {
+        match self {
+            Self::Process(ProcessAction { env, .. }) | Self::Container(ContainerAction { env, .. }, _) => {
+                Some(env)
+            }
+            _ => None,
+        }
+    }
+
+    /// As [`Action::env`].
+    pub fn env_mut(&mut self) -> Option<&mut BTreeMap<String, String>> {
+        match self {
+            Self::Process(ProcessAction { env, .. }) | Self::Container(ContainerAction { env, .. }, _) => {
+                Some(env)
+            }
+            _ => None,
+        }
+    }
+
     /// The pattern of the test reports of a program or container.
     #[must_use]
     pub fn junit(&self) -> Option<&str> {
@@ -166,6 +218,7 @@ impl ProcessAction {
             artifacts: Vec::new(),
             junit: None,
             kill_grace: None,
+            extension: SparseBox::NONE,
         }
     }
 }
@@ -199,6 +252,9 @@ pub struct ContainerAction {
     /// How it runs as a Kubernetes Job. With this, no other host runs it.
     #[serde(with = "Since::<23>")]
     pub kubernetes: Option<Box<KubernetesJob>>,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: SparseBox<ActionExtension>,
 }
 
 impl ContainerAction {

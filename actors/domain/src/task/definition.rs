@@ -17,6 +17,8 @@ use super::trigger::Trigger;
 use crate::agent::Hosts;
 use crate::codec::Since;
 use crate::deadline::Deadline;
+use crate::extension::DefinitionExtension;
+use crate::sparse_box::SparseBox;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 use crate::workflow::{Step, StepWork};
@@ -113,6 +115,9 @@ pub struct Definition {
     /// The title of its runs, with [references](crate::template) to parameters.
     #[serde(with = "Since::<23>")]
     pub title: Option<String>,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: SparseBox<DefinitionExtension>,
 }
 
 /// The rights with which a definition was saved.
@@ -179,7 +184,14 @@ impl Definition {
             keep_executions: None,
             per_key: None,
             title: None,
+            extension: SparseBox::NONE,
         }
+    }
+
+    /// Whether `{{run.…}}` is a [reference](crate::run_values) in it. In a task that release 0.3.0 accepts, it is text.
+    #[must_use]
+    pub fn has_run_references(&self) -> bool {
+        self.extension.has_env || self.action.leaves().any(|action| action.script().is_some())
     }
 
     /// Whether its executions are runs with steps: it is a workflow, or it runs on each host.

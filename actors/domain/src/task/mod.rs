@@ -20,6 +20,7 @@ pub mod parameters;
 pub mod plan;
 pub mod retry_on;
 pub mod rules;
+pub mod script;
 pub mod sealed;
 pub mod state;
 pub mod trigger;

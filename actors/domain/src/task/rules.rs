@@ -14,6 +14,7 @@ use super::trigger::{AfterCondition, IfPast, Trigger};
 use crate::agent::{self, HostRequirement, HostSelector};
 use crate::codec::Since;
 use crate::deadline::DeadlineRule;
+use crate::extension::RequirementExtension;
 use crate::identifier::TaskId;
 use crate::timestamp::{Span, Timestamp};
 
@@ -152,6 +153,8 @@ pub enum Requirement {
     Container(Arc<str>, Since<20>),
     /// A host that runs the attempt under a supervisor.
     Host(Arc<HostRequirement>, Since<20>),
+    /// The variants that were added after release 0.3.0.
+    Extension(RequirementExtension),
 }
 
 impl Requirement {
@@ -167,7 +170,16 @@ impl Requirement {
     /// The capability that the action needs, wherever it runs.
     #[must_use]
     pub fn work(&self) -> &Self {
-        self.host().map_or(self, |needs| &needs.work)
+        match self {
+            Self::Host(needs, _) => needs.work.work(),
+            Self::Extension(RequirementExtension::Scripts(work, _)) => work,
+            _ => self,
+        }
+    }
+
+    /// Whether the work is a program or a container.
+    pub(crate) fn is_program(&self) -> bool {
+        matches!(self.work(), Self::Process(_) | Self::Container(..))
     }
 
     fn of(definition: &Definition) -> Self {
@@ -184,6 +196,11 @@ impl Requirement {
         if !definition.action.runs_on_hosts() || hosts.is_none() && definition.lost_after.is_none() {
             return work;
         }
+        // Nodes know every format that the cluster uses, but agents are upgraded on their own.
+        let work = match definition.has_run_references() {
+            true => Self::Extension(RequirementExtension::Scripts(Arc::new(work), Since)),
+            false => work,
+        };
         let selector = hosts.map(|hosts| hosts.selector.clone());
         let if_offline = hosts.map(|hosts| hosts.if_offline).unwrap_or_default();
         Self::Host(Arc::new(HostRequirement { selector, if_offline, work }), Since)

@@ -12,6 +12,7 @@ use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::definition::{Definition, DefinitionHeader};
+use crate::capability::Capability;
 use crate::codec::{self, CodecError};
 use crate::record::Hash;
 
@@ -177,6 +178,11 @@ impl Sealed {
             codec::require_version(*version);
         }
         self.serialize(serializer)
+    }
+
+    /// False if a definition certainly does not use a capability. It reads only the format version.
+    pub(crate) fn may_use(&self, capability: Capability) -> bool {
+        matches!(self.open(), Ok([version, ..]) if capability.is_in(*version))
     }
 
     /// Decodes the definition in the envelope.

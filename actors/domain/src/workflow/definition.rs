@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::Hosts;
 use crate::codec::Since;
+use crate::extension::StepExtension;
 use crate::identifier::TaskId;
+use crate::sparse_box::SparseBox;
 use crate::task::action::Action;
 use crate::task::definition::Retry;
 use crate::task::retry_on::RetryOn;
@@ -47,6 +49,9 @@ pub struct Step {
     /// of the run.
     #[serde(with = "Since::<23>")]
     pub is_finally: bool,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: SparseBox<StepExtension>,
 }
 
 impl Step {
@@ -68,6 +73,7 @@ impl Step {
             resources: BTreeMap::new(),
             hosts: None,
             is_finally: false,
+            extension: SparseBox::NONE,
         }
     }
 

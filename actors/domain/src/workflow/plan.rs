@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Axis, Step, StepWork, When};
 use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
+use crate::extension::DefinitionExtension;
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
 use crate::task::parameters::Parameter;
@@ -133,7 +134,9 @@ fn unchecked_parameters(workflow: &Definition, step: &Step, text: &str) -> BTree
         }
     }
 
-    let may_use_all = text.matches("parameters").count() > text.matches("parameters.").count();
+    // A script gets all parameters, and so do the programs that it starts.
+    let may_use_all = text.matches("parameters").count() > text.matches("parameters.").count()
+        || step.action().and_then(Action::script).is_some();
     if step.when == When::Succeeded && !step.is_finally || may_use_all {
         return BTreeSet::new();
     }
@@ -177,6 +180,7 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         priority: workflow.priority,
         resources: step.resources.clone(),
         author: workflow.author.clone(),
+        extension: DefinitionExtension { has_env: workflow.has_run_references() }.into(),
         ..Definition::new(workflow.name.clone(), Trigger::Manual, action)
     }
 }

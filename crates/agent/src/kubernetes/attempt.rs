@@ -291,7 +291,11 @@ impl Attempt {
         let exited_at = if let Verdict::Exited(exit) = &verdict { exit.at } else { None };
         let end = match verdict {
             Verdict::Exited(exit) => {
-                let result = output.result(&exit.result, result_bytes_max);
+                let (result, invalid) = match self.terms.is_script {
+                    true => output.script_result(&exit.result, result_bytes_max),
+                    false => Ok(output.result(&exit.result, result_bytes_max)),
+                }
+                .map_or_else(|failure| (None, Some(failure)), |result| (result, None));
                 if result.is_none() && exit.result.len() >= CUT_RESULT_BYTES_MIN {
                     output.system(
                         "Kubernetes cuts a result to 4 KiB, or to 12 KiB divided by the number of containers"
@@ -299,7 +303,9 @@ impl Attempt {
                     );
                 }
                 let result = result.or(Some(json!({ "exit_code": exit.code }).to_string()));
-                if exit.code == 0 {
+                if let Some(failure) = invalid.filter(|_| exit.code == 0) {
+                    failure.into()
+                } else if exit.code == 0 {
                     output.system(exit.description);
                     AttemptEnd::Succeeded { result }
                 } else {

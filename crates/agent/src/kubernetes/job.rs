@@ -3,14 +3,18 @@
 //! Invariant: a text that refers to a secret or an ID token is only in the Secret.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptFailure;
 use escapement_domain::agent::protocol::{AttemptId, Order};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::{Action, ContainerAction, KubernetesJob, Pull};
+use escapement_domain::task::script::Script;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_executor::{ProcessRules, prepare_remote_container};
+use escapement_executor::{
+    ATTEMPT_FILES, ProcessRules, prepare_remote_container, script_command, script_file,
+};
 use escapement_security::references;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -26,6 +30,8 @@ pub(super) const ATTEMPT_LABEL: &str = "escapement/attempt";
 const TERMS_ANNOTATION: &str = "escapement/terms";
 /// The key in the Secret of the values that are masked in the output.
 pub(super) const MASKED_KEY: &str = "masked";
+const SCRIPT_KEY: &str = "script";
+const SCRIPT_VOLUME: &str = "escapement-script";
 const NAME_PREFIX: &str = "esc-";
 const EXECUTION_ID_BYTES: usize = 36;
 const GRACE_SECONDS: u64 = 10;
@@ -44,6 +50,8 @@ pub(super) struct Terms {
     pub(super) output_bytes: usize,
     pub(super) container: String,
     pub(super) has_secret: bool,
+    #[serde(default)]
+    pub(super) is_script: bool,
 }
 
 impl Terms {
@@ -186,6 +194,25 @@ impl Variables<'_> {
         words.into()
     }
 
+    /// Puts a script into the Secret, and makes the container run that file.
+    fn mount_script(&mut self, script: &Script, template: &mut Map<String, Value>) -> Result<(), String> {
+        self.secret.insert(SCRIPT_KEY.into(), script_file(script, Path::new("/dev/stderr")).into());
+        let items = json!([{ "key": SCRIPT_KEY, "path": SCRIPT_KEY }]);
+        list(object(template, "spec")?, "volumes")?.push(
+            json!({ "name": SCRIPT_VOLUME, "secret": { "secretName": self.secret_name, "items": items } }),
+        );
+
+        let container = main_container(template)?;
+        list(container, "volumeMounts")?
+            .push(json!({ "name": SCRIPT_VOLUME, "mountPath": ATTEMPT_FILES, "readOnly": true }));
+        let interpreter: Vec<String> =
+            list(container, "command")?.iter().map(|word| text(word).to_owned()).collect();
+        container["command"] =
+            script_command(script, &interpreter, &Path::new(ATTEMPT_FILES).join(SCRIPT_KEY)).into();
+        container.remove("args");
+        Ok(())
+    }
+
     /// `written` is the action before its references were replaced.
     fn pass(
         &mut self,
@@ -260,14 +287,19 @@ impl JobBuilder<'_> {
         let mut variables = Variables { secret_name: &name, entries: Vec::new(), secret: Map::new() };
         let container = main_container(&mut template).map_err(not_allowed)?;
         variables.pass(container, [&written, &action], own).map_err(not_allowed)?;
+        let container = text(&container["name"]).to_owned();
+        if let Some(script) = &action.extension.script {
+            variables.mount_script(script, &mut template).map_err(not_allowed)?;
+        }
         let terms = Terms {
             task: order.task.to_string(),
             started_at: now,
             timeout: order.timeout,
             result_bytes_max: order.result_bytes_max,
             output_bytes: self.rules.output_limit(&action.limits),
-            container: text(&container["name"]).to_owned(),
+            container,
             has_secret: !variables.secret.is_empty(),
+            is_script: action.extension.script.is_some(),
         };
         let labels = json!({ AGENT_LABEL: self.agent, ATTEMPT_LABEL: name, "escapement/task": terms.task });
         let metadata = json!({ "name": name, "labels": labels, "annotations": { TERMS_ANNOTATION: json!(terms).to_string() } });

@@ -6,6 +6,7 @@ use escapement_domain::agent::protocol::{AttemptId, Order};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::{Action, ContainerAction, KubernetesJob};
+use escapement_domain::task::script::{InterpreterSource, Script};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_executor::ProcessRules;
 use serde_json::{Value, json};
@@ -72,6 +73,19 @@ fn a_job_is_named_after_its_attempt_and_has_no_secret() {
         (&json!(0), &json!(60))
     );
     assert!(name_of(ID).len() <= 57 && attempt_of(&format!("{}-x7k2p", name_of(ID))) == Some(ID));
+}
+
+#[test]
+fn a_script_is_a_file_of_the_secret() {
+    let mut action = ContainerAction { entrypoint: vec!["python3".into()], ..Default::default() };
+    action.extension.change(|it| it.script = Some(Script::new("print('$(HOME)')", InterpreterSource::Field)));
+    let new = build(action, &json!({})).unwrap();
+
+    let pod = &new.job["spec"]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["command"], json!(["python3", "/run/escapement/script"]));
+    assert_eq!(pod["containers"][0]["volumeMounts"][0]["name"], pod["volumes"][0]["name"]);
+    assert_eq!(pod["volumes"][0]["secret"]["secretName"], name_of(ID));
+    assert_eq!(new.secret.unwrap()["stringData"]["script"], "print('$(HOME)')");
 }
 
 #[test]

@@ -37,6 +37,7 @@ tasks:
   action:
     type: process
     shell: |
+      set -e
       for page in / /search /cart /checkout; do echo "GET $page: 200 OK"; done
       sleep 1
 
@@ -49,6 +50,7 @@ tasks:
   action:
     type: process
     shell: |
+      set -e
       for table in customers orders products invoices; do echo "dumping $table"; sleep 1; done
       echo '{"tables": 4}' > "$ESCAPEMENT_RESULT_FILE"
 
@@ -61,6 +63,7 @@ tasks:
   action:
     type: process
     shell: |
+      set -e
       echo "restoring into a scratch database"
       sleep 2
       echo "all checksums match"
@@ -74,6 +77,7 @@ tasks:
     type: process
     env: {ORDERS: all}
     shell: |
+      set -e
       if [ "$ORDERS" = new ]; then sleep 1; echo "imported the orders of the last hour"; exit; fi
       row=1
       while [ "$row" -le 5000 ]; do
@@ -97,6 +101,7 @@ tasks:
     type: process
     env: {MAIL_USER: billing}
     shell: |
+      set -e
       echo "rendered 128 invoices"
       if [ "$MAIL_USER" = invoices ]; then sleep 3; echo "sent 128 invoices"; exit; fi
       echo "error: the mail server rejected the password of $MAIL_USER (535)" >&2
@@ -111,6 +116,7 @@ tasks:
     type: process
     env: {PLAN: free}
     shell: |
+      set -e
       echo "fetching exchange rates"
       if [ "$PLAN $ESCAPEMENT_ATTEMPT" = "free 1" ]; then echo "error: 429 Too Many Requests" >&2; exit 75; fi
       echo "updated 31 currencies"
@@ -126,6 +132,7 @@ tasks:
   action:
     type: process
     shell: |
+      set -e
       batch=1
       while [ "$batch" -le 145 ]; do
         echo "batch $batch of 145: $((batch * 1000)) products indexed"
@@ -142,6 +149,7 @@ tasks:
   action:
     type: process
     shell: |
+      set -e
       sleep 8
       echo "1204 orders in 14 countries"
 
@@ -155,6 +163,7 @@ tasks:
     type: process
     env: {HOST: "{{matrix.host}}"}
     shell: |
+      set -e
       echo "downloading nginx"
       sleep 1
       if [ "$HOST" = demo-web-2 ]; then echo "error: no space left on device" >&2; exit 1; fi
@@ -187,6 +196,7 @@ tasks:
         env: {VERSION: "{{parameters.version}}"}
         artifacts: [release-notes.txt]
         shell: |
+          set -e
           printf 'building shop %s\n' "$VERSION"
           sleep 1
           printf 'Shop %s (demo)\n' "$VERSION" > release-notes.txt
@@ -209,6 +219,7 @@ tasks:
       action:
         type: process
         shell: |
+          set -e
           read -r release < "$ESCAPEMENT_ARTIFACTS/build/release-notes.txt"
           printf 'deployed %s\n' "$release"
 
@@ -229,6 +240,7 @@ tasks:
         env: {BROWSER_NAME: "{{matrix.browser}}", FORM_TIMEOUT: "500"}
         junit: report.xml
         shell: |
+          set -e
           record() {
             echo "checkout::$1 $2"
             echo "<testcase classname='checkout' name='$1' time='$3'>$4</testcase>" >> report.xml

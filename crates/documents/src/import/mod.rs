@@ -35,6 +35,7 @@ pub use self::kubernetes::{
     convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, kubernetes,
 };
 pub use self::origin::ImportScope;
+pub(crate) use self::origin::is_imported;
 pub use self::recognition::{assign_names, search_terms};
 pub use self::systemd::Unit;
 pub use self::systemd::convert_systemd;

@@ -2,7 +2,7 @@
 //!
 //! Neither a name nor a command identifies a job: other files and hosts may use the same one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use escapement_domain::limits::{LABEL_BYTES_MAX, LABELS_MAX};
@@ -19,6 +19,11 @@ const FILE: &str = "import-file";
 const LABELS: &str = "import-labels";
 /// Variables that release 0.1.0 read differently in a crontab.
 const CRON_SETTINGS: [&str; 6] = ["CRON_TZ", "LOGNAME", "MAILFROM", "MAILTO", "RANDOM_DELAY", "SHELL"];
+
+/// Whether a task with these labels was imported.
+pub(crate) fn is_imported(labels: &BTreeMap<String, String>) -> bool {
+    labels.contains_key(JOB)
+}
 
 /// The options of an import that distinguish its jobs from equal jobs of other imports.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,11 +1,13 @@
 //! A task's action: schema and validation.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::ops::RangeInclusive;
 
 use escapement_domain::codec::Since;
 use escapement_domain::limits::NAME_BYTES_MAX;
 use escapement_domain::task::action as domain;
+use escapement_domain::task::script::InterpreterSource;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Encode, Field, Fields, Node, ValidationErrors, raw};
 use serde::Serialize;
@@ -59,12 +61,19 @@ pub(crate) enum Action {
     },
     /// Runs a program on a node that allows it.
     Process {
-        /// Its absolute path.
+        /// Its absolute path; empty with `script`.
         #[schema(example = "/usr/bin/true")]
         program: String,
         /// Its arguments.
         #[serde(default)]
         args: Vec<String>,
+        /// A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
+        /// which stops at the first failure.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        script: Option<String>,
+        /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        interpreter: Vec<String>,
         /// Environment variables to set in addition to the scheduler's own.
         #[serde(default)]
         env: BTreeMap<String, String>,
@@ -129,6 +138,13 @@ pub(crate) enum Action {
         /// Replaces the image's entry point, and with it the image's command.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         entrypoint: Vec<String>,
+        /// A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
+        /// which stops at the first failure.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        script: Option<String>,
+        /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        interpreter: Vec<String>,
         /// Environment variables to set in addition to the scheduler's own. A value is a single line.
         #[serde(default)]
         env: BTreeMap<String, String>,
@@ -184,7 +200,11 @@ pub(crate) enum Operation {
 }
 
 impl From<domain::Action> for Action {
-    fn from(action: domain::Action) -> Self {
+    fn from(mut action: domain::Action) -> Self {
+        let inherited = action.extension().inherited.clone();
+        action.env_mut().into_iter().for_each(|env| env.retain(|name, _| !inherited.contains(name)));
+        let (script, interpreter) = take_script(&mut action);
+
         let json = |text: Option<String>| text.as_deref().and_then(raw);
         match action {
             domain::Action::Http(http) => Self::Http {
@@ -207,6 +227,8 @@ impl From<domain::Action> for Action {
             domain::Action::Process(process) => Self::Process {
                 program: process.program,
                 args: process.args,
+                script,
+                interpreter,
                 env: process.env,
                 stdin: process.stdin,
                 limits: process.limits.into(),
@@ -231,6 +253,8 @@ impl From<domain::Action> for Action {
                 image: container.image,
                 command: container.command,
                 entrypoint: container.entrypoint,
+                script,
+                interpreter,
                 env: container.env,
                 mounts: container.mounts.into_iter().map(Into::into).collect(),
                 limits: container.limits.into(),
@@ -244,13 +268,34 @@ impl From<domain::Action> for Action {
     }
 }
 
+/// Removes the interpreter from an action with a script. Returns the text, and the interpreter if a field has chosen it.
+fn take_script(action: &mut domain::Action) -> (Option<String>, Vec<String>) {
+    let Some(script) = action.script().cloned() else { return (None, Vec::new()) };
+    let mut words = match action {
+        domain::Action::Process(process) => {
+            [take(&mut process.program)].into_iter().chain(take(&mut process.args)).collect()
+        }
+        domain::Action::Container(container, _) => take(&mut container.entrypoint),
+        _ => Vec::new(),
+    };
+    words.retain(|_| script.interpreter == InterpreterSource::Field);
+    (Some(script.text), words)
+}
+
+/// The document of an action with every text that it has when it runs, whichever fields actions gain.
+pub(super) fn document_with_inherited(action: &domain::Action) -> serde_json::Value {
+    let mut action = action.clone();
+    action.change_extension(|extension| extension.inherited.clear());
+    serde_json::to_value(Action::from(action)).unwrap_or_default()
+}
+
 impl Encode<domain::Action> for Action {
     fn encode(action: &domain::Action) -> impl Serialize {
         Self::from(action.clone())
     }
 }
 
-/// Reads a task's `action`, or its short form `steps`.
+/// Reads a task's `action`, or its short forms `steps` and `script`.
 pub(super) fn read_of_task(
     task: &mut Fields<'_>,
     context: &ValidationContext<'_>,
@@ -258,17 +303,42 @@ pub(super) fn read_of_task(
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
     let finally = task.take("finally");
+    let script = task.take("script");
     let Some(steps) = task.take("steps") else {
         if let Some(finally) = finally {
             errors.add(&finally.pointer, "`finally` requires `steps`; make the action a step");
         }
-        return read(&task.required("action", errors)?, context, names, errors);
+        let Some(script) = script else {
+            let hint = Some("write `script`, `steps` or `action`");
+            return task
+                .read_required("action", hint, errors, |field, errors| read(field, context, names, errors));
+        };
+        if task.take("action").is_some() {
+            errors.add(&script.pointer, "`script` replaces `action`: leave one of them out");
+        }
+        return read_script(&script, task, context, errors);
     };
     if task.take("action").is_some() {
         errors.add(&steps.pointer, "`steps` replaces `action`: leave one of them out");
         return None;
     }
+    if let Some(script) = script {
+        errors.add(&script.pointer, "a task has either `script` or `steps`; make the script a step");
+    }
     steps::read(&steps, finally.as_ref(), context, names, errors)
+}
+
+/// Reads a `script` that stands in place of `action`, with the fields beside it.
+pub(super) fn read_script(
+    script: &Field<'_>,
+    owner: &mut Fields<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<domain::Action> {
+    match owner.take("image") {
+        Some(image) => container::read(owner, Some(image), Some(script), context, errors),
+        None => program::read(owner, script, Some(script), context, errors).map(domain::Action::Process),
+    }
 }
 
 /// Reads the action of a step.
@@ -296,9 +366,15 @@ fn read(
     let name = kind.string(errors)?;
     let action = match name.as_str() {
         "http" => http_call::read(&mut fields, errors).map(domain::Action::Http),
-        "process" => program::read(&mut fields, &kind, context, errors).map(domain::Action::Process),
-        "container" => container::read(&mut fields, context, errors)
-            .map(|container| domain::Action::Container(container, Since)),
+        "process" => {
+            let script = fields.take("script");
+            program::read(&mut fields, &kind, script.as_ref(), context, errors).map(domain::Action::Process)
+        }
+        "container" => {
+            let image = fields.required("image", errors);
+            let script = fields.take("script");
+            container::read(&mut fields, image, script.as_ref(), context, errors)
+        }
         "builtin" => builtin(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
         "workflow" => fields

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use escapement_domain::codec::Since;
 use escapement_domain::task::action::{self as domain, ContainerAction};
 use escapement_executor::{ATTEMPT_FILES, EnvDeny, check_container_variable, check_image, check_mount_path};
 use escapement_formats::json::{Field, Fields, ValidationErrors, escaped, request_body, shown};
@@ -57,12 +58,22 @@ impl From<domain::Pull> for ImagePull {
 /// Reads a container action.
 pub(super) fn read(
     fields: &mut Fields<'_>,
+    image: Option<Field<'_>>,
+    script: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
-) -> Option<ContainerAction> {
-    let image = fields.required("image", errors).and_then(|field| checked(&field, check_image, errors));
-    let command = fields.read("command", errors, arguments);
-    let entrypoint = fields.read("entrypoint", errors, arguments);
+) -> Option<domain::Action> {
+    let image = image.and_then(|field| checked(&field, check_image, errors));
+    let script = script.map(|field| super::script::read(field, fields, &["command", "entrypoint"], errors));
+    let (script, command, entrypoint) = match script {
+        Some(script) => {
+            let (script, interpreter) = script.unzip();
+            (script, None, interpreter)
+        }
+        None => {
+            (None, fields.read("command", errors, arguments), fields.read("entrypoint", errors, arguments))
+        }
+    };
     let env = fields.read("env", errors, variables);
     let mounts = fields.read("mounts", errors, mounts);
     let limits = fields
@@ -77,7 +88,7 @@ pub(super) fn read(
     let artifacts = fields.read("artifacts", errors, super::program::patterns);
     let junit = fields.read("junit", errors, super::program::pattern);
     let kubernetes = fields.read("kubernetes", errors, super::kubernetes::read);
-    Some(ContainerAction {
+    let container = ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
         entrypoint: entrypoint.unwrap_or_default(),
@@ -89,7 +100,9 @@ pub(super) fn read(
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kubernetes,
-    })
+        extension: super::script::extension(script),
+    };
+    Some(domain::Action::Container(container, Since))
 }
 
 fn checked(

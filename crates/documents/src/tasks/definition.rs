@@ -15,6 +15,7 @@ use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::state::Phase;
 use escapement_domain::task::{self, definition as domain};
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_executor::EnvDeny;
 use escapement_formats::duration;
 use escapement_formats::json::{Encode, Field, ValidationError, ValidationErrors, raw, read, request_body};
 use serde::Serialize;
@@ -30,7 +31,7 @@ use super::rates::{self, PerKey};
 use super::trigger::{self, Trigger};
 use super::{
     Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, http_call, inputs,
-    names, no_occurrence_error,
+    names, no_occurrence_error, program, task_env,
 };
 
 request_body! {
@@ -47,9 +48,13 @@ request_body! {
         description: String = optional(description) or String::new(),
         /// The kind of work. Default: `generic`.
         kind: domain::Kind as Kind = optional(Field::word) or domain::Kind::default(),
-        /// When it runs. A request may have a list, which is short for a trigger of type `schedules`.
+        /// When it runs. A request may have a list, which is short for a trigger of type `schedules`, or none for a
+        /// manual task.
         trigger: task::trigger::Trigger as Trigger =
-            required(|field, errors| trigger::read(field, context, task_names, errors)),
+            required_among(|fields, errors| match fields.take("trigger") {
+                Some(field) => trigger::read(&field, context, task_names, errors),
+                None => Some(task::trigger::Trigger::Manual),
+            }),
         /// Values that each execution gets from its requester, its cause or their defaults. The action refers to
         /// them as `{{parameters.NAME}}`.
         #[schema(example = json!({ "database": { "type": "string", "enum": ["shop", "crm"], "default": "shop" } }))]
@@ -57,9 +62,14 @@ request_body! {
         /// The title of each run, such as `{{parameters.commit}}`. It may refer to parameters.
         #[schema(max_length = 256)]
         title: Option<String> = optional(read::line(NAME_BYTES_MAX)),
-        /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`.
+        /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
+        /// `script` with the other fields of a `process` or a `container` beside it.
         action: task::action::Action as Action =
             required_among(|fields, errors| action::read_of_task(fields, context, task_names, errors)),
+        /// Environment variables of all its scripts, programs and containers, unless they set the same name.
+        #[schema(example = json!({ "DAY": "{{run.date}}" }))]
+        env: Option<BTreeMap<String, String>> =
+            optional(|field, errors| program::environment(field, &EnvDeny::default(), errors)),
         /// Values to copy from the execution's cause into the action's JSON, as a map from target to source
         /// JSON Pointer. Only with a trigger of type `event` or `after`.
         #[schema(example = json!({ "/commit": "/event/payload/commit" }))]
@@ -84,8 +94,8 @@ request_body! {
         /// nothing.
         #[schema(example = "09:00")]
         deadline: Option<Deadline> as Option<String> = optional(deadline),
-        /// How failed attempts are retried. Default: a single attempt.
-        retry: Retry = optional(Retry::read) or Retry::of(domain::Retry::NONE, None, None),
+        /// How failed attempts are retried. A request may have the number of attempts instead. Default: a single attempt.
+        retry: Retry = optional(Retry::read_or_count) or Retry::of(domain::Retry::NONE, None, None),
         /// When to stop calling a target that keeps failing. A target's breaker is shared by all of the
         /// tenant's tasks that set this.
         circuit_breaker: Option<CircuitBreaker> = optional(CircuitBreaker::read),
@@ -145,6 +155,7 @@ impl TaskDefinition {
     /// Builds the document for a definition and its state.
     pub fn of(definition: Definition, state: Phase) -> Self {
         Self {
+            env: task_env::of(&definition),
             name: definition.name,
             description: definition.description,
             kind: definition.kind,
@@ -222,6 +233,7 @@ impl TaskDefinition {
             author: None,
             parameters: self.parameters,
             title: self.title,
+            extension: Default::default(),
         }
     }
 }
@@ -246,13 +258,17 @@ pub(super) fn read(
     task_names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<ValidatedTask> {
-    let body = TaskDefinition::read(field, &hosts::context_of(field, context), task_names, errors)?;
+    let mut body = TaskDefinition::read(field, &hosts::context_of(field, context), task_names, errors)?;
     let state = match body.state {
         Some(Phase::Active) => Some(RequestedState::Active),
         Some(Phase::Paused) => Some(RequestedState::Paused),
         Some(Phase::Finished) | None => None,
     };
+    let env = body.env.take();
     let mut definition = body.into_definition();
+    if let Some(env) = env {
+        task_env::inherit(&mut definition, &env, &context.rules.env_deny, field, errors);
+    }
     // An invalid predecessor is missing from the trigger, and has been reported.
     if errors.is_empty() {
         super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);

@@ -35,7 +35,7 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
         trigger.get_mut("schedules").and_then(Value::as_array_mut).into_iter().flatten().for_each(shorten);
         shorten(trigger);
     }
-    fields.get_mut("action").into_iter().for_each(shorten);
+    shorten_action(&mut fields);
     if let Some(mut steps) =
         fields.get_mut("action").and_then(|action| action.get_mut("steps")).map(Value::take)
     {
@@ -94,7 +94,7 @@ fn shorten_step(step: &mut Value) {
     let when = if fields.contains_key("finally") { "always" } else { "succeeded" };
     let default_values = json!({ "needs": [], "when": when, "if": {}, "matrix": {}, "resources": {} });
     fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
-    fields.get_mut("action").into_iter().for_each(shorten);
+    shorten_action(fields);
     fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
     if let Some(call) = fields.get_mut("call").and_then(Value::as_object_mut) {
         call.retain(|_, value| *value != json!({}));
@@ -106,6 +106,18 @@ fn shorten_step(step: &mut Value) {
         let default_values = serde_json::to_value(super::policies::Retry::of(Retry::DEFAULT, None, None));
         let default_values = default_values.unwrap_or_default();
         retry.retain(|name, value| name == "max_attempts" || default_values.get(name) != Some(value));
+    }
+}
+
+/// Shortens the action of a task or a step. The fields of a script take its place.
+fn shorten_action(owner: &mut Map<String, Value>) {
+    let Some(action) = owner.get_mut("action") else { return };
+    shorten(action);
+    if action["script"].is_string()
+        && let Some(Value::Object(mut fields)) = owner.remove("action")
+    {
+        fields.retain(|name, _| name != "type" && name != "program");
+        owner.append(&mut fields);
     }
 }
 

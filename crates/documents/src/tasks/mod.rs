@@ -28,11 +28,15 @@ mod predecessors;
 mod program;
 mod program_limits;
 mod rates;
+mod script;
+mod short_forms;
 mod step_order;
 mod step_references;
 mod steps;
+mod task_env;
 #[cfg(test)]
 mod tests;
+mod text_warnings;
 mod trigger;
 mod trigger_settings;
 mod unreachable_steps;
@@ -73,6 +77,7 @@ pub use self::program::PROGRAMS_ALLOWED;
 pub use self::program::ProgramsOffered;
 pub use self::program::is_program;
 pub use self::rates::{parse_rate, read_rate};
+pub use self::short_forms::written_pointer;
 pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};
 pub use self::warnings::warnings;
@@ -180,8 +185,23 @@ pub fn check_among(
     let checked = definition::read(&Field::new(node, pointer), context, task_names, &mut errors);
     match checked {
         Some(checked) if errors.is_empty() => Ok(checked),
-        _ => Err(errors.into_vec()),
+        _ => Err(in_document(node, pointer, errors.into_vec())),
     }
+}
+
+/// The checks of a whole definition do not know which short forms its document has.
+fn in_document(task: Node<'_>, place: &str, errors: Vec<ValidationError>) -> Vec<ValidationError> {
+    let mut placed = Vec::with_capacity(errors.len());
+    for mut error in errors {
+        if let Some(within) = error.pointer.strip_prefix(place).filter(|within| within.contains("/action")) {
+            error.pointer = format!("{place}{}", written_pointer(task, within));
+        }
+        // A variable of the task's `env` is checked in each step.
+        if !placed.contains(&error) {
+            placed.push(error);
+        }
+    }
+    placed
 }
 
 /// Returns an error if a scheduled task has no future occurrence. Unscheduled tasks always pass. `place` is

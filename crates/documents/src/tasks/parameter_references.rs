@@ -3,9 +3,11 @@
 //! Does not contain: their syntax or their substitution, which the executor defines.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::parameters::Parameter;
+use escapement_domain::template::run_references;
 use escapement_executor::{ValueReference, chooses_credential_host, value_references};
 use escapement_formats::json::{ValidationErrors, escaped, shown, suggestion};
 use serde_json::Value;
@@ -13,8 +15,19 @@ use serde_json::Value;
 use super::parameter_commands;
 
 /// The fields of actions in which references are substituted.
-const SUBSTITUTED: [&str; 10] =
-    ["url", "headers", "body", "args", "env", "stdin", "payload", "parameters", "command", "entrypoint"];
+const SUBSTITUTED: [&str; 11] = [
+    "url",
+    "headers",
+    "body",
+    "args",
+    "env",
+    "stdin",
+    "payload",
+    "parameters",
+    "command",
+    "entrypoint",
+    "interpreter",
+];
 
 /// The names that an action may refer to.
 pub(super) struct ReferenceScope<'a> {
@@ -24,6 +37,8 @@ pub(super) struct ReferenceScope<'a> {
     pub(super) axes: Vec<&'a str>,
     /// The steps that the step needs, directly or indirectly.
     pub(super) ancestors: Vec<&'a str>,
+    /// The names that may follow `run.`; none if that is text in this task.
+    pub(super) run: &'a [&'a str],
 }
 
 /// Checks the references of an action that is not a workflow. `pointer` leads to the action.
@@ -33,14 +48,14 @@ pub(super) fn check_references(
     pointer: &str,
     errors: &mut ValidationErrors,
 ) {
-    // The document has every text of the action, whichever fields actions gain.
-    let document = serde_json::to_value(super::action::Action::from(action.clone())).unwrap_or_default();
+    super::script::check(action, scope, pointer, errors);
+    let document = super::action::document_with_inherited(action);
     let is_backup = matches!(action, Action::Builtin { operation: Operation::Backup { .. }, .. });
-    for (name, value) in document.as_object().into_iter().flatten() {
+    for (name, value) in document.as_object().into_iter().flatten().filter(|(name, _)| *name != "script") {
         let is_substituted = SUBSTITUTED.contains(&name.as_str()) && !is_backup;
         let has_fixed_keys = matches!(name.as_str(), "headers" | "env");
         visit_texts(value, &format!("{pointer}/{name}"), &mut |text, place, is_key| {
-            for (range, reference) in value_references(text) {
+            for (range, reference) in value_references(text).into_iter().chain(scope.run_references(text)) {
                 let checked = if !is_substituted {
                     let what =
                         if is_backup { "the parameters of a backup".into() } else { format!("`{name}`") };
@@ -72,7 +87,7 @@ pub(super) fn check_references(
 }
 
 /// Calls `visit` with each string and key of a value, its pointer, and whether it is a key.
-fn visit_texts(value: &Value, pointer: &str, visit: &mut impl FnMut(&str, &str, bool)) {
+pub(super) fn visit_texts(value: &Value, pointer: &str, visit: &mut dyn FnMut(&str, &str, bool)) {
     match value {
         Value::String(text) => visit(text, pointer, false),
         Value::Array(elements) => {
@@ -99,6 +114,10 @@ fn opens_secret(text: &str) -> bool {
 }
 
 impl ReferenceScope<'_> {
+    fn run_references<'t>(&self, text: &'t str) -> Vec<(Range<usize>, ValueReference<'t>)> {
+        if self.run.is_empty() { Vec::new() } else { run_references(text) }
+    }
+
     /// Checks a title or a value of a call. The cluster substitutes their references, and records the result.
     pub(super) fn check_template(&self, value: &Value, pointer: &str, errors: &mut ValidationErrors) {
         visit_texts(value, pointer, &mut |text, place, is_key| {
@@ -107,6 +126,11 @@ impl ReferenceScope<'_> {
                     place,
                     "this is recorded in plain text, so it cannot refer to a secret or an ID token",
                 );
+            }
+            if let Some((range, _)) = self.run_references(text).pop() {
+                let detail = "only actions have the values of the run. A called task has its caller's dates, and a \
+                              parameter gets the time with `from: /scheduled_at`";
+                errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
             }
             for (range, reference) in value_references(text) {
                 let checked = if is_key {
@@ -140,6 +164,11 @@ impl ReferenceScope<'_> {
                 let names: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
                 known(name, &names, "the task has no parameter")
             }
+            ["run", "number"] if !self.run.contains(&"number") => {
+                Err("a host that runs a task `offline` does not know the number; use `run.id`".into())
+            }
+            ["run", name] => known(name, self.run, "a run has no value"),
+            ["run", ..] => Err(format!("expected `run.NAME`, with one of {}", self.run.join(", "))),
             ["matrix", ..] if self.axes.is_empty() => {
                 Err("only a step with a `matrix` has these values; `hosts.run: each` provides `matrix.host`"
                     .into())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::{Json, quoted, steps};
 use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
+use escapement_domain::run_values;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::trigger::Trigger;
@@ -149,15 +150,18 @@ pub(super) fn check(
         }
     }
     let (parameters, steps) = (&definition.parameters, definition.action.steps());
+    let mut run = if definition.has_run_references() { run_values::NAMES.to_vec() } else { Vec::new() };
+    run.retain(|name| *name != "number" || definition.offline.is_none());
+    let run = &run[..];
     if let Some(title) = &definition.title {
-        let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new() };
+        let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new(), run };
         scope.check_template(&title.as_str().into(), &task.pointer_to("title"), errors);
     }
     if steps.is_empty() {
         let on_each_host = definition.has_steps();
-        if !parameters.is_empty() || on_each_host {
+        if !parameters.is_empty() || on_each_host || !run.is_empty() {
             let axes = Vec::from_iter(on_each_host.then_some(HOST_AXIS));
-            let scope = ReferenceScope { parameters, axes, ancestors: Vec::new() };
+            let scope = ReferenceScope { parameters, axes, ancestors: Vec::new(), run };
             check_references(&definition.action, &scope, &task.pointer_to("action"), errors);
         }
         return;
@@ -169,6 +173,7 @@ pub(super) fn check(
             parameters,
             axes: step.matrix.keys().map(String::as_str).chain(host).collect(),
             ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
+            run,
         };
         if let Some(action) = step.action() {
             check_references(action, &scope, &format!("{place}/action"), errors);

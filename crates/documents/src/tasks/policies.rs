@@ -7,7 +7,7 @@ use escapement_domain::limits::{
 };
 use escapement_domain::task::{definition as domain, retry_on as classes};
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Field, PerMille, ValidationErrors, read, request_body, shown};
+use escapement_formats::json::{Field, PerMille, Shape, ValidationErrors, read, request_body, shown};
 use utoipa::ToSchema;
 
 use super::enums::MisfirePolicy;
@@ -48,6 +48,24 @@ request_body! {
         retry_on: Option<classes::RetryOn> as Option<RetryOn> = optional(retry_on),
     }
     check |object, errors| check_delays(object, initial_delay, max_delay, errors)
+}
+
+impl Retry {
+    /// Reads a policy, or the number of attempts, as `--retry` takes it.
+    pub(super) fn read_or_count(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Self> {
+        if field.node.shape() != Shape::Number {
+            return Self::read(field, errors);
+        }
+
+        let attempts = read::integer(0..=ATTEMPTS_MAX)(field, errors)?;
+        if attempts == 1 {
+            errors.add(
+                &field.pointer,
+                "this counts the first attempt too; write 2 for one retry, or 0 for none",
+            );
+        }
+        Some(Self::of(domain::Retry { max_attempts: attempts.max(1), ..DEFAULT_RETRY }, None, None))
+    }
 }
 
 request_body! {

@@ -8,9 +8,10 @@ use escapement_domain::command::Programs;
 use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX};
 use escapement_domain::replica::placement::{Condition, Workers};
 use escapement_domain::task::action::ProcessAction;
+use escapement_domain::task::script::{Script, may_be_program};
 use escapement_domain::timestamp::Span;
 use escapement_executor::{ArtifactPattern, EnvDeny, ProgramUser};
-use escapement_formats::json::{Field, Fields, ValidationErrors, read, shown};
+use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, read, shown};
 
 use super::program_limits::Limits;
 use super::{Purpose, ValidationContext};
@@ -68,6 +69,7 @@ impl ProgramsOffered {
 pub(super) fn read(
     fields: &mut Fields<'_>,
     kind: &Field<'_>,
+    script: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<ProcessAction> {
@@ -77,7 +79,10 @@ pub(super) fn read(
             "no node allows programs: list the allowed ones in execution.process_allow in the configuration";
         errors.add(&kind.pointer, detail);
     }
-    let command = command(fields, context, errors);
+    let (script, command) = match script {
+        Some(field) => interpreted(field, fields, context, errors).unzip(),
+        None => (None, command(fields, context, errors)),
+    };
     let env = fields.read("env", errors, |field, errors| environment(field, &context.rules.env_deny, errors));
     let stdin =
         fields.read("stdin", errors, |field, errors| field.text(0..=STDIN_BYTES_MAX, |_| true, "", errors));
@@ -100,7 +105,31 @@ pub(super) fn read(
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kill_grace,
+        extension: super::script::extension(script),
     })
+}
+
+/// Reads a script, and returns it with its interpreter and that program's arguments.
+fn interpreted(
+    field: &Field<'_>,
+    fields: &mut Fields<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<(Script, (String, Vec<String>))> {
+    let (script, words) = super::script::read(field, fields, &["program", "args", "shell"], errors)?;
+    let (program, args) = words.split_first()?;
+    offered(program, field, context, errors);
+    Some((script, (program.clone(), args.to_vec())))
+}
+
+/// The command line of an action that was written with `shell`.
+pub(super) fn shell_line(action: &ProcessAction) -> Option<&str> {
+    match &action.args[..] {
+        [option, line] if action.program == SHELL && option == "-c" && action.extension.script.is_none() => {
+            Some(line)
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn kill_grace(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Span> {
@@ -194,7 +223,9 @@ fn hint(program: &str) -> &'static str {
 fn offered(program: &str, field: &Field<'_>, context: &ValidationContext<'_>, errors: &mut ValidationErrors) {
     let is_new = !matches!(context.purpose, Purpose::Replace { .. });
     let detail = match &context.programs {
-        ProgramsOffered::Listed(listed) if !listed.is_empty() && !listed.contains(program) => {
+        ProgramsOffered::Listed(listed)
+            if !listed.is_empty() && !listed.iter().any(|entry| may_be_program(entry, program)) =>
+        {
             format!(
                 "`{}` is not allowed on any node: it is not in execution.process_allow of any running node{}",
                 shown(program),
@@ -202,7 +233,7 @@ fn offered(program: &str, field: &Field<'_>, context: &ValidationContext<'_>, er
             )
         }
         // Only a single development node runs any program, and that is this machine.
-        ProgramsOffered::Any if is_new && !Path::new(program).exists() => {
+        ProgramsOffered::Any if is_new && is_program(program) && !Path::new(program).exists() => {
             format!("there is no `{}` on this machine{}", shown(program), hint(program))
         }
         _ => return,
@@ -244,7 +275,11 @@ pub(super) fn environment(
         } else if let Err(detail) = denied.check(&name) {
             errors.add(&value.pointer, detail);
         }
-        if let Some(text) = value.text(0..=ARGUMENT_BYTES_MAX, no_nul, " without NUL", errors) {
+        let text = match value.node.shape() {
+            Shape::Number | Shape::Bool => Some(value.node.text().to_owned()),
+            _ => value.text(0..=ARGUMENT_BYTES_MAX, no_nul, " without NUL", errors),
+        };
+        if let Some(text) = text {
             let length = name.len() + text.len();
             if length > VARIABLE_BYTES_MAX {
                 let detail = format!(

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::extension::StepExtension;
 use escapement_domain::json::{self, Json};
 use escapement_domain::limits::{
     MATRIX_PARALLEL_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, SPAN_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX,
@@ -35,10 +36,13 @@ const AXES_MAX: usize = 16;
 const AXIS_EXPECTED: &str =
     "expected a list, or a reference to one such as `{{steps.plan.result.shards}}` or `{{parameters.hosts}}`";
 
-/// One step of a workflow. It has one of `action`, `approval` and `call`.
+/// One step of a workflow. It has one of `action`, `approval` and `call`. A request may have `script` instead, as for a task.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct WorkflowStep {
-    /// The steps that must end first.
+    /// A human-readable description.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    description: String,
+    /// The steps that must end first. A request may have a single name.
     #[serde(default)]
     needs: Vec<String>,
     /// Which outcomes of those steps make it run. Default: `succeeded`.
@@ -117,6 +121,7 @@ impl From<domain::Step> for WorkflowStep {
             StepWork::Call(call, _) => (None, None, Some(call.into())),
         };
         Self {
+            description: step.extension.description.clone(),
             needs: step.needs,
             when: StepWhen(step.when),
             condition: step
@@ -284,9 +289,11 @@ fn step(
         errors.add(field.pointer_to("max_parallel"), "`max_parallel` is only allowed with `matrix`");
     }
     let timeout = fields.read("timeout", errors, read::span(Span(1)..=TIMEOUT_MAX));
-    let retry = fields.read("retry", errors, Retry::read);
+    let retry = fields.read("retry", errors, Retry::read_or_count);
     let resources = fields.read("resources", errors, names::resources).unwrap_or_default();
     let hosts = fields.read("hosts", errors, hosts::read);
+    let mut extension = StepExtension::default();
+    extension.description = fields.read("description", errors, super::description).unwrap_or_default();
     let work = work(field, &mut fields, &hosts::context_of(field, context), names, errors);
     fields.finish("a step", errors);
     let step = domain::Step {
@@ -304,6 +311,7 @@ fn step(
         resources,
         hosts,
         is_finally,
+        extension: extension.into(),
     };
     check_fields_of_actions(&step, field, errors);
     Some(step)
@@ -324,7 +332,11 @@ fn check_name(what: &str, name: &str, field: &Field<'_>, errors: &mut Validation
 
 fn needs(field: &Field<'_>, known: &[&str], errors: &mut ValidationErrors) -> Option<Vec<String>> {
     let mut needs = Vec::new();
-    for element in field.elements_up_to(WORKFLOW_STEPS_MAX, "steps", errors)? {
+    let elements = match field.node.shape() {
+        Shape::Text => vec![field.clone()],
+        _ => field.elements_up_to(WORKFLOW_STEPS_MAX, "steps", errors)?,
+    };
+    for element in elements {
         let Some(name) = element.string(errors) else { continue };
         if !known.contains(&name.as_str()) {
             // A suggestion costs a comparison with every step, so the first mistake is enough.
@@ -346,7 +358,15 @@ fn work(
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<StepWork> {
-    match (fields.take("action"), fields.take("approval"), fields.take("call")) {
+    let others = (fields.take("action"), fields.take("approval"), fields.take("call"));
+    if let Some(script) = fields.take("script") {
+        if !matches!(others, (None, None, None)) {
+            errors.add(&script.pointer, "a step with `script` has no `action`, `approval` or `call`");
+        }
+        return action::read_script(&script, fields, context, errors).map(StepWork::Action);
+    }
+
+    match others {
         (Some(action), None, None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
         (None, Some(approval), None) => {
             Some(StepWork::Approval(StepApproval::read(&approval, errors)?.into()))
@@ -363,7 +383,7 @@ fn work(
             None
         }
         (None, None, None) => {
-            errors.add(step.pointer_to("action"), "a step requires `action`, `approval` or `call`");
+            errors.add(step.pointer_to("action"), "a step requires `script`, `action`, `approval` or `call`");
             None
         }
     }

@@ -7,6 +7,7 @@ mod offline;
 mod parameters;
 mod programs;
 mod rates;
+mod scripts;
 mod workflows;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;

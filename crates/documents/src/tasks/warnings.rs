@@ -35,6 +35,7 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
     expression
         .into_iter()
         .chain(program)
+        .chain(super::text_warnings::warnings(definition))
         .chain(losses)
         .chain(super::overlap_warning::of_overlap(definition))
         .chain(super::unreachable_steps::warnings(definition))
@@ -90,12 +91,15 @@ fn of_deadline(definition: &Definition) -> Option<String> {
 
 /// Returns why an attempt would fail on this node, if this node is allowed to run the program.
 fn of_program(action: &ProcessAction, place: &str, tenant: &str, rules: &ProcessRules) -> Option<String> {
-    rules.policy.check(&action.program).ok()?;
+    let is_name = action.extension.script.is_some() && !action.program.starts_with('/');
+    if !is_name {
+        rules.policy.check(&action.program).ok()?;
+    }
     if let Err(detail) = rules.users.choose(tenant, action.user.as_deref()) {
         return Some(format!("{place}: {detail}"));
     }
     // A path that cannot be checked may still exist.
-    let is_missing = matches!(Path::new(&action.program).try_exists(), Ok(false));
+    let is_missing = !is_name && matches!(Path::new(&action.program).try_exists(), Ok(false));
     is_missing.then(|| {
         format!("{place}/program: there is no `{}` on this node, which would run it", action.program)
     })

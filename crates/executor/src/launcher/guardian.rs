@@ -161,7 +161,11 @@ fn await_end(
 fn file_messages(launch: &Launch) -> impl Iterator<Item = GuardianMessage> {
     let text = |path: PathBuf| read_program_file(launch, &path).filter(|text| !text.is_empty());
     let items = text(Launch::failed_items(&launch.directory)).map(GuardianMessage::FailedItems);
-    items.into_iter().chain(text(Launch::result(&launch.directory)).map(GuardianMessage::Result))
+    let line = text(Launch::failed_line(&launch.directory)).as_deref().and_then(crate::script::failed_line);
+    items
+        .into_iter()
+        .chain(line.map(GuardianMessage::FailedLine))
+        .chain(text(Launch::result(&launch.directory)).map(GuardianMessage::Result))
 }
 
 /// The final message for a program that ended with this status.

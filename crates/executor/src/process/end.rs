@@ -1,12 +1,13 @@
 //! Converts a program's exit into the outcome of its attempt.
 
-use escapement_actors::ports::{AttemptEnd, AttemptFailure};
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::timestamp::Span;
 
-use super::super::failure;
 use super::super::launcher::GuardianMessage;
 use super::super::output::Transcript;
+use super::super::{failure, items};
+use super::parse_file;
 
 /// SIGKILL.
 const KILLED: i32 = 9;
@@ -21,18 +22,61 @@ pub(super) enum Stopped {
     AfterExit,
 }
 
+/// What a program has written to its attempt's files.
+#[derive(Default)]
+pub(super) struct Written {
+    /// `Some` if it has a valid file of them.
+    pub(super) failed_items: Option<Option<String>>,
+    pub(super) failed_line: Option<u32>,
+    result: Option<String>,
+    /// Whether a script's result could not be stored.
+    is_result_lost: bool,
+}
+
+impl Written {
+    pub(super) fn read_failed_items(&mut self, text: String, transcript: &Transcript) {
+        match parse_file(items::of_file, text, transcript) {
+            Ok(items) => self.failed_items = Some(items),
+            Err(error) => transcript.system(format!("failed items not stored: {error}")),
+        }
+    }
+
+    pub(super) fn read_result(&mut self, text: String, order: &AttemptOrder, transcript: &Transcript) {
+        let is_script = order.action.script().is_some();
+        let parse = |text: &str| items::result_of_program(text, order.result_bytes_max, is_script);
+        match parse_file(parse, text, transcript) {
+            Ok(result) => self.result = Some(result),
+            Err(error) => {
+                transcript.system(format!("result not stored: {error}"));
+                self.is_result_lost = is_script;
+            }
+        }
+    }
+}
+
 /// The outcome of an attempt, from the guardian's final message.
 pub(super) fn end(
     stopped: Option<Stopped>,
     last: Option<GuardianMessage>,
-    written: Option<String>,
-    failed_items: Option<String>,
+    written: Written,
     transcript: &Transcript,
 ) -> AttemptEnd {
     let (message, class, result) = match last {
+        // Later steps and alerts would take the missing result for a success.
+        Some(GuardianMessage::Exited(0)) if written.is_result_lost => {
+            (items::INVALID_RESULT.to_owned(), FailureClass::Other, None)
+        }
         Some(GuardianMessage::Exited(code)) => {
             let result = format!(r#"{{"exit_code":{code}}}"#);
-            (format!("exit code {code}"), FailureClass::ExitCode(code), Some(result))
+            let line = written
+                .failed_line
+                .filter(|_| code != 0)
+                .map(|line| format!(" in line {line} of the script"));
+            (
+                format!("exit code {code}{}", line.unwrap_or_default()),
+                FailureClass::ExitCode(code),
+                Some(result),
+            )
         }
         Some(GuardianMessage::Killed(signal)) => {
             let result = format!(r#"{{"signal":{signal}}}"#);
@@ -62,7 +106,8 @@ pub(super) fn end(
     let message = transcript.mask().text(message);
     transcript.system(message.clone());
     // The program's own result takes precedence over its exit status.
-    let result = written.or(result);
+    let result = written.result.or(result);
+    let failed_items = written.failed_items.flatten();
     match stopped {
         Some(Stopped::TimedOut(timeout)) => AttemptEnd::overran(timeout),
         Some(Stopped::Cancelled) => AttemptEnd::Cancelled,

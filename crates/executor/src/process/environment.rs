@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptOrder;
+use escapement_domain::run_values::VARIABLE_PREFIX;
 use escapement_domain::task::action::ProcessAction;
 use escapement_telemetry::traceparent;
 
@@ -14,7 +15,7 @@ use super::super::launcher::Launch;
 use super::super::user::UserAccount;
 
 /// The default `PATH`.
-const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
+pub(super) const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 /// The same for every user, as in cron. A service account often has no login shell.
 const SHELL: &str = "/bin/sh";
 
@@ -75,6 +76,10 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     if let Some(items) = &order.retry_items {
         environment.insert("ESCAPEMENT_RETRY_ITEMS".into(), items.trim_end().into());
     }
+    let of_run =
+        order.action.env().into_iter().flatten().filter(|(name, _)| name.starts_with(VARIABLE_PREFIX));
+    environment.extend(of_run.map(|(name, value)| (name.clone(), value.clone())));
+    environment.extend(crate::script::variables(order));
     environment
 }
 

@@ -6,14 +6,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptOrder;
+use escapement_domain::run_values::VARIABLE_PREFIX;
 use escapement_domain::task::action::{Action, ProcessAction};
+use escapement_domain::task::script::InterpreterSource;
 
-use super::environment::{chosen_directory, environment, own_variables};
+use super::environment::{PATH, chosen_directory, environment, own_variables};
 use super::{Inner, ResolvedRules, millis};
 use crate::container::{ATTEMPT_FILES, Container, ContainerHandle};
 use crate::launcher::{Launch, Limits, Wanted};
 use crate::users::Identity;
-use crate::{descriptors, umask};
+use crate::{descriptors, script, umask};
 
 /// A program that this host allows, with its user and the attempt's directory.
 pub(super) struct Program<'a> {
@@ -25,7 +27,8 @@ pub(super) struct Program<'a> {
 }
 
 enum Work<'a> {
-    Process(&'a ProcessAction),
+    /// With the path of its program.
+    Process(&'a ProcessAction, String),
     Container(Container<'a>),
 }
 
@@ -39,10 +42,16 @@ impl<'a> Program<'a> {
     ) -> Result<Self, String> {
         let (work, identity) = match &order.action {
             Action::Process(action) => {
-                rules.policy.check(&action.program)?;
+                let program = if action.extension.script.is_some() {
+                    let own_path = action.env.get("PATH").map(String::as_str);
+                    script::find_interpreter(&action.program, own_path, PATH, &rules.policy)?
+                } else {
+                    rules.policy.check(&action.program).map(|()| action.program.clone())?
+                };
                 rules.enforceable.clone()?;
-                action.env.keys().try_for_each(|name| rules.env_deny.check(name))?;
-                (Work::Process(action), rules.identities.of(&order.tenant, action.user.as_deref())?)
+                let mut variables = action.env.keys().filter(|name| !name.starts_with(VARIABLE_PREFIX));
+                variables.try_for_each(|name| rules.env_deny.check(name))?;
+                (Work::Process(action, program), rules.identities.of(&order.tenant, action.user.as_deref())?)
             }
             Action::Container(action, _) => {
                 let user = rules.identities.of(&order.tenant, None)?.run_as;
@@ -56,14 +65,14 @@ impl<'a> Program<'a> {
 
     pub(super) fn container(&self) -> Option<ContainerHandle> {
         match &self.work {
-            Work::Process(_) => None,
+            Work::Process(..) => None,
             Work::Container(container) => Some(container.handle.clone()),
         }
     }
 
     pub(super) fn wanted(&self) -> Option<Wanted> {
         let (artifacts, junit) = match &self.work {
-            Work::Process(action) => (&action.artifacts, &action.junit),
+            Work::Process(action, _) => (&action.artifacts, &action.junit),
             Work::Container(container) => (&container.action.artifacts, &container.action.junit),
         };
         let bytes_max = self.rules.artifact_bytes;
@@ -96,7 +105,7 @@ impl<'a> Program<'a> {
             container: None,
         };
         match &self.work {
-            Work::Process(action) => {
+            Work::Process(action, program) => {
                 launch.env = environment(
                     self.order,
                     action,
@@ -105,8 +114,15 @@ impl<'a> Program<'a> {
                     launch.files.sandbox.as_ref(),
                 );
                 launch.chosen_directory = chosen_directory(action, &launch.env);
-                launch.program.clone_from(&action.program);
+                launch.program.clone_from(program);
                 launch.args.clone_from(&action.args);
+                if let Some(script) = &action.extension.script {
+                    if script.interpreter == InterpreterSource::Default {
+                        launch.args.extend(script::BASH_OPTIONS.map(String::from));
+                    }
+                    let file = script::write(script, self.directory, self.directory)?;
+                    launch.args.push(file.to_string_lossy().into_owned());
+                }
                 launch.stdin.clone_from(&action.stdin);
                 launch.limits = Limits {
                     memory: action.limits.memory,

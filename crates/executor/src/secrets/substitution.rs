@@ -11,6 +11,7 @@ use std::ops::Range;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
+use escapement_domain::template::run_references;
 use escapement_security::{Reference, references};
 use serde::de::IgnoredAny;
 
@@ -165,10 +166,10 @@ impl<'a> Substitution<'a> {
                 references(text).into_iter().map(|(range, secret)| (range, Placeholder::Secret(secret))),
             );
         }
-        if self.values.is_some() {
-            found.extend(
-                value_references(text).into_iter().map(|(range, value)| (range, Placeholder::Value(value))),
-            );
+        if let Some(values) = self.values {
+            let of_run = values.field("run").map(|_| run_references(text)).unwrap_or_default();
+            let all = value_references(text).into_iter().chain(of_run);
+            found.extend(all.map(|(range, value)| (range, Placeholder::Value(value))));
             found.sort_by_key(|(range, _)| range.start);
             // References overlap only if they share their closing braces. The outer one counts.
             found.dedup_by_key(|(range, _)| range.end);

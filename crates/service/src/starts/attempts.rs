@@ -125,11 +125,13 @@ struct StartGuard {
 impl Executor for StartGuard {
     fn run(
         &self,
-        order: AttemptOrder,
+        mut order: AttemptOrder,
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
-        let pending = self.service.start_service().authorize_attempt(order.execution);
+        let starts = self.service.start_service();
+        starts.deps.machine.read(|replica| starts.add_run_values(replica, &mut order));
+        let pending = starts.authorize_attempt(order.execution);
         if pending.as_ref().is_ok_and(|pending| pending.runs.is_empty()) {
             return self.executor.run(order, output, cancel);
         }

@@ -8,6 +8,7 @@
 
 mod attempts;
 mod authors;
+mod run_values;
 
 use escapement_domain::start::Way;
 

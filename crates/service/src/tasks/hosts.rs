@@ -11,6 +11,8 @@ use escapement_domain::workflow::Plan;
 
 use super::wait_reasons::offer;
 
+const TOO_OLD: &str = "too old for a task with `script` or its own `env`: upgrade its agent";
+
 /// Maximum host names in one message.
 const NAMES_SHOWN_MAX: usize = 5;
 
@@ -43,6 +45,11 @@ pub(super) fn obstacle(
             (all, _) if all == online => ("host_drained", subject("drained")),
             _ => ("host_offline", subject("offline or drained")),
         });
+    }
+    let available: Vec<&Arc<Agent>> =
+        available.into_iter().filter(|agent| agent.understands(needs)).collect();
+    if available.is_empty() {
+        return Some(("host_not_allowed", subject(TOO_OLD)));
     }
     // A bound execution goes to its host in any case, and fails there with the host's own reason.
     let accepts =
@@ -103,6 +110,9 @@ fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &Replica)
     let unknown: Vec<&Arc<str>> = selector.names.iter().filter(is_unknown).collect();
     if !unknown.is_empty() {
         return Some(format!("there is no host {} yet", listed(&unknown)));
+    }
+    if known.iter().any(|agent| agent.report.slots > 0 && !agent.understands(needs)) {
+        return Some(format!("a host that matches {} is {TOO_OLD}", described(selector)));
     }
     // An agent without slots is stopped or has not reported yet, so its allow list is not known.
     let refuses = |agent: &&Arc<Agent>| agent.report.slots > 0 && !agent.report.offers.satisfies(&needs.work);

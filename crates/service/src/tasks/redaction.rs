@@ -184,6 +184,12 @@ type Visitor<'a> = &'a mut dyn FnMut(&str, Content, &mut String);
 fn visit(action: &mut Action, place: &str, visitor: Visitor<'_>) {
     let mut field =
         |name: &str, content: Content, text: &mut String| visitor(&format!("{place}/{name}"), content, text);
+    action.change_extension(|extension| {
+        extension
+            .script
+            .iter_mut()
+            .for_each(|script| field("script", Content::Text(false), &mut script.text));
+    });
     match action {
         Action::Http(call) => {
             field("url", Content::Url, &mut call.url);
@@ -272,6 +278,12 @@ pub fn conceal_json(action: &mut Value) {
             (_, value) => conceal_value(value),
         }
     }
+}
+
+/// Like [`conceal_json`], for a whole definition.
+pub fn conceal_definition_json(definition: &mut Value) {
+    definition.get_mut("action").into_iter().for_each(conceal_json);
+    definition.get_mut("env").into_iter().for_each(conceal_value);
 }
 
 /// Masks the values of fields, options and assignments whose names suggest a credential, in any document.

@@ -1,14 +1,14 @@
-//! Makes validation errors point into a document that has `steps` instead of `action`.
+//! Makes validation errors point into a document that has `steps` or `script` instead of `action`.
 //!
-//! The checks of the service only see the definition, so their pointers have the long form `/action/steps/…`.
+//! The checks of the service only see the definition, so their pointers have the long form `/action/…`.
 
-use escapement_documents::tasks::{step_pointer, steps_pointer};
+use escapement_documents::tasks::written_pointer;
 use escapement_domain::json;
 use escapement_formats::json::{Node, ValidationError};
 
 use crate::error::ServiceError;
 
-const LONG_FORM: &str = "/action/steps";
+const LONG_FORM: &str = "/action";
 
 /// Rewrites the pointers of errors about `document`, whose own pointer is `place`. It is a task, or contains
 /// tasks.
@@ -17,10 +17,7 @@ pub fn point_into(document: Node<'_>, place: &str, errors: &mut [ValidationError
         let within = error.pointer.strip_prefix(place).and_then(|within| within.split_once(LONG_FORM));
         let Some((to_task, rest)) = within else { continue };
         if let Some(task) = node_at(document, to_task) {
-            let own = match rest.split('/').nth(1) {
-                Some(name) => step_pointer(task, name) + &rest[name.len() + 1..],
-                None => steps_pointer(task).to_owned(),
-            };
+            let own = written_pointer(task, &format!("{LONG_FORM}{rest}"));
             error.pointer = format!("{place}{to_task}{own}");
         }
     }

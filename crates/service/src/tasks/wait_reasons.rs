@@ -370,7 +370,7 @@ pub(crate) fn offer(requirement: &Requirement) -> String {
         Requirement::Process(program) => format!("the program {program}"),
         Requirement::Queue(queue) => format!("the queue {queue}"),
         Requirement::Container(image, _) => format!("the image {image}"),
-        Requirement::Host(needs, _) => offer(&needs.work),
+        Requirement::Host(..) | Requirement::Extension(_) => offer(requirement.work()),
         Requirement::Workflow { .. } => "workflows".into(),
         Requirement::Approval { .. } => "approvals".into(),
     }

@@ -16,6 +16,7 @@ use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::run_values::RunValues;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::inputs;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -241,10 +242,12 @@ impl<'a> WorkerService<'a> {
             let grant = open.grant().filter(|grant| grant.token == token)?;
             let lease = lease.min(open.rules.timeout);
             let whole = replica.step_of(open).map_or(&**open, |(whole, ..)| whole);
+            let values = replica.values_of(open);
+            let run = RunValues::of(replica, open, self.start_service().site());
             Some((
                 open.clone(),
                 replica.cause_of(open),
-                replica.values_of(open),
+                run.and_then(|run| run.with_references(values.as_ref())).or(values),
                 whole.parameters().map(str::to_owned),
                 lease,
                 grant.since,

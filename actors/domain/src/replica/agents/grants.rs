@@ -23,6 +23,7 @@ use crate::timestamp::Timestamp;
 fn serves(id: &AgentId, agent: &Agent, needs: &HostRequirement) -> bool {
     agent.free() > 0
         && needs.matches(&id.1, &agent.labels)
+        && agent.understands(needs)
         && (needs.bound_to().is_some() || agent.report.offers.satisfies(&needs.work))
 }
 

@@ -65,7 +65,8 @@ impl Replica {
         }
         let agent = task.rules.borrower().and_then(|host| {
             let agent = self.agents.get(&(task.tenant, host.clone())).filter(|agent| !agent.is_revoked)?;
-            task.rules.requirement.host()?.matches(host, &agent.labels).then_some(agent)
+            let needs = task.rules.requirement.host()?;
+            (needs.matches(host, &agent.labels) && agent.understands(needs)).then_some(agent)
         });
         match agent {
             None => Some(LoanObstacle::NoHost),

@@ -8,6 +8,7 @@ use crate::agent::image_matches;
 use crate::command::{Programs, WorkerCapabilities};
 use crate::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::task::rules::Requirement;
+use crate::task::script::may_be_program;
 
 /// One incarnation of a node's dispatcher, and the attempts it holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,11 +59,12 @@ impl WorkerCapabilities {
             Requirement::Http => self.http,
             Requirement::Process(program) => match &self.programs {
                 Programs::Any => true,
-                Programs::Listed(listed) => listed.contains(program),
+                Programs::Listed(listed) => listed.iter().any(|entry| may_be_program(entry, program)),
             },
             Requirement::Container(image, _) => {
                 self.images.iter().any(|pattern| image_matches(pattern, image))
             }
+            Requirement::Extension(_) => self.satisfies(requirement.work()),
             Requirement::Host(..)
             | Requirement::Queue(_)
             | Requirement::Workflow { .. }

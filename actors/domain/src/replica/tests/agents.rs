@@ -217,6 +217,21 @@ fn a_kubernetes_job_is_bound_to_the_agent_that_got_it() {
 }
 
 #[test]
+fn an_agent_gets_a_task_of_a_new_form_only_after_its_upgrade() {
+    for hosts in [one(), named("a")] {
+        let mut definition = on(hosts);
+        definition.extension.change(|extension| extension.has_env = true);
+        let mut world = World::with_agents("a", &definition);
+        world.run_patch();
+        assert_eq!(world.busy_hosts(), "");
+
+        let report = AgentReport { facts: [(agent::SCRIPTS_FACT.into(), "yes".into())].into(), ..report(1) };
+        world.observe(AgentRequest::Report { agent: (world.task(TASK).tenant, "a".into()), report });
+        assert_eq!(world.busy_hosts(), "a");
+    }
+}
+
+#[test]
 fn cancelling_frees_an_unreachable_attempt() {
     let mut world = World::with_agents("a", &on(named("a")));
     let execution = world.run_patch();

@@ -1,6 +1,7 @@
 //! Containers, with real guardians: against a mock engine, and against Podman in a directory of its own.
 
 use escapement_domain::task::action::{ContainerAction, Mount, Pull};
+use escapement_domain::task::script::{InterpreterSource, Script};
 use serde_json::{Value, json};
 
 use super::*;
@@ -285,6 +286,11 @@ async fn podman_runs_a_container_and_stops_it_at_its_timeout() {
     let (end, captured) = finish(host.path(), action).await;
     assert_eq!(end, AttemptEnd::Succeeded { result: Some("7".into()) });
     assert!(captured.of(OutputStream::Stdout).contains(&"***".to_owned()));
+    let text = "echo n=1 > $ESCAPEMENT_RESULT_FILE\nfalse | true\necho n=2 > $ESCAPEMENT_RESULT_FILE";
+    let mut scripted = ContainerAction { command: Vec::new(), ..container("") };
+    scripted.extension.change(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
+    let (end, _) = finish(host.path(), scripted).await;
+    assert!(matches!(&end, AttemptEnd::Failed(it) if it.result.as_deref() == Some(r#"{"n":1}"#)), "{end:?}");
     let keeping = ContainerAction {
         artifacts: vec!["*.txt".into()],
         ..container("echo kept > $ESCAPEMENT_OUTPUT_DIR/a.txt")

@@ -13,6 +13,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
 use escapement_domain::replica::Replica;
+use escapement_domain::run_values::RunValues;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::plan::TimetableError;
 use escapement_domain::task::state::Task;
@@ -133,7 +134,8 @@ impl<'a> LoanExchange<'a> {
     }
 
     /// The agent's loans, with as many of the terms that it lacks as fit.
-    pub(super) fn assignments(&self, replica: &Replica) -> Vec<LoanAssignment> {
+    pub(super) fn assignments(&self, replica: &Replica, site: &str) -> Vec<LoanAssignment> {
+        let site = Some(site).filter(|_| super::orders::knows_run_values(replica, self.agent));
         let (mut assignments, mut bytes) = (Vec::new(), 0);
         for (task, loan) in replica.loans_of(self.agent) {
             let known_until = self.report_of(task, loan).map_or(Timestamp::MIN, |report| report.until);
@@ -144,7 +146,7 @@ impl<'a> LoanExchange<'a> {
                 misfire: loan.rules.misfire,
                 jitter: loan.rules.jitter,
                 is_exclusive: loan.rules.overlap == Overlap::Skip,
-                order: replica.task(self.agent.0, task).and_then(|task| order(replica, task, loan)),
+                order: replica.task(self.agent.0, task).and_then(|task| order(replica, task, loan, site)),
             });
             bytes += terms.as_ref().map_or(0, |terms| codec::encode(terms).len());
             assignments.push(LoanAssignment {
@@ -176,16 +178,16 @@ fn planned<T>(task: &Task, plan: Result<T, TimetableError>) -> Option<T> {
 }
 
 /// The order of a loan's occurrences. It never has secrets, whatever the action refers to.
-fn order(replica: &Replica, task: &Task, loan: &Loan) -> Option<EncodedOrder> {
+fn order(replica: &Replica, task: &Task, loan: &Loan, site: Option<&str>) -> Option<EncodedOrder> {
     let definition = task.definition.open_definition().ok().filter(|_| task.version == loan.task_version)?;
-    Some(EncodedOrder(codec::encode(&Order {
+    let mut order = Order {
         tenant: replica.tenant_name(task.tenant)?.to_string(),
         task: task.id,
         owner: task.owner.to_string(),
         requested_by: None,
         attempt: 1,
         scheduled_at: Timestamp(0),
-        action: definition.action,
+        action: definition.action.clone(),
         without_cause: false,
         values: None,
         result_bytes_max: RESULT_BYTES_MAX as u64,
@@ -194,5 +196,9 @@ fn order(replica: &Replica, task: &Task, loan: &Loan) -> Option<EncodedOrder> {
         retry_items: None,
         secrets: BTreeMap::new(),
         id_tokens: BTreeMap::new(),
-    })))
+    };
+    if let Some(site) = site {
+        RunValues::prepare_loan(&mut order, &definition, site);
+    }
+    Some(EncodedOrder(codec::encode(&order)))
 }

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use escapement_actors::dispatcher::order_of;
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::agent::protocol::{AttemptId, EncodedOrder, MESSAGE_BYTES_MAX, Order};
+use escapement_domain::agent::{AgentId, SCRIPTS_FACT, agent_id};
 use escapement_domain::codec;
 use escapement_domain::execution::failure::{Failure, FailureClass};
+use escapement_domain::execution::state::Holder;
+use escapement_domain::replica::Replica;
 use escapement_security::{Reference, references};
 
 use crate::agents::AgentService;
@@ -22,6 +25,10 @@ const ID_TOKENS_MAX: usize = 32;
 /// Values by name or audience, or why one is missing.
 type Resolved = BTreeMap<String, Result<String, String>>;
 
+pub(super) fn knows_run_values(replica: &Replica, agent: &AgentId) -> bool {
+    replica.agents().get(agent).is_some_and(|agent| agent.report.facts.contains_key(SCRIPTS_FACT))
+}
+
 fn not_allowed(error: String) -> Failure {
     Failure { class: FailureClass::NotAllowed, ..Failure::new(error) }
 }
@@ -32,8 +39,15 @@ impl AgentService<'_> {
         let checked = self.start_service().check_attempt(id.0).await;
         let order = self.deps.machine.read(|replica| {
             let open = replica.execution(id.0)?;
-            open.grant().filter(|grant| grant.token == id.1)?;
-            Some(order_of(replica, open, id.1))
+            let grant = open.grant().filter(|grant| grant.token == id.1)?;
+            let mut order = order_of(replica, open, id.1);
+            // An older agent would check the variables against its `env_deny`, and then drop them.
+            if let (Ok(order), Holder::Agent { name, .. }) = (&mut order, &grant.holder)
+                && knows_run_values(replica, &agent_id(open.tenant, name))
+            {
+                self.start_service().add_run_values(replica, order);
+            }
+            Some(order)
         })?;
         Some(checked.and(order).and_then(|order| self.encode_order(order)))
     }

@@ -313,7 +313,7 @@ impl<'a> AgentService<'a> {
                         listed,
                         self.gateway.time.now(&*self.deps.clock),
                     );
-                    let loans = loans.assignments(replica);
+                    let loans = loans.assignments(replica, self.start_service().site());
                     return Ok(ControlFlow::Break(News { attempts, without_order, loans, admission }));
                 }
                 let held = attempts.iter().map(|attempt| attempt.id.0);

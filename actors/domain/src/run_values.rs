@@ -1,0 +1,201 @@
+//! What an attempt knows about its run: the references `{{run.…}}` and the variables `ESCAPEMENT_RUN_…`.
+//!
+//! Dates depend on time zone data, so these values are computed for each attempt and never enter the replicated state.
+
+use std::collections::BTreeMap;
+
+use crate::agent::protocol::Order;
+use crate::capability::Capability;
+use crate::execution::state::Execution;
+use crate::identifier::ExecutionId;
+use crate::json::Json;
+use crate::replica::Replica;
+use crate::replica::chains::AttemptValues;
+use crate::schedule::LocalClock;
+use crate::task::action::Action;
+use crate::task::definition::Definition;
+use crate::template::as_text;
+use crate::timestamp::Timestamp;
+
+/// The names that follow `run.` in a reference.
+pub const NAMES: &[&str] =
+    &["id", "number", "url", "scheduled_at", "date", "previous_date", "weekday", "timezone"];
+/// The variables begin with this.
+pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
+/// The dashboard's pages of executions.
+const PAGES_PATH: &str = "/executions/";
+
+/// The values of one run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RunValues {
+    id: ExecutionId,
+    number: Option<u64>,
+    /// The URL under which users reach the cluster.
+    site: String,
+    scheduled_at: Timestamp,
+    clock: LocalClock,
+    has_references: bool,
+}
+
+impl RunValues {
+    /// Those of an open execution; `None` if its action can use none of them.
+    #[must_use]
+    pub fn of(replica: &Replica, open: &Execution, site: &str) -> Option<Self> {
+        let run = replica.step_of(open).map_or(open, |(whole, ..)| whole);
+        if !open.rules.requirement.is_program() && !run.definition.may_use(Capability::Scripts) {
+            return None;
+        }
+
+        let definition = run.definition.open_definition().ok()?;
+        let mut values = Self::of_task(&definition, site);
+        values.id = run.id;
+        values.number = run.options().number;
+        values.scheduled_at = run.scheduled_at;
+
+        // A called task without a zone works on the same day as its caller.
+        if definition.trigger.zoned().is_none() {
+            let callers =
+                std::iter::successors(Some(run), |it| Some(&**replica.execution(it.caller()?.run)?));
+            let mut triggers =
+                callers.skip(1).filter_map(|it| Some(it.definition.open_definition().ok()?.trigger));
+            if let Some(trigger) = triggers.find(|trigger| trigger.zoned().is_some()) {
+                values.clock = LocalClock::of(&trigger);
+            }
+        }
+        Some(values)
+    }
+
+    fn of_task(definition: &Definition, site: &str) -> Self {
+        Self {
+            id: ExecutionId(0),
+            number: None,
+            site: site.trim_end_matches('/').into(),
+            scheduled_at: Timestamp(0),
+            clock: LocalClock::of(&definition.trigger),
+            has_references: definition.has_run_references(),
+        }
+    }
+
+    /// Gives the order of a loan the values that its occurrences share.
+    pub fn prepare_loan(order: &mut Order, definition: &Definition, site: &str) {
+        Self::of_task(definition, site).add_to_order(order);
+    }
+
+    /// Replaces the values in the order of a loan with those of one occurrence. Only the cluster knows its number.
+    pub(crate) fn complete_loan(order: &mut Order, id: ExecutionId) {
+        let document = order.values.take().and_then(|(document, _)| Json::parse(&document));
+        let value = |name: &str| match &document {
+            Some(document) => Some(as_text(document.field("run")?.field(name)?).into_owned()),
+            None => order.action.env()?.get(&variable(name)).cloned(),
+        };
+        let Some((url, zone)) = value("url").zip(value("timezone")) else { return };
+
+        let values = Self {
+            id,
+            number: None,
+            site: url.rsplit_once(PAGES_PATH).map_or("", |(site, _)| site).into(),
+            scheduled_at: order.scheduled_at,
+            clock: LocalClock::named(&zone),
+            has_references: document.is_some(),
+        };
+        values.add_to_order(order);
+    }
+
+    fn add_to_order(&self, order: &mut Order) {
+        self.add_variables(&mut order.action);
+        order.values = self.with_references(None).map(|values| (values.document, values.parameters));
+    }
+
+    fn entries(&self) -> BTreeMap<String, Json> {
+        let [previous_date, date] = self.clock.dates(self.scheduled_at);
+        let texts = [
+            ("id", self.id.to_string()),
+            ("url", format!("{}{PAGES_PATH}{}", self.site, self.id)),
+            ("scheduled_at", self.scheduled_at.to_string()),
+            ("date", date),
+            ("previous_date", previous_date),
+            ("weekday", self.clock.weekday(self.scheduled_at).into()),
+            ("timezone", self.clock.name().into()),
+        ];
+        let mut entries = BTreeMap::from(texts.map(|(name, text)| (name.to_owned(), Json::Text(text))));
+        entries.extend(self.number.map(|number| ("number".to_owned(), Json::Plain(number.to_string()))));
+        entries
+    }
+
+    /// Sets the variables of a program or a container.
+    pub fn add_variables(&self, action: &mut Action) {
+        if let Some(env) = action.env_mut() {
+            env.extend(
+                self.entries().iter().map(|(name, value)| (variable(name), as_text(value).into_owned())),
+            );
+        }
+    }
+
+    /// An attempt's values with `run` among them; `None` if `{{run.…}}` is text in its task.
+    #[must_use]
+    pub fn with_references(&self, values: Option<&AttemptValues>) -> Option<AttemptValues> {
+        if !self.has_references {
+            return None;
+        }
+
+        let others =
+            values.and_then(|values| values.document.strip_prefix('{')).unwrap_or(r#""parameters":{}}"#);
+        Some(AttemptValues {
+            document: format!(r#"{{"run":{},{others}"#, Json::Object(self.entries())),
+            parameters: values.map(|values| values.parameters.clone()).unwrap_or_default(),
+        })
+    }
+}
+
+/// The variable for a name of [`NAMES`].
+#[must_use]
+pub fn variable(name: &str) -> String {
+    VARIABLE_PREFIX.to_owned() + &name.to_ascii_uppercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identifier::TaskId;
+    use crate::task::action::ProcessAction;
+    use crate::task::trigger::Trigger;
+    use crate::timestamp::Span;
+
+    #[test]
+    fn a_host_gives_a_lent_occurrence_its_own_values() {
+        for has_references in [false, true] {
+            let action = Action::Process(ProcessAction::new("/bin/true"));
+            let mut order = Order {
+                tenant: String::new(),
+                task: TaskId(1),
+                owner: String::new(),
+                requested_by: None,
+                attempt: 1,
+                scheduled_at: Timestamp(0),
+                action: action.clone(),
+                without_cause: false,
+                values: None,
+                result_bytes_max: 0,
+                timeout: Span(1),
+                correlation_id: String::new(),
+                retry_items: None,
+                secrets: BTreeMap::new(),
+                id_tokens: BTreeMap::new(),
+            };
+            let shared =
+                RunValues::of_task(&Definition::new("a", Trigger::Manual, action), "https://h/base/");
+            RunValues { clock: LocalClock::named("Asia/Tokyo"), has_references, ..shared }
+                .add_to_order(&mut order);
+
+            order.scheduled_at = Timestamp::parse("2027-01-31T20:00:00Z").unwrap();
+            RunValues::complete_loan(&mut order, ExecutionId(7));
+            let env = order.action.env().unwrap();
+            assert_eq!(env["ESCAPEMENT_RUN_DATE"], "2027-02-01");
+            assert_eq!(env["ESCAPEMENT_RUN_URL"], format!("https://h/base/executions/{}", ExecutionId(7)));
+            let date =
+                order.values.map(|(document, _)| Json::parse(&document).unwrap().at("/run/date").cloned());
+            assert_eq!(date, has_references.then(|| Some(Json::Text("2027-02-01".into()))));
+        }
+    }
+}

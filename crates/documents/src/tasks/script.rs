@@ -1,0 +1,199 @@
+//! Reads scripts and their interpreters, and checks them against the rest of their task.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::extension::ActionExtension;
+use escapement_domain::run_values;
+use escapement_domain::sparse_box::SparseBox;
+use escapement_domain::task::action::Action;
+use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::template::{run_references, value_references};
+use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, escaped, shown};
+use escapement_security::references;
+
+use super::parameter_references::ReferenceScope;
+use super::program::{arguments, is_program};
+
+/// Maximum length of a script, in bytes.
+const SCRIPT_BYTES_MAX: usize = 128 * 1024;
+/// The interpreter of a script that names none.
+const DEFAULT_INTERPRETER: &str = "bash";
+
+/// Reads a script, and returns it with the words of its interpreter. `replaced` names the fields that it replaces.
+pub(super) fn read(
+    field: &Field<'_>,
+    fields: &mut Fields<'_>,
+    replaced: &[&'static str],
+    errors: &mut ValidationErrors,
+) -> Option<(Script, Vec<String>)> {
+    for name in replaced {
+        // Responses have these fields empty, because released clients require them.
+        if let Some(other) = fields.take(name).filter(|it| !matches!(&*it.node.compact(), "\"\"" | "[]")) {
+            errors.add(
+                &other.pointer,
+                format!("`script` replaces `{name}`; to choose what runs it, use `interpreter`"),
+            );
+        }
+    }
+    let interpreter = fields.take("interpreter");
+    let text = text(field, errors)?;
+
+    let (source, words) = match (&interpreter, text.strip_prefix("#!")) {
+        (Some(interpreter), _) => (InterpreterSource::Field, words(interpreter, errors)?),
+        (None, Some(rest)) => {
+            (InterpreterSource::Shebang, shebang_words(rest.lines().next().unwrap_or_default()))
+        }
+        (None, None) => (InterpreterSource::Default, vec![DEFAULT_INTERPRETER.to_owned()]),
+    };
+    match without_env(words) {
+        Ok(words) => Some((Script::new(text, source), words)),
+        Err(detail) => {
+            errors.add(&interpreter.as_ref().unwrap_or(field).pointer, detail);
+            None
+        }
+    }
+}
+
+/// The later fields of an action.
+pub(super) fn extension(script: Option<Script>) -> SparseBox<ActionExtension> {
+    let mut extension = ActionExtension::default();
+    extension.script = script;
+    extension.into()
+}
+
+fn text(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    if field.has("file") {
+        errors.add(&field.pointer, "only the command line reads `file`; send the text of the script");
+        return None;
+    }
+
+    let passes = |text: &str| !text.trim().is_empty() && !text.contains('\0');
+    let text = field.text(1..=SCRIPT_BYTES_MAX, passes, " of non-blank text without NUL", errors)?;
+    // Editors on Windows and forms in browsers add these, and a shell takes them as parts of its words.
+    Some(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+}
+
+fn words(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
+    if field.node.shape() == Shape::List {
+        return arguments(field, errors);
+    }
+
+    let line = field.string(errors)?;
+    if line.contains(['"', '\'', '\\', '\0']) || line.contains("{{") {
+        errors.add(
+            &field.pointer,
+            "write a list of words instead of quotes or references, such as `[psql, --file]`",
+        );
+        return None;
+    }
+    Some(line.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Linux passes the rest of the line as one argument. Only `env -S` splits it.
+fn shebang_words(line: &str) -> Vec<String> {
+    let line = line.trim();
+    match line.split_once([' ', '\t']) {
+        Some((program, _)) if is_env(program) => line.split_whitespace().map(str::to_owned).collect(),
+        Some((program, argument)) => vec![program.to_owned(), argument.trim_start().to_owned()],
+        None => vec![line.to_owned()],
+    }
+}
+
+fn is_env(program: &str) -> bool {
+    program.rsplit('/').next() == Some("env")
+}
+
+/// Removes `env`, so that the host checks the program that really runs.
+fn without_env(mut words: Vec<String>) -> Result<Vec<String>, String> {
+    while words.first().is_some_and(|first| is_env(first)) {
+        let splits = words.get(1).is_some_and(|option| option == "-S" || option == "--split-string");
+        words.drain(..1 + usize::from(splits));
+        let has_syntax = splits && words.iter().any(|word| word.contains(['"', '\'', '\\', '$']));
+        if has_syntax || words.first().is_some_and(|first| first.starts_with('-') || first.contains('=')) {
+            return Err(
+                "`env` can only name the interpreter and plain arguments here; put variables in the field \
+                        `env`, and other arguments in `interpreter`"
+                    .into(),
+            );
+        }
+    }
+
+    let first = words.first().map_or("", String::as_str);
+    let is_name = !first.is_empty() && !first.contains(|it: char| it == '/' || it.is_whitespace());
+    if first.contains("{{") || !is_name && !is_program(first) {
+        return Err(format!(
+            "expected the name or the absolute path of an interpreter, such as `python3`, got `{}`",
+            shown(first)
+        ));
+    }
+    Ok(words)
+}
+
+/// Checks an action if it has a script. `pointer` leads to the action.
+pub(super) fn check(
+    action: &Action,
+    scope: &ReferenceScope<'_>,
+    pointer: &str,
+    errors: &mut ValidationErrors,
+) {
+    let Some(script) = action.script() else { return };
+    let place = format!("{pointer}/script");
+    if let Some(detail) = reference_error(&script.text) {
+        errors.add(&place, detail);
+    }
+
+    let parameters =
+        scope.parameters.keys().map(|name| (Script::PARAMETER_PREFIX, "parameter", name.as_str()));
+    let axes = scope.axes.iter().map(|name| (Script::AXIS_PREFIX, "axis", *name));
+    let mut taken = BTreeMap::new();
+    for (prefix, noun, name) in parameters.chain(axes) {
+        let variable = Script::variable(prefix, name);
+        if action.env().is_some_and(|env| env.contains_key(&variable)) {
+            let detail = format!("a script gets the {noun} `{name}` in `{variable}`; choose another name");
+            errors.add(format!("{pointer}/env/{}", escaped(&variable)), detail);
+        }
+        if let Some(other) = taken.insert(variable.clone(), name) {
+            errors.add(
+                &place,
+                format!("`{other}` and `{name}` would both arrive in `{variable}`; rename one of them"),
+            );
+        }
+    }
+
+    if value_chooses_directory(action) {
+        errors.add(format!("{pointer}/env/HOME"), VALUE_IN_HOME);
+    }
+}
+
+pub(super) const VALUE_IN_HOME: &str = "a value in `HOME` chooses the working directory, because `directory` begins with `~`; write one of them out";
+
+pub(super) fn value_chooses_directory(action: &Action) -> bool {
+    let Action::Process(process) = action else { return false };
+    process.directory.as_ref().is_some_and(|directory| directory.starts_with('~'))
+        && process.env.get("HOME").is_some_and(|home| !value_references(home).is_empty())
+}
+
+/// Describes the first of our references in a script. Other text in braces belongs to the script's own tools.
+fn reference_error(text: &str) -> Option<String> {
+    let values = value_references(text).into_iter().chain(run_references(text));
+    let values = values.filter_map(|(range, reference)| {
+        let variable = match reference.path()?[..] {
+            ["parameters", name] => Some(Script::variable(Script::PARAMETER_PREFIX, name)),
+            ["matrix", name] => Some(Script::variable(Script::AXIS_PREFIX, name)),
+            ["run", name] if run_values::NAMES.contains(&name) => Some(run_values::variable(name)),
+            ["run", ..] | [_] => return None,
+            _ => None,
+        };
+        Some((range, variable))
+    });
+    let secrets = references(text).into_iter().map(|(range, _)| (range, None));
+    let (range, variable) = values.chain(secrets).min_by_key(|(range, _)| range.start)?;
+
+    let line = text[..range.start].matches('\n').count() + 1;
+    let reference = shown(&text[range]);
+    let remedy = match variable {
+        Some(variable) => format!("read the variable `{variable}`, as in \"${variable}\""),
+        None => format!("add `env: {{NAME: \"{reference}\"}}`, and read the variable, as in \"$NAME\""),
+    };
+    Some(format!("line {line} of the script has `{reference}`, but a script is not a template; {remedy}"))
+}

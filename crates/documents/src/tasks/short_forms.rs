@@ -1,0 +1,53 @@
+//! Finds the place of a field in a task's document as it was written, which may use short forms.
+
+use escapement_formats::json::{Node, Shape};
+
+use super::steps::{step_pointer, steps_pointer};
+
+fn field<'a>(owner: Node<'a>, name: &str) -> Option<Node<'a>> {
+    owner.field(name).filter(|node| node.shape() != Shape::Null)
+}
+
+/// Maps a JSON Pointer into a task as responses have it to one into `task`.
+#[must_use]
+pub fn written_pointer(task: Node<'_>, pointer: &str) -> String {
+    if pointer == "/action/steps" {
+        return steps_pointer(task).to_owned();
+    }
+
+    let in_step =
+        ["/action/steps/", "/steps/", "/finally/"].iter().find_map(|steps| pointer.strip_prefix(steps));
+    let (owner_pointer, rest) = match in_step {
+        Some(rest) => {
+            let (name, rest) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+            let place = if pointer.starts_with("/action") {
+                &step_pointer(task, name)
+            } else {
+                &pointer[..pointer.len() - rest.len()]
+            };
+            (place.to_owned(), rest)
+        }
+        None => (String::new(), pointer),
+    };
+    let owner = owner_pointer.split('/').skip(1).try_fold(task, field);
+    let in_action = rest.strip_prefix("/action").filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    let Some((owner, rest)) = owner.zip(in_action) else { return owner_pointer + rest };
+
+    let (action, action_pointer) = match field(owner, "action") {
+        Some(action) => (action, owner_pointer + "/action"),
+        None if field(owner, "script").is_some() => (owner, owner_pointer),
+        None => return owner_pointer + "/action" + rest,
+    };
+    let has_variable = |node: Node<'_>| {
+        let name = rest.strip_prefix("/env/")?.replace("~1", "/").replace("~0", "~");
+        field(node, "env")?.field(&name).map(drop)
+    };
+    match rest.split('/').nth(1) {
+        Some("env") if has_variable(action).is_none() && has_variable(task).is_some() => rest.to_owned(),
+        None | Some("program" | "args" | "entrypoint") if field(action, "script").is_some() => {
+            let is_interpreter = !rest.is_empty() && field(action, "interpreter").is_some();
+            action_pointer + if is_interpreter { "/interpreter" } else { "/script" }
+        }
+        _ => action_pointer + rest,
+    }
+}

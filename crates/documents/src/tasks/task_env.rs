@@ -1,0 +1,77 @@
+//! A task's `env`, which applies to all of its programs and containers.
+//!
+//! Each action stores the variables that it inherits among its own, so checks, masks and hosts need not know the difference.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::limits::DEFINITION_BYTES_MAX;
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::workflow::StepWork;
+use escapement_executor::{EnvDeny, check_container_variable};
+use escapement_formats::json::{Field, ValidationErrors, escaped};
+
+/// Variables by name.
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// The `env` that a definition was written with, without the variables that every action replaces.
+pub(super) fn of(definition: &Definition) -> Option<Variables> {
+    let inherited = definition.action.leaves().flat_map(|action| {
+        let names = action.extension().inherited.iter();
+        names.filter_map(|name| Some((name.clone(), action.env()?.get(name)?.clone())))
+    });
+    definition.extension.has_env.then(|| inherited.collect())
+}
+
+/// Gives the variables to each action that does not set them itself.
+pub(super) fn inherit(
+    definition: &mut Definition,
+    shared: &Variables,
+    denied: &EnvDeny,
+    task: &Field<'_>,
+    errors: &mut ValidationErrors,
+) {
+    // Beside a task's only script, `env` is that of the script.
+    let is_shared = definition.action.script().is_none();
+    definition.extension.change(|extension| extension.has_env = is_shared);
+
+    let place = task.pointer_to("env");
+    let heirs = definition.action.leaves().filter(|action| action.env().is_some()).count();
+    let bytes: usize = shared.iter().map(|(name, value)| 2 * name.len() + value.len()).sum();
+    if heirs == 0 && !shared.is_empty() {
+        return errors
+            .add(place, "`env` applies only to scripts, programs and containers, and this task has none");
+    }
+    if heirs * bytes > DEFINITION_BYTES_MAX {
+        let detail = format!(
+            "{bytes} bytes in each of {heirs} steps exceed the {DEFINITION_BYTES_MAX} bytes of a definition"
+        );
+        return errors.add(place, detail);
+    }
+
+    let mut inherit_one = |action: &mut Action| {
+        let is_container = matches!(action, Action::Container(..));
+        for (name, value) in shared {
+            let Some(env) = action.env_mut().filter(|env| !env.contains_key(name)) else { continue };
+            env.insert(name.clone(), value.clone());
+            if is_shared {
+                action.change_extension(|extension| _ = extension.inherited.insert(name.clone()));
+            }
+            let checked =
+                if is_container { check_container_variable(name, value) } else { denied.check(name) };
+            if let Err(detail) = checked {
+                errors.add(format!("{place}/{}", escaped(name)), detail);
+            }
+        }
+    };
+    match &mut definition.action {
+        Action::Workflow { steps, .. } => {
+            for step in steps {
+                if let StepWork::Action(action) = &mut step.work {
+                    inherit_one(action);
+                }
+            }
+        }
+        action => inherit_one(action),
+    }
+}

@@ -1,0 +1,149 @@
+//! Scripts, a task's `env`, short forms, and the warnings about text.
+
+use super::*;
+
+fn script(text: &str, fields: Value) -> Value {
+    let mut task = json!({ "name": "job", "script": text });
+    task.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    task
+}
+
+fn warned(task: &Value) -> Vec<String> {
+    warnings(&accepted(task), "acme", &ProcessRules::default())
+}
+
+#[test]
+fn the_program_of_a_script_is_the_interpreter_that_really_runs() {
+    for (text, fields, expected) in [
+        ("ls", json!({}), json!(["bash"])),
+        ("\u{feff}#!/bin/sh -e -u\r\nls\r\n", json!({}), json!(["/bin/sh", "-e -u"])),
+        ("#!/usr/bin/env python3\n", json!({}), json!(["python3"])),
+        ("#!/usr/bin/env -S uv run --script\n", json!({}), json!(["uv", "run", "--script"])),
+        ("#!/bin/sh\n", json!({ "interpreter": "env node" }), json!(["node"])),
+        ("select 1", json!({ "interpreter": ["psql", "--file"] }), json!(["psql", "--file"])),
+    ] {
+        let definition = accepted(&script(text, fields));
+        let escapement_domain::task::action::Action::Process(process) = definition.action else {
+            panic!("a program")
+        };
+        assert_eq!(json!([vec![process.program], process.args].concat()), expected, "{text}");
+    }
+
+    refused(&script("#!/usr/bin/env -S A=1 sh\n", json!({})), "/script", "field `env`");
+    refused(&script("#!./tool\n", json!({})), "/script", "absolute path");
+    let only_env = ProgramsOffered::Listed(["/usr/bin/env".into()].into());
+    let errors =
+        checked(&script("#!/usr/bin/env perl\n", json!({})), Purpose::Create, &only_env).unwrap_err();
+    assert!(errors[0].detail.contains("`perl` is not allowed"), "{errors:?}");
+}
+
+#[test]
+fn short_forms_are_read_back_from_responses_and_exports() {
+    let workflow = json!({
+        "name": "job",
+        "retry": 3,
+        "env": { "PORT": 5432, "CI": true, "DAY": "{{run.date}}" },
+        "steps": {
+            "one": { "description": "First", "script": "ls {{.Id}}", "env": { "CI": "no" } },
+            "two": { "needs": "one", "image": "alpine", "interpreter": ["sh", "-x"], "script": "ls" },
+            "three": { "retry": 0, "action": { "type": "process", "program": "/bin/sh" } },
+        },
+    });
+    let definition = accepted(&workflow);
+    assert_eq!((&definition.trigger, definition.retry.max_attempts), (&Trigger::Manual, 3));
+    let variables = |name: &str| {
+        let step = definition.action.steps().iter().find(|step| step.name == name).unwrap();
+        json!(step.action().unwrap().env())
+    };
+    assert_eq!(variables("one"), json!({ "PORT": "5432", "CI": "no", "DAY": "{{run.date}}" }));
+    assert_eq!(variables("three")["CI"], "true");
+
+    let http =
+        json!({ "name": "job", "env": {}, "action": { "type": "http", "url": "https://h/{{run.date}}" } });
+    for task in [workflow, http, script("ls", json!({ "env": { "A": "b" }, "directory": "/srv" }))] {
+        let definition = accepted(&task);
+        assert!(definition.has_run_references() && warned(&task).is_empty());
+        let response = definition_json(&definition);
+        let exported = Value::from(minimal_fields(&response, &defaults()));
+        assert_eq!(exported["script"], task["script"]);
+        // JSON objects do not keep the order of independent steps.
+        assert_eq!(
+            [response.clone(), exported].map(|it| definition_json(&accepted(&it))),
+            [response.clone(), response]
+        );
+    }
+}
+
+#[test]
+fn mistakes_around_a_script_are_refused_where_they_were_written() {
+    let parameters =
+        |names: &[&str]| Value::from_iter(names.iter().map(|name| (*name, json!({ "type": "string" }))));
+    let home =
+        json!({ "parameters": parameters(&["a"]), "directory": "~", "env": { "HOME": "{{parameters.a}}" } });
+    for (text, fields, pointer, detail) in [
+        (
+            "ls\necho {{parameters.a-b}}",
+            json!({}),
+            "/script",
+            "line 2 of the script has `{{parameters.a-b}}`",
+        ),
+        ("echo {{ run.date }}", json!({}), "/script", "$ESCAPEMENT_RUN_DATE"),
+        ("echo ${{ secrets.pw }}", json!({}), "/script", "add `env: {NAME:"),
+        ("ls", json!({ "parameters": parameters(&["a-b", "A_B"]) }), "/script", "both arrive in `PARAM_A_B`"),
+        (
+            "ls",
+            json!({ "parameters": parameters(&["a"]), "env": { "PARAM_A": "" } }),
+            "/env/PARAM_A",
+            "another name",
+        ),
+        ("ls", home, "/env/HOME", "chooses the working directory"),
+        ("ls", json!({ "env": { "A": "{{run.dat}}" } }), "/env/A", "did you mean `date`"),
+        ("ls", json!({ "env": { "A": "{{parameters.a}}" } }), "/env/A", "no parameter `a`"),
+        ("ls", json!({ "title": "{{run.date}}" }), "/title", "only actions"),
+        ("ls", json!({ "args": ["-l"] }), "/args", "`script` replaces"),
+        ("ls", json!({ "retry": 1 }), "/retry", "write 2"),
+    ] {
+        refused(&script(text, fields), pointer, detail);
+    }
+
+    let steps = json!({ "a": { "script": "ls" }, "b": { "script": "ls" } });
+    refused(&json!({ "name": "job", "env": { "A": "{{matrix.x}}" }, "steps": steps }), "/env/A", "`matrix`");
+    refused(&with("/env", json!({ "A": "b" })), "/env", "this task has none");
+}
+
+#[test]
+fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
+    let shell = |line: &str| with("/action", json!({ "type": "process", "shell": line }));
+    for (line, expected) in [
+        ("pg_dump | gzip > dump.gz", "pipe"),
+        ("#!/bin/bash\nls", "`#!`"),
+        ("test -e a\nls", "before the last line"),
+        ("login {{secrets.pw}}", "as code"),
+        ("echo {{secret.x}}", "`{{secrets.x}}`?"),
+        ("echo {{params.x}}", "`{{parameters.x}}`?"),
+        ("echo {{parameters.x}}", "stays text"),
+        ("echo {{run.date}}", "`env: {}`"),
+    ] {
+        let found = warned(&shell(line));
+        assert!(
+            found.len() == 1 && found[0].starts_with("/action/shell: ") && found[0].contains(expected),
+            "{found:?}"
+        );
+
+        let mut imported = shell(line);
+        imported["labels"] = json!({ "import-job": "crontab:" });
+        assert_eq!(warned(&imported), [""; 0]);
+    }
+
+    for line in [
+        "a || b 'c|d' \"e\\\"|\" # f | g",
+        "set -eu\na\nb",
+        "a &&\n b \\\n c\n",
+        "cat <<E\nx\nE",
+        "docker ps -f {{.Id}}",
+    ] {
+        assert_eq!(warned(&shell(line)), [""; 0], "{line}");
+    }
+    let dollar = warned(&script("ls", json!({ "env": { "A": "${{ secrets.x }}" } })));
+    assert!(dollar[0].starts_with("/action/env/A: the `$`"), "{dollar:?}");
+}

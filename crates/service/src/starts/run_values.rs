@@ -1,0 +1,33 @@
+//! Adds the [values of its run](RunValues) to an attempt.
+
+use std::sync::Arc;
+
+use escapement_actors::ports::AttemptOrder;
+use escapement_domain::replica::Replica;
+use escapement_domain::run_values::RunValues;
+
+use super::StartService;
+
+impl<'a> StartService<'a> {
+    /// Sets the URL with which `{{run.url}}` begins. Only the first call has an effect.
+    pub fn link_runs_to(self, site: &str) {
+        self.site.get_or_init(|| site.into());
+    }
+
+    pub(crate) fn site(self) -> &'a str {
+        self.0.site.get().map_or("", |site| site)
+    }
+
+    pub(crate) fn add_run_values(self, replica: &Replica, order: &mut AttemptOrder) {
+        let site = self.site();
+        let attempt = replica.attempt(order.execution);
+        let Some(run) = attempt.and_then(|attempt| RunValues::of(attempt.state, attempt.open, site)) else {
+            return;
+        };
+
+        run.add_variables(&mut order.action);
+        if let Some(values) = run.with_references(order.values.as_deref()) {
+            order.values = Some(Arc::new(values));
+        }
+    }
+}
