@@ -109,6 +109,7 @@ mod storage;
 mod stragglers;
 mod surface;
 mod targets;
+mod task_changes;
 mod task_commands;
 mod tasks;
 mod tasks_as_code;

@@ -182,23 +182,39 @@ impl fmt::Display for Table {
 
 /// A key-value list, one property per line.
 #[derive(Debug, Default)]
-pub struct Sheet(Vec<(String, String)>);
+pub struct Sheet(Vec<SheetLine>);
+
+#[derive(Debug)]
+struct SheetLine {
+    label: String,
+    value: String,
+    may_wrap: bool,
+}
 
 impl Sheet {
     /// Adds a property, unless its value is empty.
     pub fn line(&mut self, label: &str, value: impl Into<String>) {
         let value = value.into();
         if !value.is_empty() {
-            self.0.push((label.to_owned(), visible(&value)));
+            self.0.push(SheetLine { label: label.to_owned(), value: visible(&value), may_wrap: true });
+        }
+    }
+
+    /// Adds a text with its own line breaks and tabs. It is not wrapped, which would misrepresent code.
+    pub fn text(&mut self, mut label: &str, text: &str) {
+        for line in text.split_terminator('\n') {
+            let value = line.split('\t').map(visible).collect::<Vec<_>>().join("\t");
+            self.0.push(SheetLine { label: std::mem::take(&mut label).to_owned(), value, may_wrap: false });
         }
     }
 }
 
 impl fmt::Display for Sheet {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self.0.iter().map(|(label, _)| label.width()).max().unwrap_or(0);
+        let width = self.0.iter().map(|line| line.label.width()).max().unwrap_or(0);
         let max_chars = WIDTH.get().map_or(usize::MAX, |all| all.saturating_sub(width + GAP.len()));
-        for (label, value) in &self.0 {
+        for SheetLine { label, value, may_wrap } in &self.0 {
+            let max_chars = if *may_wrap { max_chars } else { usize::MAX };
             let labels = std::iter::once(label.as_str()).chain(std::iter::repeat(""));
             for (label, line) in labels.zip(wrapped(value, max_chars.max(CUT_CHARS_MIN))) {
                 writeln!(formatter, "{label}{}{GAP}{line}", padding(label, width))?;

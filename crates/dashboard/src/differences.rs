@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_audit::definition_json;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::task::definition::Definition;
+use escapement_formats::lines;
 use serde_json::Value;
 
 use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 39] = [
+const FIELD_LABELS: [(&str, &str); 40] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),
     ("/action/env/", "Variable "),
+    ("/env/", "Variable "),
     ("/action/headers/", "Header "),
     ("/action/args", "Arguments"),
     ("/calendars", "Calendars"),
@@ -69,6 +71,18 @@ pub(crate) struct Difference {
     pub(crate) what: String,
     pub(crate) before: Option<String>,
     pub(crate) after: Option<String>,
+    /// In place of the values of a text with several lines: its changed lines, each after its mark.
+    pub(crate) lines: Option<String>,
+}
+
+impl Difference {
+    pub(crate) fn new(what: String, before: Option<String>, after: Option<String>) -> Self {
+        if !before.iter().chain(&after).any(|text| text.contains('\n')) {
+            return Self { what, before, after, lines: None };
+        }
+        let lines = lines::difference(&before.unwrap_or_default(), &after.unwrap_or_default());
+        Self { what, before: None, after: None, lines: Some(lines.join("\n")) }
+    }
 }
 
 /// Compares two definitions. A schedule change is shown as a sentence if the sentences differ.
@@ -88,7 +102,7 @@ pub(crate) fn differences(visitor: &Visitor, before: &Definition, after: &Defini
         }
     }
     if is_described {
-        found.insert(0, Difference { what: "Schedule".into(), before: Some(old), after: Some(new) });
+        found.insert(0, Difference::new("Schedule".into(), Some(old), Some(new)));
     }
     found
 }
@@ -109,10 +123,8 @@ fn between(before: &Value, after: &Value, is_schedule_described: bool) -> Vec<Di
     };
     let changed = differs.filter(|pointer| !(is_schedule_described && of_schedule(pointer)));
     changed
-        .map(|pointer| Difference {
-            what: field_label(pointer),
-            before: before.get(pointer).cloned(),
-            after: after.get(pointer).cloned(),
+        .map(|pointer| {
+            Difference::new(field_label(pointer), before.get(pointer).cloned(), after.get(pointer).cloned())
         })
         .collect()
 }
@@ -211,6 +223,14 @@ mod tests {
             let [before, after]: [Value; 2] = serde_json::from_str(text).expect("JSON");
             assert_eq!(between(&before, &after, false).len(), 2_048);
         });
+    }
+
+    #[test]
+    fn a_script_is_compared_line_by_line() {
+        let task = |script: &str| json!({ "action": { "type": "process", "program": "", "args": [], "script": script } });
+        let found = between(&task("a\nb\n"), &task("a\nc\n"), false);
+        let lines = Some("  a\n- b\n+ c".into());
+        assert_eq!(found, [Difference { what: "Script".into(), before: None, after: None, lines }]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod catalog;
 mod control;
 pub(crate) mod layout;
 mod phrases;
+mod short_forms;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -69,6 +70,7 @@ impl Draft {
             set(&mut document, "action", Value::Null);
             set(&mut document, "steps", steps);
         }
+        short_forms::expand(&mut document);
         Self {
             context,
             base: document.clone(),
@@ -154,9 +156,10 @@ impl Draft {
         match yaml::read(&text) {
             Ok(document @ Value::Object(_)) => self.document = document,
             other => {
-                let (line, detail) = other
-                    .err()
-                    .unwrap_or((1, "a task is a mapping with `name`, `trigger` and `action`".into()));
+                let (line, detail) = other.err().unwrap_or((
+                    1,
+                    "a task is a mapping with `name`, and `script`, `action` or `steps`".into(),
+                ));
                 self.syntax_error_line = Some(line);
                 self.errors.push(ValidationError { pointer: String::new(), detail });
             }
@@ -198,7 +201,9 @@ impl Draft {
             Some(("add", _)) => next.add_step(),
             Some(("open", name)) => next.open_step(name),
             Some(("remove", _)) => next.move_step(&renamed, None),
-            Some(("view", "yaml")) => next.yaml = Some(yaml::write(&next.document)),
+            Some(("view", "yaml")) => {
+                next.yaml = Some(yaml::write(&short_forms::with_short_scripts(next.document.clone())));
+            }
             _ => {}
         }
         next.base = next.document.clone();
@@ -233,7 +238,10 @@ impl Scope<'_> {
             _ if field.applies_to(kind_of(self.base, section.selector)) => {
                 self.base.pointer(&field.pointer()).cloned().unwrap_or_default()
             }
-            "trigger.timezone" => self.context.zone.name().into(),
+            "trigger.timezone" => {
+                let mut schedules = self.base["trigger"]["schedules"].as_array().into_iter().flatten();
+                schedules.find_map(|it| it["timezone"].as_str()).unwrap_or(self.context.zone.name()).into()
+            }
             "action.method" => "GET".into(),
             "action.operation" => "noop".into(),
             _ => Value::Null,
@@ -293,7 +301,7 @@ impl Scope<'_> {
         match kind {
             "workflow" => set(target, "steps", json!({})),
             "approval" | "call" => set(target, kind, json!({})),
-            "shell" => set(target, "action", json!({ "type": "process", "shell": "" })),
+            "shell" | "script" => set(target, "action", json!({ "type": "process", kind: "" })),
             _ => set(target, section.selector, json!({ "type": kind })),
         }
         for field in section.fields().filter(|field| field.applies_to(kind)) {
@@ -310,7 +318,9 @@ fn kind_of<'a>(document: &'a Value, selector: &str) -> &'a str {
         ("action", _) if document["steps"].is_object() => "workflow",
         ("action", _) if document["approval"].is_object() => "approval",
         ("action", _) if document["call"].is_object() => "call",
+        ("action", "process") if !document["action"]["script"].is_null() => "script",
         ("action", "process") if document["action"]["program"].is_null() => "shell",
+        ("trigger", _) if document["trigger"].is_null() => "manual",
         (_, kind) => kind,
     }
 }

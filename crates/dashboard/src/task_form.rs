@@ -238,7 +238,7 @@ impl<'a> Editor<'a> {
         if checked.state.is_some() {
             let before = self.hidden.get("loaded_state").cloned();
             let after = draft.document["state"].as_str().map(str::to_owned);
-            changes.push(Difference { what: "State".into(), before, after });
+            changes.push(Difference::new("State".into(), before, after));
         }
         Some(changes)
     }

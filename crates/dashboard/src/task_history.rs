@@ -18,6 +18,7 @@ const LATEST: usize = 3;
 /// The HTML of a changed value in the list of versions. A comparison is never cut.
 const VALUE_BYTES_MAX: usize = 2_000;
 const CHANGE_MARKUP_BYTES: usize = 80;
+const LINE_MARKUP_BYTES: usize = 13;
 
 #[derive(Template)]
 #[template(path = "task_history.html")]
@@ -46,12 +47,17 @@ struct VersionRow {
 impl VersionRow {
     fn bounded(mut self) -> Self {
         let Some(changes) = &mut self.changes else { return self };
-        for value in changes.iter_mut().flat_map(|change| change.before.iter_mut().chain(&mut change.after)) {
-            self.is_cut |= cut_text(value, VALUE_BYTES_MAX);
+        for Difference { before, after, lines, .. } in changes.iter_mut() {
+            for value in [before, after, lines].into_iter().flatten() {
+                self.is_cut |= cut_text(value, VALUE_BYTES_MAX);
+            }
         }
         let sizes = changes.iter().map(|change| {
-            let texts = change.before.iter().chain(&change.after).chain([&change.what]);
-            CHANGE_MARKUP_BYTES + texts.map(|text| html_bytes(text)).sum::<usize>()
+            let texts = change.before.iter().chain(&change.after).chain(&change.lines).chain([&change.what]);
+            let lines = change.lines.as_ref().map_or(0, |text| text.lines().count());
+            CHANGE_MARKUP_BYTES
+                + lines * LINE_MARKUP_BYTES
+                + texts.map(|text| html_bytes(text)).sum::<usize>()
         });
         let count = count_within(sizes, LIST_BYTES_MAX / 4);
         self.is_cut |= count < changes.len();

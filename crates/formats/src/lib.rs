@@ -7,5 +7,6 @@
 pub mod csv;
 pub mod duration;
 pub mod json;
+pub mod lines;
 pub mod text;
 pub mod yaml;

@@ -5,6 +5,7 @@
 //! Invariant: once the task is created, every way out of this command tries to delete it.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -17,11 +18,13 @@ use escapement_domain::agent::HostSelector;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
+use rustix::fs::FileType;
 use serde_json::{Map, Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::exec_program::resolve;
-use crate::executions::logs::ExecutionOutput;
+use crate::arguments::script::{is_standard_input, read_script};
+use crate::executions::logs::{ExecutionOutput, lines_of};
 use crate::tasks::host_options::HostOptions;
 use crate::tasks::task::print_warnings;
 use crate::tasks::task_run::{
@@ -38,9 +41,10 @@ const INTERRUPTED: u8 = 130;
 const EXAMPLES: &str = "Examples:
   escapement exec --on-each role=web -- uptime
   escapement exec --on db-1 -- /usr/local/bin/backup --full
+  escapement exec --on-each role=web --script check.sh --user deploy
   escapement exec --on-each role=web --batch 1,25% --stop-after-failures 1 -- /usr/local/bin/patch
 
-Each host's allow list decides whether the program runs. A name without a path means the program of that name that the hosts allow, or else the one in /usr/bin. The command starts at most once on a host. Ctrl-C cancels it. The exit status is 0 only if it succeeded on every host.";
+Each host's allow list decides whether the program runs. A name without a path means the program of that name that the hosts allow, or else the one in /usr/bin. Standard input is not passed on. The command starts at most once on a host. Ctrl-C cancels it. The exit status is 0 only if it succeeded on every host.";
 
 /// Run a one-off command on hosts, and print its output by host
 #[derive(Debug, Args)]
@@ -64,17 +68,32 @@ pub(crate) struct ExecCommand {
     /// A label of the temporary task, for an API key that is limited to labels; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = crate::notifications::notification::parse_label)]
     label: Vec<(String, String)>,
+    /// Run as this user, if the host allows it
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
+    /// Run this script in place of a program, with bash unless it has a shebang; - for standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "program")]
+    script: Option<PathBuf>,
     /// The program to run, and its arguments
-    #[arg(last = true, required = true, value_name = "PROGRAM")]
+    #[arg(last = true, required_unless_present = "script", value_name = "PROGRAM")]
     program: Vec<String>,
 }
 
 impl ExecCommand {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let (Some(selector), Some(program)) = (self.hosts.selector()?, self.program.first()) else {
+        let Some(selector) = self.hosts.selector()? else {
             return Err(Failure::Usage("hosts are required: --on HOSTS or --on-each HOSTS".into()));
         };
-        let definition = self.definition(&selector, &resolve(program, &selector, client).await?);
+        let action = match &self.script {
+            Some(file) => json!({ "type": "process", "script": read_script(file)? }),
+            None => {
+                let program = self.program.first().map_or("", String::as_str);
+                self.program_action(&resolve(program, &selector, client).await?)
+            }
+        };
+        let definition = self.definition(&selector, action);
+        self.warn_of_input();
+
         // Signals are caught before the task exists, so that none can leave it behind.
         let mut interrupts = Interrupts::catch()?;
         let request = Request::post(["api", "scheduled-tasks", ""]).with_fresh_key()?.json(&definition)?;
@@ -93,12 +112,34 @@ impl ExecCommand {
         outcome.and(deleted)
     }
 
-    /// The name of the program, or of the first one that a shell runs.
+    /// Input is never read for this, because a pipe may stay open, or feed the loop that runs this command.
+    fn warn_of_input(&self) {
+        let kind = rustix::fs::fstat(std::io::stdin()).map(|status| FileType::from_raw_mode(status.st_mode));
+        // Terminals and /dev/null are character devices.
+        let is_redirected = matches!(kind, Ok(FileType::Fifo | FileType::RegularFile | FileType::Socket));
+        if is_redirected && !self.script.as_deref().is_some_and(is_standard_input) {
+            note(
+                "warning: standard input is not passed to the hosts; to run it as a script, use `--script -` \
+                 or `--script FILE`, and to silence this warning, add `< /dev/null`",
+            );
+        }
+    }
+
+    fn program_action(&self, program: &str) -> Value {
+        json!({ "type": "process", "program": program, "args": self.program.get(1..) })
+    }
+
+    /// The name of the script's file, of the program, or of the first one that a shell runs.
     fn command_name<'a>(&'a self, program: &'a str) -> &'a str {
         let name = |path: &'a str| path.rsplit('/').next().unwrap_or_default();
         let is_plain = |word: &&str| {
             word.len() <= 64 && word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it))
         };
+        if let Some(file) = &self.script {
+            // The shell passes `<(…)` as /dev/fd/63.
+            let stem = file.file_stem().filter(|_| !is_standard_input(file) && !file.starts_with("/dev/fd"));
+            return stem.and_then(|stem| stem.to_str()).filter(is_plain).unwrap_or("script");
+        }
         match self.program.as_slice() {
             [_, flag, script, ..] if flag == "-c" && matches!(name(program), "sh" | "bash") => name(
                 script
@@ -112,7 +153,8 @@ impl ExecCommand {
         }
     }
 
-    fn definition(&self, selector: &HostSelector, program: &str) -> Value {
+    fn definition(&self, selector: &HostSelector, mut action: Value) -> Value {
+        action["user"] = json!(self.user);
         let mut hosts = self.hosts.document(selector, Map::new());
         let size = |size: &String| size.parse::<u32>().map_or_else(|_| json!(size), Value::from);
         if !self.batch.is_empty() {
@@ -124,10 +166,10 @@ impl ExecCommand {
             self.label.iter().map(|(name, value)| (name.clone(), json!(value))).collect_tree();
         json!({
             // Arguments may hold credentials, and names appear in notifications.
-            "name": format!("exec-{}", self.command_name(program)),
+            "name": format!("exec-{}", self.command_name(action["program"].as_str().unwrap_or_default())),
             "description": "A one-off command of `escapement exec`, which deletes this task when it ends.",
             "trigger": { "type": "manual" },
-            "action": { "type": "process", "program": program, "args": self.program.get(1..) },
+            "action": action,
             "hosts": hosts,
             "delivery": "at_most_once",
             "timeout": self.timeout,
@@ -249,7 +291,7 @@ impl HostReport<'_> {
         if item.attempt > 0 {
             let output = ExecutionOutput { execution: &item.id, attempt: None };
             let read = output.read(client, |piece| {
-                lines.extend(piece.text.lines().map(|line| format!("  {line}\n")));
+                lines.extend(lines_of(&piece).map(|line| format!("  {line}\n")));
                 pieces.push(piece.json);
                 Ok(())
             });
@@ -304,7 +346,8 @@ mod tests {
         let command = ExecCommand::augment_args(Command::new("exec").no_binary_name(true));
         let command = ExecCommand::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)?;
         let selector = command.hosts.selector().expect("accepted").expect("hosts");
-        let task = command.definition(&selector, &format!("/usr/bin/{}", command.program[0]));
+        let action = command.program_action(&format!("/usr/bin/{}", command.program[0]));
+        let task = command.definition(&selector, action);
         assert_eq!(validate_task(&task, system::now()), Ok(()));
         Ok(task)
     }
@@ -333,5 +376,6 @@ mod tests {
     fn batches_need_each_host_and_a_command_needs_a_program() {
         assert!(definition("--on db --batch 1 -- uptime").is_err());
         assert!(definition("--on db").is_err());
+        assert!(definition("--on db --script a.sh -- uptime").is_err());
     }
 }

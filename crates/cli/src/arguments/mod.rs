@@ -3,4 +3,5 @@
 pub(crate) mod completion;
 pub(crate) mod document;
 pub(crate) mod listing;
+pub(crate) mod script;
 pub(crate) mod time_input;

@@ -19,12 +19,16 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::causes::causes_of;
+use super::changed_task::note_change;
 use super::execution_ref::ExecutionRef;
 use super::holds::warn_of_older;
 use super::logs::LogsOptions;
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
 use crate::tasks::task_ref::{TaskRef, find_any};
+
+/// The retries of `--all` that are checked for a changed task, with several requests each.
+const CHECKED_RETRIES_MAX: usize = 20;
 
 const LIST_EXAMPLES: &str = "\
 Examples:
@@ -305,8 +309,10 @@ impl DeadLettersOptions {
 impl RetryOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Some(id) = &self.id else { return self.retry_all(client, screen).await };
-        let request = Request::post(["api", "executions", &id.find(client).await?.to_string(), "retry"])
-            .with_fresh_key()?;
+        let found = id.find(client).await?.to_string();
+        note_change(&found, client).await;
+
+        let request = Request::post(["api", "executions", &found, "retry"]).with_fresh_key()?;
         let mut request = request.query("force", self.force.then_some(true));
         if let Some(reason) = &self.override_calendar {
             request = request.json(&json!({ "override_calendar": reason }))?;
@@ -330,6 +336,9 @@ impl RetryOptions {
             if cursor.is_none() {
                 break;
             }
+        }
+        for id in retried.iter().take(CHECKED_RETRIES_MAX) {
+            note_change(id, client).await;
         }
         match screen.output {
             Output::Json => screen.line(&json!({ "retried": retried, "refused": refused }).to_string()),

@@ -164,11 +164,9 @@ impl LogsOptions {
     }
 
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let is_rendered = screen.style.is_terminal && screen.output == Output::Table;
-        let renderer = is_rendered.then(|| LogRenderer::new(screen.style.has_colours));
-        let mut printer = Printer { screen, renderer };
+        let mut printer = Printer::new(screen);
         let outcome = self.print(client, &mut printer).await;
-        outcome.and(printer.finish())
+        outcome.and(printer.finish().map(drop))
     }
 
     async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
@@ -286,7 +284,13 @@ pub(crate) struct Printer<'a, 'out> {
     renderer: Option<LogRenderer>,
 }
 
-impl Printer<'_, '_> {
+impl<'a, 'out> Printer<'a, 'out> {
+    pub(crate) fn new(screen: &'a mut Screen<'out>) -> Self {
+        let is_rendered = screen.style.is_terminal && screen.output == Output::Table;
+        let renderer = is_rendered.then(|| LogRenderer::new(screen.style.has_colours));
+        Self { screen, renderer }
+    }
+
     /// Prints a piece. `step` is its execution, if the output of several steps is printed together.
     pub(crate) fn show(
         &mut self,
@@ -310,14 +314,16 @@ impl Printer<'_, '_> {
                     format!("{}{}", piece.stream, step.map_or("", |step| &step.id)),
                 );
                 let rendered: String =
-                    piece.text.lines().map(|line| renderer.push(&source, &prefix, line)).collect();
+                    lines_of(&piece).map(|line| renderer.push(&source, &prefix, line)).collect();
                 self.screen.styled(&rendered)
             }
         }
     }
 
-    fn finish(self) -> Result<(), Failure> {
-        self.renderer.map_or(Ok(()), |mut renderer| self.screen.styled(&renderer.finish()))
+    /// Prints what the renderer still holds, and returns the screen.
+    pub(crate) fn finish(self) -> Result<&'a mut Screen<'out>, Failure> {
+        self.renderer.map_or(Ok(()), |mut renderer| self.screen.styled(&renderer.finish()))?;
+        Ok(self.screen)
     }
 }
 
@@ -326,8 +332,13 @@ fn prefix(piece: &LogLine, zone: Zone) -> String {
     format!("{at} {:<6} ", piece.stream)
 }
 
+/// The lines of a piece. An empty line is stored as an empty text, in which `str::lines` finds none.
+pub(crate) fn lines_of(piece: &LogLine) -> impl Iterator<Item = &str> {
+    piece.text.lines().chain(piece.text.is_empty().then_some(""))
+}
+
 fn lines(piece: &LogLine, prefix: &str) -> String {
-    piece.text.lines().map(|line| format!("{prefix}{line}\n")).collect()
+    lines_of(piece).map(|line| format!("{prefix}{line}\n")).collect()
 }
 
 #[cfg(test)]

@@ -3,12 +3,14 @@
 //! Does not contain: validation, which the node does. Options are only mapped to API fields.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::zone::Zone;
+use escapement_documents::tasks::SCRIPT_FIELDS;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use serde::de::DeserializeOwned;
@@ -17,8 +19,10 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::host_options::HostOptions;
+use super::several_schedules::SeveralSchedules;
 use super::task_ref::TaskRef;
 use crate::arguments::completion::task_names;
+use crate::arguments::script::{is_standard_input, read_script};
 use crate::arguments::time_input::parse_upcoming_in;
 
 /// The queue for monitored jobs, which no worker serves.
@@ -26,7 +30,7 @@ const PINGS: &str = escapement_domain::monitor::QUEUE;
 /// Default time within which a monitored job must report its start.
 const GRACE: &str = "10m";
 /// The triggers that have a time zone.
-const ZONED: [&str; 2] = ["cron", "rrule"];
+pub(super) const ZONED: [&str; 2] = ["cron", "rrule"];
 
 /// The trigger, the action and the most common other settings.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
@@ -82,10 +86,16 @@ pub(crate) struct DefinitionOptions {
     /// Run this command line with /bin/sh
     #[arg(long, value_name = "COMMAND", group = "action", help_heading = "What it does")]
     shell: Option<String>,
+    /// Run this script, with bash unless it has a shebang. The task stores its text; - for standard input
+    #[arg(long, value_name = "FILE", group = "action", help_heading = "What it does")]
+    script: Option<PathBuf>,
+    /// The user that runs the program; `none` restores the default
+    #[arg(long, value_name = "USER", help_heading = "What it does")]
+    user: Option<String>,
     /// Working directory of the program: an absolute path, or ~ for its home; `none` restores the temporary one
     #[arg(long, value_name = "PATH", help_heading = "What it does")]
     directory: Option<String>,
-    /// An environment variable of the program; can be repeated
+    /// An environment variable of the program, or of all steps; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "What it does")]
     env: Vec<(String, String)>,
     /// Remove an environment variable of the program; can be repeated
@@ -195,6 +205,21 @@ impl Fields {
     fn kind(&self, name: &str) -> Option<String> {
         self.read::<Self>(name)?.read("type")
     }
+
+    fn has_variable(&self, name: &str) -> bool {
+        self.read::<Self>("env").is_some_and(|env| env.0.contains_key(name))
+    }
+
+    /// Moves a file's `script` and the fields beside it into `action`, where the options expect them.
+    fn expand_script(&mut self) {
+        if !self.0.contains_key("script") || self.0.contains_key("action") {
+            return;
+        }
+        let mut action = Self::default();
+        action.set("type", &if self.0.contains_key("image") { "container" } else { "process" });
+        action.0.extend(SCRIPT_FIELDS.iter().filter_map(|name| self.0.remove_entry(*name)));
+        self.set("action", &action);
+    }
 }
 
 impl DefinitionOptions {
@@ -292,9 +317,20 @@ impl DefinitionOptions {
             .or_else(|| of(&self.on_event, "event", "name"))
             .or_else(|| self.timer.then(|| json!({ "type": "timer" })))
             .or_else(|| (!after.is_empty()).then(|| json!({ "type": "after", "tasks": after })));
+
+        let mut zone = self.timezone.as_ref().filter(|_| at.is_none());
+        if let Some(several) = task.read("trigger").and_then(SeveralSchedules::of) {
+            if let Some(kind) = given.as_ref().and_then(|trigger| trigger["type"].as_str()) {
+                let has_zone = zone.is_some() || self.rule_start().is_some_and(|start| names_zone(&start));
+                task.set("trigger", &several.replace_by(kind, has_zone)?);
+            } else if let Some(moved) = zone.and_then(|zone| several.in_zone(zone)) {
+                task.set("trigger", &moved);
+                zone = None;
+            }
+        }
+
         self.prepare_zoned_trigger(task);
         given.iter().for_each(|trigger| task.merge("trigger", trigger));
-        let zone = self.timezone.as_ref().filter(|_| at.is_none());
         for (value, kinds, field, misplaced) in [
             (zone, &ZONED[..], "timezone", "--timezone requires --cron, --rrule or --at"),
             (self.start.as_ref(), &["rrule"][..], "start", "--start requires --rrule"),
@@ -312,21 +348,27 @@ impl DefinitionOptions {
     /// Keeps the zone and the `dst` policy when a cron expression and a rule replace each other, and removes
     /// the fields that a new rule's `DTSTART` supersedes.
     fn prepare_zoned_trigger(&self, task: &mut Fields) {
-        let (kind, rule) = match (&self.cron, &self.rrule) {
-            (Some(_), _) => ("cron", String::new()),
-            (None, Some(rule)) => ("rrule", rule.to_ascii_uppercase()),
+        let kind = match (&self.cron, &self.rrule) {
+            (Some(_), _) => "cron",
+            (None, Some(_)) => "rrule",
             (None, None) => return,
         };
         let Some(before) = task.kind("trigger").filter(|kind| ZONED.contains(&kind.as_str())) else { return };
-        let start = rule.split_whitespace().find(|word| word.starts_with("DTSTART"));
+        let start = self.rule_start();
         task.within("trigger", |trigger| {
             trigger.0.retain(|name, _| match name.as_str() {
-                "timezone" => !start.is_some_and(|start| start.contains("TZID=") || start.ends_with('Z')),
+                "timezone" => !start.as_deref().is_some_and(names_zone),
                 "start" if start.is_some() => false,
                 other => other == "dst" || before == kind,
             });
             trigger.set("type", &kind);
         });
+    }
+
+    /// The `DTSTART` of `--rrule`, in upper case.
+    fn rule_start(&self) -> Option<String> {
+        let rule = self.rrule.as_ref()?.to_ascii_uppercase();
+        rule.split_whitespace().find(|word| word.starts_with("DTSTART")).map(str::to_owned)
     }
 
     /// Converts `--at` to the API's format.
@@ -347,10 +389,18 @@ impl DefinitionOptions {
 
     fn put_action(&self, task: &mut Fields) -> Result<(), Failure> {
         let was_call = task.kind("action").as_deref() == Some("http");
-        if let Some(action) = self.action() {
-            // A process action has either `shell`, or `program` and `args`.
+        let action = self.action(task)?;
+        if action.is_some() || self.has_program_settings() {
+            task.expand_script();
+        }
+        if let Some(action) = action {
+            // These say what runs, and exclude each other.
             task.within("action", |present| {
-                present.0.retain(|name, _| !matches!(name.as_str(), "shell" | "program" | "args"));
+                present.0.retain(|name, _| match name.as_str() {
+                    "shell" | "program" | "args" | "script" | "command" | "entrypoint" => false,
+                    "interpreter" => self.script.is_some(),
+                    _ => true,
+                });
             });
             task.merge("action", &action);
         }
@@ -363,14 +413,8 @@ impl DefinitionOptions {
             }
             task.within("action", |call| self.put_into_call(call));
         }
-        if self.directory.is_some() || !self.env.is_empty() || !self.unset_env.is_empty() {
-            if task.kind("action").as_deref() != Some("process") {
-                return Err(Failure::Usage(
-                    "--directory, --env and --unset-env require --shell or a program".into(),
-                ));
-            }
-            task.within("action", |process| self.put_into_process(process));
-        }
+        self.put_into_process(task)?;
+        self.put_environment(task)?;
         let queue = task.read::<Fields>("action").and_then(|action| action.read::<String>("queue"));
         match &self.grace {
             Some(grace) if queue.as_deref() == Some(PINGS) => task.set("queue_timeout", grace),
@@ -383,7 +427,18 @@ impl DefinitionOptions {
         Ok(())
     }
 
-    fn action(&self) -> Option<Value> {
+    fn has_program_settings(&self) -> bool {
+        self.directory.is_some() || self.user.is_some() || !self.env.is_empty() || !self.unset_env.is_empty()
+    }
+
+    fn action(&self, task: &Fields) -> Result<Option<Value>, Failure> {
+        let Some(file) = &self.script else { return Ok(self.other_action()) };
+        let has_image = task.kind("action").as_deref() == Some("container") || task.0.contains_key("image");
+        let kind = if has_image { "container" } else { "process" };
+        Ok(Some(json!({ "type": kind, "script": read_script(file)? })))
+    }
+
+    fn other_action(&self) -> Option<Value> {
         if let Some(url) = &self.url {
             return Some(json!({ "type": "http", "url": url }));
         }
@@ -400,18 +455,66 @@ impl DefinitionOptions {
         Some(json!({ "type": "process", "program": program, "args": arguments }))
     }
 
-    fn put_into_process(&self, process: &mut Fields) {
-        match self.directory.as_deref() {
-            Some("none") => drop(process.0.remove("directory")),
-            Some(directory) => process.set("directory", &directory),
-            None => {}
-        }
-        if !self.env.is_empty() || !self.unset_env.is_empty() {
-            process.within("env", |env| {
-                env.0.retain(|name, _| !self.unset_env.contains(name));
-                self.env.iter().for_each(|(name, value)| env.set(name, value));
+    fn put_into_process(&self, task: &mut Fields) -> Result<(), Failure> {
+        for (name, value) in [("directory", &self.directory), ("user", &self.user)] {
+            let Some(value) = value else { continue };
+            if task.kind("action").as_deref() != Some("process") {
+                return Err(Failure::Usage(format!(
+                    "--{name} requires --script, --shell or a program, and applies neither to steps nor to containers"
+                )));
+            }
+            task.within("action", |process| match value.as_str() {
+                "none" => drop(process.0.remove(name)),
+                _ => process.set(name, value),
             });
         }
+        Ok(())
+    }
+
+    /// A variable is changed where it is defined. A new one belongs to the program, or to a task with steps.
+    fn put_environment(&self, task: &mut Fields) -> Result<(), Failure> {
+        let kind = task.kind("action");
+        let has_steps = task.0.contains_key("steps") || kind.as_deref() == Some("workflow");
+        let has_program = matches!(kind.as_deref(), Some("process" | "container"));
+        // A task's own variables can always be removed, as they must be when its last program is replaced.
+        let needs_program =
+            !self.env.is_empty() || self.unset_env.iter().any(|name| !task.has_variable(name));
+        if needs_program && !has_steps && !has_program {
+            return Err(Failure::Usage(
+                "--env and --unset-env require --script, --shell, a program or steps".into(),
+            ));
+        }
+
+        for name in &self.unset_env {
+            if task.has_variable(name) {
+                task.within("env", |env| drop(env.0.remove(name)));
+            } else if has_steps {
+                return Err(Failure::stopped(format!("--unset-env: the task's `env` has no `{name}`"))
+                    .advise("`escapement task edit` changes the variables of a step"));
+            }
+            if has_program {
+                task.within("action", |action| action.within("env", |env| drop(env.0.remove(name))));
+            }
+        }
+        for (name, value) in &self.env {
+            let set = |owner: &mut Fields| owner.within("env", |env| env.set(name, value));
+            let is_overridden = task.read::<Fields>("action").is_some_and(|action| action.has_variable(name));
+            if has_steps || task.has_variable(name) && !is_overridden {
+                set(task);
+            } else {
+                task.within("action", set);
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses to read both the script and the definition from standard input.
+    pub(crate) fn check_input(&self, definition: Option<&Path>) -> Result<(), Failure> {
+        if definition.is_some_and(is_standard_input) && self.script.as_deref().is_some_and(is_standard_input)
+        {
+            return Err(Failure::Usage("--script and --file cannot both read standard input".into()));
+        }
+        Ok(())
     }
 
     fn put_into_call(&self, call: &mut Fields) {
@@ -445,7 +548,7 @@ impl DefinitionOptions {
         task.set("trigger", &json!({ "type": "manual" }));
         self.put_into(&mut task, client).await?;
         if task.kind("action").is_none() {
-            let missing = "an action is required: --url URL, --shell LINE, --queue NAME, --monitor, or -- PROGRAM ARGUMENTS";
+            let missing = "an action is required: --url URL, --script FILE, --shell LINE, --queue NAME, --monitor, or -- PROGRAM ARGUMENTS";
             return Err(Failure::Usage(missing.into()));
         }
         text_of(&task)
@@ -471,124 +574,14 @@ impl DefinitionOptions {
     }
 }
 
+fn names_zone(rule_start: &str) -> bool {
+    rule_start.contains("TZID=") || rule_start.ends_with('Z')
+}
+
 fn text_of(task: &Fields) -> Result<String, Failure> {
     serde_json::to_string(task).map_err(Failure::stopped)
 }
 
 #[cfg(test)]
-mod tests {
-    use clap::{Command, FromArgMatches as _};
-
-    use super::*;
-
-    /// A trigger or an action after some options.
-    fn changed(part: &str, present: &Value, options: &[&str]) -> Result<Value, Failure> {
-        let command = DefinitionOptions::augment_args(Command::new("update").no_binary_name(true));
-        let matches = command.try_get_matches_from(options).expect("understood");
-        let options = DefinitionOptions::from_arg_matches(&matches).expect("understood");
-        let mut task = Fields::default();
-        task.set(part, present);
-        options.put_trigger(&mut task, &options.after.iter().map(ToString::to_string).collect::<Vec<_>>())?;
-        options.put_action(&mut task)?;
-        options.put_hosts(&mut task)?;
-        options.put_durations(&mut task);
-        Ok(task.read(part).unwrap_or_default())
-    }
-
-    #[track_caller]
-    fn check(part: &str, present: &Value, options: &[&str], field: &str, value: Value) {
-        let mut expected = present.clone();
-        expected[field] = value;
-        assert_eq!(changed(part, present, options).expect("accepted"), expected, "{options:?}");
-    }
-
-    #[test]
-    fn an_option_changes_its_own_field_and_no_other() {
-        let call =
-            json!({ "type": "http", "method": "PUT", "url": "a", "headers": { "A": "1" }, "body": [1] });
-        check("action", &call, &["--url", "b"], "url", json!("b"));
-        check("action", &call, &["--data", "{}"], "body", json!({}));
-        check("action", &call, &["--header", "B: 2"], "headers", json!({ "A": "1", "B": "2" }));
-        let program =
-            json!({ "type": "process", "program": "/a", "args": [], "env": { "A": "1" }, "user": "u" });
-        check("action", &program, &["--", "/b"], "program", json!("/b"));
-        check("action", &program, &["--unset-env", "A"], "env", json!({}));
-        check("action", &program, &["--directory", "/srv"], "directory", json!("/srv"));
-        check("action", &program, &["--env", "B=x=2"], "env", json!({ "A": "1", "B": "x=2" }));
-        let shell = json!({ "type": "process", "shell": "b", "env": { "A": "1" }, "user": "u" });
-        assert_eq!(changed("action", &program, &["--shell", "b"]).expect("accepted"), shell);
-        let queue = json!({ "type": "queue", "queue": "a", "payload": 7 });
-        check("action", &queue, &["--queue", "b"], "queue", json!("b"));
-        let cron =
-            json!({ "type": "cron", "expression": "a", "timezone": "Asia/Tokyo", "dst": { "gap": "skip" } });
-        check("trigger", &cron, &["--cron", "b"], "expression", json!("b"));
-        check("trigger", &cron, &["--timezone", "UTC"], "timezone", json!("UTC"));
-        let event = json!({ "type": "event", "name": "a", "filter": { "/branch": "main" } });
-        check("trigger", &event, &["--on-event", "b"], "name", json!("b"));
-        let after = json!({ "type": "after", "tasks": ["a"], "condition": "any_failed" });
-        check("trigger", &after, &["--after", "b"], "tasks", json!(["b"]));
-        check("trigger", &after, &["--condition", "all_done"], "condition", json!("all_done"));
-    }
-
-    #[test]
-    fn a_rule_keeps_the_zone_and_the_start_unless_it_has_its_own() {
-        let rule = json!({ "type": "rrule", "rule": "a", "start": "s", "timezone": "Asia/Tokyo" });
-        check("trigger", &rule, &["--rrule", "b"], "rule", json!("b"));
-        check("trigger", &rule, &["--start", "t"], "start", json!("t"));
-        check("trigger", &rule, &["--timezone", "UTC"], "timezone", json!("UTC"));
-        let pasted = "DTSTART;TZID=Europe/Paris:20270101T090000\nRRULE:FREQ=DAILY";
-        let found = changed("trigger", &rule, &["--rrule", pasted]).expect("accepted");
-        assert_eq!(found, json!({ "type": "rrule", "rule": pasted }));
-        let cron = changed("trigger", &rule, &["--cron", "c"]).expect("accepted");
-        assert_eq!(cron, json!({ "type": "cron", "expression": "c", "timezone": "Asia/Tokyo" }));
-        assert_eq!(changed("trigger", &cron, &["--rrule", "a", "--start", "s"]).expect("accepted"), rule);
-        assert!(matches!(changed("trigger", &cron, &["--start", "s"]), Err(Failure::Usage(_))));
-    }
-
-    #[test]
-    fn hosts_and_lost_after_are_changed_kept_and_removed() {
-        let hosts = json!({ "match": {}, "names": ["a"], "run": "one", "if_offline": "skip" });
-        check("hosts", &hosts, &["--on", "b"], "names", json!(["b"]));
-        check("hosts", &hosts, &["--on-each", "a"], "run", json!("each"));
-        assert_eq!(changed("hosts", &hosts, &["--lost-after", "1m"]).expect("accepted"), hosts);
-        assert_eq!(changed("hosts", &hosts, &["--on", "none"]).expect("accepted"), Value::Null);
-        for (typed, expected) in [("1m", json!("1m")), ("none", Value::Null)] {
-            assert_eq!(
-                changed("lost_after", &json!("5s"), &["--lost-after", typed]).expect("accepted"),
-                expected
-            );
-        }
-    }
-
-    #[test]
-    fn offline_is_changed_and_removed() {
-        for (typed, expected) in [("2h", json!("2h")), ("none", Value::Null)] {
-            assert_eq!(changed("offline", &json!("1h"), &["--offline", typed]).expect("accepted"), expected);
-        }
-    }
-
-    #[test]
-    fn an_action_of_another_type_keeps_nothing() {
-        let program = json!({ "type": "process", "program": "/a", "env": {} });
-        let call = changed("action", &program, &["--url", "b"]).expect("accepted");
-        assert_eq!(call, json!({ "type": "http", "method": "GET", "url": "b" }));
-        assert_eq!(changed("action", &call, &["--data", "1"]).expect("accepted")["method"], "POST");
-    }
-
-    #[test]
-    fn a_typed_date_is_read_in_the_zone_that_is_named() {
-        let manual = json!({ "type": "manual" });
-        let once = changed("trigger", &manual, &["--at", "2099-01-01", "--timezone", "Asia/Tokyo"]);
-        assert_eq!(once.expect("accepted"), json!({ "type": "once", "at": "2098-12-31T15:00:00.000Z" }));
-        let wrong: [&[&str]; 5] = [
-            &["--directory", "/"],
-            &["--at", "soon"],
-            &["--at", "8:00", "--timezone", "Mars"],
-            &["--condition", "x"],
-            &["--grace", "1m"],
-        ];
-        for options in wrong {
-            assert!(matches!(changed("trigger", &manual, options), Err(Failure::Usage(_))), "{options:?}");
-        }
-    }
-}
+#[path = "definition_tests.rs"]
+mod tests;

@@ -7,6 +7,7 @@ pub(crate) mod files;
 pub(crate) mod host_options;
 pub mod import;
 pub(crate) mod pause;
+mod several_schedules;
 pub(crate) mod task;
 pub(crate) mod task_creation;
 pub(crate) mod task_ref;

@@ -18,7 +18,9 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::received::Task;
+use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::definition::DefinitionOptions;
 use super::editing::edit;
@@ -32,12 +34,13 @@ use super::task_view::{
 };
 use super::versions::VersionCommand;
 use crate::arguments::completion::task_names;
-use crate::arguments::document::read_task;
+use crate::arguments::document::TaskFile;
 use crate::arguments::time_input::parse_instant;
 use crate::monitors::ping;
 use crate::schedules::backfill::BackfillCommand;
 use crate::schedules::explanation;
 use crate::schedules::occurrence::OccurrenceCommand;
+use crate::tasks::files::VariableOptions;
 
 /// Advice for a file with several tasks.
 pub(crate) const LIST_ADVICE: &str =
@@ -48,9 +51,10 @@ Examples:
   escapement task create nightly --cron '0 2 * * *' --timezone Europe/Berlin -- /usr/local/bin/backup --all
   escapement task create ping --every 30s --url https://shop.example/health --retry 3
   escapement task create report --after nightly --shell 'report | mail -s nightly ops@example.com'
+  escapement task create dump --cron '0 2 * * *' --script dump.sh --env PGDATABASE=shop
   escapement task create -f task.json
 
-In JSON a task needs a name, a trigger and an action:
+In JSON a task has a name, a trigger and an action:
   { \"name\": \"nightly-regression\", \"kind\": \"test_execution\",
     \"trigger\": {\"type\": \"cron\", \"expression\": \"0 2 * * 1-5\", \"timezone\": \"Europe/Berlin\"},
     \"action\": {\"type\": \"http\", \"method\": \"POST\", \"url\": \"https://runner.example/suites/7\"},
@@ -121,6 +125,8 @@ pub(crate) enum TaskCommand {
         /// The definition in JSON, which other options override; - for standard input
         #[arg(short, long, value_name = "FILE")]
         file: Option<PathBuf>,
+        #[command(flatten)]
+        variables: VariableOptions,
         /// Update only if the task still has this version
         #[arg(long, value_name = "VERSION")]
         if_version: Option<NonZeroU64>,
@@ -249,10 +255,12 @@ impl TaskCommand {
             Self::Create(options) => options.run(client, screen).await,
             Self::List(options) => options.run(client, screen).await,
             Self::Show(task) => show(client, screen, task.find(client).await?).await,
-            Self::Update { task, definition, file, if_version } => {
+            Self::Update { task, definition, file, variables, if_version } => {
+                definition.check_input(file.as_deref())?;
+                let mut file = TaskFile::read_any(file.as_deref(), &variables)?;
                 let response =
-                    update(client, task.find(client).await?, &definition, file, if_version).await?;
-                print_warnings(&response, screen.output)?;
+                    update(client, task.find(client).await?, &definition, file.as_mut(), if_version).await?;
+                TaskFile::print_warnings(file.as_ref(), &response, screen.output)?;
                 screen.response(&response, |task, zone| changed("updated", task, zone))
             }
             Self::Edit(task) => match edit(client, task.find(client).await?).await? {
@@ -291,6 +299,13 @@ impl TaskCommand {
     }
 }
 
+/// The variables of a task for all of its programs.
+#[derive(Deserialize)]
+struct Environment {
+    #[serde(default)]
+    env: Value,
+}
+
 async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> Result<(), Failure> {
     let response = client.execute(&Request::get(task.path(&[]))).await?;
     let (mut names, mut monitor) = (Names::default(), None);
@@ -302,8 +317,9 @@ async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> R
         names = Names::look_up(&[task], client).await?;
     }
     let task = response.parse()?;
+    let Environment { env } = response.parse()?;
     screen.response(&response, |_: &IgnoredAny, zone| {
-        sheet(&with_hold_in_state(task, Some(zone)), &names, monitor.as_ref(), zone)
+        sheet(&with_hold_in_state(task, Some(zone)), &env, &names, monitor.as_ref(), zone)
     })
 }
 
@@ -312,11 +328,11 @@ async fn update(
     client: &Client,
     task: ResolvedTask,
     definition: &DefinitionOptions,
-    file: Option<PathBuf>,
+    mut file: Option<&mut TaskFile>,
     if_version: Option<NonZeroU64>,
 ) -> Result<ApiResponse, Failure> {
-    let (text, read_version) = match file {
-        Some(file) => (read_task(&file, LIST_ADVICE)?, None),
+    let (text, read_version) = match &file {
+        Some(file) => (file.text.clone(), None),
         None => {
             let read = client.execute(&Request::get(task.path(&[]))).await?;
             let version = NonZeroU64::new(read.parse::<Task>()?.version.into());
@@ -324,11 +340,12 @@ async fn update(
         }
     };
     let changed = definition.changed_task(&text, None, client).await?;
+    file.iter_mut().for_each(|file| file.set_sent(&changed));
     let mut request = Request::put(task.path(&[])).with_fresh_key()?.body(changed);
     if let Some(version) = if_version.or(read_version) {
         request = request.header("if-match", &format!("\"{version}\""))?;
     }
-    client.execute(&request).await
+    client.execute(&request).await.map_err(|failure| TaskFile::locate(file.as_deref(), failure))
 }
 
 /// Prints the node's warnings. JSON output already contains them.

@@ -29,7 +29,7 @@ ID                                    NAME     STATE   TRIGGER                  
 
 #[test]
 fn a_sheet_leaves_out_what_is_not_set() {
-    let sheet = sheet(&task(), &Names::default(), None, UTC);
+    let sheet = sheet(&task(), &Value::Null, &Names::default(), None, UTC);
     assert!(sheet.contains("labels     team=qa,tier=1\n"), "{sheet}");
     assert!(sheet.contains("next fire  2026-03-02 01:00:00.000 +00:00\n"), "{sheet}");
     for absent in ["description", "calendars", "runs at most", "last execution"] {
@@ -49,7 +49,7 @@ fn a_recalled_loan_is_shown_and_follows_the_confirmation_of_a_change() {
     let loan =
         json!({ "host": "db-1", "until": "2026-03-02T01:00:00.000Z", "unreported": 2, "recalled": true });
     let task: Task = fixtures::task(json!({ "offline": "1d", "loan": loan }));
-    let sheet = sheet(&task, &Names::default(), None, UTC);
+    let sheet = sheet(&task, &Value::Null, &Names::default(), None, UTC);
     assert!(
         sheet.contains("held by db-1 until 2026-03-02 01:00:00, 2 due and not reported, recalled\n"),
         "{sheet}"

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{exact_time, json_text, or_dash, or_empty, pairs, short_time};
-use escapement_client::table::{Narrow, Sheet, Table, shortened};
+use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
@@ -13,7 +13,7 @@ use escapement_responses::holds::TaskWithHold;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
 use escapement_responses::tasks::task::TaskLoan;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::files::export_portability::steps_of;
 
@@ -167,8 +167,53 @@ pub(crate) fn recall_notice(task: &Task, zone: Zone) -> String {
     )
 }
 
-/// One task, a line for each field that is set.
-pub(crate) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone: Zone) -> String {
+/// Adds an action or its steps. Scripts and descriptions are shown as text, and the other fields as JSON.
+fn add_action(sheet: &mut Sheet, action: &Value, names: &Names) {
+    let steps = escapement_documents::tasks::minimal_steps(action);
+    if action["script"].is_string() {
+        let mut rest = action.clone();
+        let script = take_text(&mut rest, "script");
+        let is_set = |value: &Value| !json_text(value).is_empty();
+        rest["limits"].as_object_mut().into_iter().for_each(|limits| limits.retain(|_, it| is_set(it)));
+        rest.as_object_mut().into_iter().for_each(|rest| rest.retain(|name, it| name != "env" && is_set(it)));
+        sheet.line("action", json_text(&rest));
+        add_environment(sheet, &action["env"]);
+        sheet.text("script", &script);
+    } else if steps.is_empty() {
+        sheet.line("action", json_text(action));
+    }
+
+    for (name, mut step) in steps {
+        if let Some(called) = step["call"]["task"].as_str().and_then(|id| names.0.get(id)) {
+            step["call"]["task"] = called.as_str().into();
+        }
+        let description = take_text(&mut step, "description");
+        let script = take_text(&mut step, "script");
+        sheet.line("step", format!("{name} {}", json_text(&step)).trim_end());
+        sheet.text("  description", &description);
+        sheet.text("  script", &script);
+    }
+}
+
+/// Removes a field, and returns its text.
+fn take_text(object: &mut Value, name: &str) -> String {
+    json_text(&object.as_object_mut().and_then(|fields| fields.remove(name)).unwrap_or_default())
+}
+
+fn add_environment(sheet: &mut Sheet, env: &Value) {
+    let variables = env.as_object().into_iter().flatten();
+    let lines = variables.map(|(name, value)| visible(&format!("{name}={}", json_text(value))) + "\n");
+    sheet.text("env", &lines.collect::<String>());
+}
+
+/// One task, a line for each field that is set. `env` is that of the task, which [`Task`] does not have.
+pub(crate) fn sheet(
+    task: &Task,
+    env: &Value,
+    names: &Names,
+    monitor: Option<&Monitor>,
+    zone: Zone,
+) -> String {
     let definition = &task.definition;
     let mut sheet = Sheet::default();
     sheet.line("id", &task.id);
@@ -192,16 +237,8 @@ pub(crate) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     if let Some(last) = &task.last_execution {
         sheet.line("last execution", format!("{} {}", last.id, last.status));
     }
-    let steps = escapement_documents::tasks::minimal_steps(&definition.action);
-    if steps.is_empty() {
-        sheet.line("action", json_text(&definition.action));
-    }
-    for (name, mut step) in steps {
-        if let Some(called) = step["call"]["task"].as_str().and_then(|id| names.0.get(id)) {
-            step["call"]["task"] = called.as_str().into();
-        }
-        sheet.line("step", format!("{name} {}", json_text(&step)));
-    }
+    add_environment(&mut sheet, env);
+    add_action(&mut sheet, &definition.action, names);
     let minimal = minimal_fields(&json!({ "hosts": definition.hosts }), &json!({ "hosts": null }));
     sheet.line("hosts", or_empty(&minimal.get("hosts")));
     sheet.line("lost after", or_empty(&definition.lost_after));

@@ -100,7 +100,11 @@ impl VersionCommand {
 }
 
 /// The version with this number, or the current one.
-async fn version(client: &Client, task: ResolvedTask, number: Option<u32>) -> Result<TaskVersion, Failure> {
+pub(crate) async fn version(
+    client: &Client,
+    task: ResolvedTask,
+    number: Option<u32>,
+) -> Result<TaskVersion, Failure> {
     let request = Request::get(task.path(&["versions"])).query("newest", number).query("limit", Some(1));
     let found: List<TaskVersion> = client.fetch(&request).await?;
     found.items.into_iter().find(|found| number.is_none_or(|number| number == found.version)).ok_or_else(

@@ -18,10 +18,13 @@ use serde_json::{Value, json};
 
 use crate::arguments::completion::task_names;
 use crate::executions::causes::causes_of;
+use crate::executions::changed_task::note_changes_of_run;
 use crate::executions::execution::Status;
 use crate::executions::execution_ref::ExecutionRef;
 use crate::executions::logs::LogsOptions;
+use crate::tasks::task::ResolvedTask;
 use crate::tasks::task_run::{POLL_INTERVAL_MAX, wait_for};
+use crate::tasks::versions::version;
 
 const EXAMPLES: &str = "Examples:
   escapement run show release#412        a run by its number; `release` alone is the latest
@@ -183,7 +186,16 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
             causes += &format!("  {}\n{}", visible(&heading), causes_of(execution, 10, 8, client).await);
         }
     }
-    screen.formatted(&sheet(&run, first.as_ref(), &causes, screen.zone))
+    let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
+    screen.formatted(&sheet(&run, first.as_ref(), &defined, &causes, screen.zone))
+}
+
+/// The steps of the definition that a workflow's run started with, unless that version was pruned.
+async fn defined_steps(run: Option<&Execution>, client: &Client) -> Option<Value> {
+    let run = run.filter(|run| run.is_workflow)?;
+    let found =
+        version(client, ResolvedTask(run.task_id.parse().ok()?), Some(run.task_version)).await.ok()?;
+    found.definition.pointer("/action/steps").cloned()
 }
 
 impl RunCommand {
@@ -199,6 +211,8 @@ impl RunCommand {
                 if let Some(reason) = override_calendar {
                     body.get_or_insert_default()["override_calendar"] = reason.into();
                 }
+                // The note comes first, because it also helps if the retry is refused.
+                note_changes_of_run(&run.id.find(client).await?.to_string(), client).await;
                 if wait || follow {
                     return run.retry_and_wait(body, follow, client, screen).await;
                 }
@@ -208,7 +222,7 @@ impl RunCommand {
     }
 }
 
-fn sheet(run: &Run, first: Option<&Execution>, causes: &str, zone: Zone) -> String {
+fn sheet(run: &Run, first: Option<&Execution>, defined: &Value, causes: &str, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     if let Some(first) = first {
         sheet.line("run", first.run_label());
@@ -225,7 +239,7 @@ fn sheet(run: &Run, first: Option<&Execution>, causes: &str, zone: Zone) -> Stri
         text = format!("{text}\nwhy it failed:\n{causes}");
     }
     if !of_workflow.is_empty() {
-        text = format!("{text}\n{}", workflow_steps(of_workflow, zone));
+        text = format!("{text}\n{}", workflow_steps(of_workflow, defined, zone));
     }
     for step in of_workflow {
         let Some(matrix) = step.matrix.as_ref().filter(|matrix| are_hosts(&matrix.items)) else { continue };
@@ -241,14 +255,21 @@ fn sheet(run: &Run, first: Option<&Execution>, causes: &str, zone: Zone) -> Stri
     text
 }
 
-fn workflow_steps(steps: &[Step], zone: Zone) -> String {
-    let finished = format!("FINISHED ({})", zone.name());
-    let mut table = Table::new(["STEP", "NEEDS", "STATUS", &finished, "EXECUTION", "DETAIL"]).narrowing(&[
+fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
+    const NARROWING: &[Narrow] = &[
+        Narrow::Below("DESCRIPTION"),
         Narrow::Below("DETAIL"),
         Narrow::Below("EXECUTION"),
         Narrow::NoYear("FINISHED"),
         Narrow::Cut("NEEDS"),
-    ]);
+    ];
+    let description = |step: &Step| defined[or_empty(&step.name)]["description"].as_str()?.lines().next();
+    let finished = format!("FINISHED ({})", zone.name());
+    let headers = ["STEP", "NEEDS", "STATUS", &finished, "EXECUTION", "DETAIL", "DESCRIPTION"];
+    let omitted = usize::from(steps.iter().all(|step| description(step).is_none()));
+    let mut table =
+        Table::new(headers[..headers.len() - omitted].iter().copied()).narrowing(&NARROWING[omitted..]);
+
     for step in steps {
         let called = || step.called_execution_id.as_ref().map(|id| format!("calls {id}"));
         let detail = step.error.clone().or_else(|| step.reason.clone()).or_else(called);
@@ -259,12 +280,13 @@ fn workflow_steps(steps: &[Step], zone: Zone) -> String {
             short_time(&step.finished_at, zone),
             or_dash(&step.execution_id),
             shortened(&detail.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default()),
+            shortened(description(step).unwrap_or_default()),
         ]);
     }
     table.to_string()
 }
 
-fn item_counts(matrix: &MatrixProgress) -> String {
+pub(crate) fn item_counts(matrix: &MatrixProgress) -> String {
     let mut counts: Vec<String> =
         matrix.counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
     if matrix.not_started > 0 {

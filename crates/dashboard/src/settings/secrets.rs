@@ -26,7 +26,8 @@ impl Setting for Secrets {
         is_credential: false,
     };
     const IS_USED_BY: Option<fn(&Definition, &str) -> bool> = Some(|task, name| {
-        escapement_security::secrets_named(&definition_json(task)["action"].to_string()).contains(&name)
+        let task = definition_json(task);
+        escapement_security::secrets_named(&format!("{}{}", task["action"], task["env"])).contains(&name)
     });
 
     fn sections(_visitor: &Visitor) -> Vec<Section> {

@@ -74,6 +74,7 @@ const fn folded(folded_title: &'static str, folded: &'static [&'static [Field]])
 /// The kinds of actions: those of a task end before the last two, and those of a step begin after the first.
 const ACTIONS: &[(&str, &str)] = &[
     ("workflow", "runs a workflow"),
+    ("script", "runs a script"),
     ("shell", "runs a command"),
     ("process", "runs a program"),
     ("container", "runs a container"),
@@ -119,12 +120,18 @@ pub(super) const TASK: &[Section] = &[
         ..folded("Retries, timeouts and circuit breaker", &[RETRY, FAILURE_OPTIONS])
     },
     folded("Parameters and inputs", &[PARAMETERS]),
+    folded("Environment of all steps", &[ENVIRONMENT]),
     folded("Hosts", &[HOSTS, OFFLINE]),
     folded("Priority, pools and limits", &[LIMITS]),
     folded("Labels, state and retention", &[ORGANIZATION]),
 ];
 
 pub(super) const STEP: &[Section] = &[
+    Section {
+        title: "Step",
+        main: &[field("description", Script, "Step description", "")],
+        ..folded("", &[])
+    },
     Section { title: "Step action", kinds: ACTIONS.split_at(1).1, ..ACTION_SECTION },
     Section {
         title: "Step order",
@@ -134,8 +141,8 @@ pub(super) const STEP: &[Section] = &[
     folded("Hosts of the step", &[HOSTS]),
 ];
 
-const PROCESSES: &str = "shell process";
-const PROGRAMS: &str = "shell process container";
+const PROCESSES: &str = "script shell process";
+const PROGRAMS: &str = "script shell process container";
 
 const GENERAL: &[Field] = &[
     field("name", Text, "Name", ""),
@@ -152,7 +159,15 @@ const ACTION: &[Field] = &[
     field("action.queue", Text, "Queue", "`pings` with a queue timeout makes a monitor").of("queue"),
     field("action.payload", Yaml, "Payload", "JSON or YAML").of("queue"),
     field("action.image", Text, "Image", "As in the host's allow list").of("container"),
-    field("action.command", Lines, "Container command", "One argument per line").of("container"),
+    field("action.command", Lines, "Container command", "One argument per line; or write a script")
+        .of("container"),
+    field(
+        "action.script",
+        Script,
+        "Script",
+        "Runs in `bash -eo pipefail`, unless it has a shebang or an interpreter",
+    )
+    .of("script container"),
     field("action.operation", Choice("noop housekeeping backup report"), "Operation", "").of("builtin"),
     field("action.parameters", Yaml, "Operation settings", "YAML, such as `directory: /backups`")
         .of("builtin"),
@@ -171,6 +186,13 @@ const ACTION_OPTIONS: &[Field] = &[
     field("action.completion", Choice("response callback"), "An attempt ends with the", "").of("http"),
     field("action.heartbeat_timeout", Text, "Heartbeat timeout", "Only with a callback").of("http"),
     field("action.env", Pairs, "Environment variables", "One `NAME=value` per line").of(PROGRAMS),
+    field(
+        "action.interpreter",
+        Lines,
+        "Interpreter of the script",
+        "Such as `python3`; one argument per line",
+    )
+    .of("script container"),
     field("action.directory", Text, "Working directory", "Default: a temporary one").of(PROCESSES),
     field("action.user", Text, "Run as user", "").of(PROCESSES),
     field("action.stdin", Script, "Standard input", "").of(PROCESSES),
@@ -285,6 +307,13 @@ const PARAMETERS: &[Field] = &[
     field("parameters", Yaml, "Parameters", "One schema each, such as `days: {type: integer, default: 7}`"),
     field("inputs", Pairs, "Inputs from the cause", "One `/target=/source` pair of JSON Pointers per line"),
 ];
+
+const ENVIRONMENT: &[Field] = &[field(
+    "env",
+    Pairs,
+    "Shared environment variables",
+    "One `NAME=value` per line. Those of an action take precedence",
+)];
 
 const HOSTS: &[Field] = &[
     field("hosts", Presence, "Run on agents or labelled nodes", "Implied by the fields below"),

@@ -13,6 +13,8 @@ use super::{Draft, Scope, yaml};
 
 /// The most visible lines of a control.
 const ROWS_MAX: usize = 14;
+const SCRIPT_ROWS_MIN: usize = 6;
+const SCRIPT_ROWS_MAX: usize = 40;
 
 #[derive(Default)]
 pub(crate) struct Layout {
@@ -85,7 +87,11 @@ impl ControlView {
     }
 
     fn rows(&self) -> usize {
-        self.text.lines().count().clamp(2, ROWS_MAX)
+        let lines = self.text.lines().count();
+        match self.field.path {
+            "action.script" => (lines + 1).clamp(SCRIPT_ROWS_MIN, SCRIPT_ROWS_MAX),
+            _ => lines.clamp(2, ROWS_MAX),
+        }
     }
 
     /// The text of a `textarea`, whose first line break browsers drop.
@@ -162,6 +168,9 @@ impl Layout {
             } else if let Some(control) = layout.control_at(&pointer) {
                 if control.field.path == "action.shell" && control.text.is_empty() {
                     placed.detail = "a command is required".into();
+                }
+                if control.field.path == "action.script" && control.text.is_empty() {
+                    placed.detail = "a script is required".into();
                 }
                 control.is_invalid = true;
                 control.note.clone_from(&placed.detail);

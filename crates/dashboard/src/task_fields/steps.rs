@@ -17,7 +17,9 @@ impl Draft {
             let needs: Vec<_> =
                 step["needs"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
             let after = if needs.is_empty() { "" } else { ", after " };
-            (name, format!("{}{after}{}", kind_of(&step, "action"), needs.join(", ")))
+            let summary =
+                format!("{}{after}{}", kind_of(&self.base["steps"][&name], "action"), needs.join(", "));
+            (name, summary)
         };
         minimal_steps(&self.base).into_iter().map(summarize).collect()
     }

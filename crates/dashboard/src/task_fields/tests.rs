@@ -41,10 +41,18 @@ fn every_documented_field_and_choice_has_a_control() {
                 assert!(kinds.any(|(known, _)| Some(known) == kind), "{kind:?}");
                 continue;
             }
+            // The form edits a script and the fields beside it as an action.
+            let is_short = object.is_empty()
+                && name != "env"
+                && escapement_documents::tasks::SCRIPT_FIELDS.contains(&name);
+            let path = if is_short { &format!("action.{name}") } else { path };
+            let applies = |field: &&Field, kind| {
+                field.applies_to(kind) || kind == "process" && field.applies_to("script")
+            };
             let field = sections
                 .iter()
                 .flat_map(Section::fields)
-                .filter(|field| kind.is_none_or(|kind| field.applies_to(kind)))
+                .filter(|field| kind.is_none_or(|kind| applies(field, *kind)))
                 .find(|field| {
                     field.path == path || (shape == "object" && field.path.starts_with(&format!("{path}.")))
                 })
@@ -107,4 +115,39 @@ fn steps_are_added_renamed_and_removed() {
 fn removing_a_step_keeps_the_order_of_the_others() {
     let task = draft(json!({ "steps": { "a": {}, "b": { "needs": ["a"] }, "c": { "needs": ["b"] } } }));
     assert_eq!(task.navigate("open:b").navigate("remove:").document["steps"]["c"]["needs"], json!(["a"]));
+}
+
+#[test]
+fn every_kind_shows_its_controls() {
+    let styles = include_str!("../../styles/editing.css");
+    let fields = TASK.iter().chain(catalog::STEP).flat_map(Section::fields);
+    for kind in fields.flat_map(|field| field.kinds.split_whitespace()) {
+        assert!(styles.contains(&format!("[value={kind}]:checked) .for-{kind}")), "{kind}");
+    }
+}
+
+#[test]
+fn a_script_is_edited_in_its_long_form_and_shown_as_yaml_in_its_short_one() {
+    let step = json!({ "script": "\na \n\n\tb\n", "image": "i", "env": { "A": "1" }, "description": "x\ny" });
+    let task = json!({ "env": { "B": "2" }, "steps": { "a": step } });
+    let page = || draft(task.clone()).navigate("open:a");
+    let as_yaml = |draft: Draft| yaml::read(&draft.navigate("view:yaml").yaml.expect("YAML")).expect("valid");
+    assert_eq!(as_yaml(edit(page(), &[])), task);
+    assert_eq!(page().steps(), [("a".into(), "container".into())]);
+
+    let edits =
+        [("step.action.script", "c\r\n\r\n  d\r\n"), ("step.description", "z"), ("env", "B=007\r\nC=")];
+    let step = json!({ "script": "c\n\n  d\n", "image": "i", "env": { "A": "1" }, "description": "z" });
+    assert_eq!(
+        as_yaml(edit(page(), &edits)),
+        json!({ "env": { "B": "007", "C": "" }, "steps": { "a": step } })
+    );
+}
+
+#[test]
+fn short_forms_from_the_yaml_view_reach_their_controls() {
+    let task = draft(json!({ "retry": 3, "steps": { "a": {}, "b": { "needs": "a" } } })).navigate("open:a");
+    let edited = edit(task, &[("step.name", "c"), ("retry.max_delay", "1m")]).document;
+    assert_eq!(edited["retry"], json!({ "max_attempts": 3, "max_delay": "1m" }));
+    assert_eq!(edited["steps"]["b"]["needs"], json!(["c"]));
 }

@@ -1,8 +1,10 @@
 //! Reads the YAML of the task form, and finds the line of a field.
 
+use std::collections::HashSet;
+
 pub(super) use escapement_formats::yaml::write;
 use escapement_formats::{json, yaml};
-use serde_json::Value;
+use serde_json::{Map, Number, Value};
 
 /// Reads one document. An error has its line, from 1.
 pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
@@ -21,7 +23,27 @@ pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
         let separator = text.lines().skip(1).position(|line| line.starts_with("---"));
         return Err((separator.map_or(1, |index| index + 2), "only one document is allowed".into()));
     }
-    Ok(parsed.documents.pop().unwrap_or_default())
+
+    // A variable is text, so `1.10` must not become `1.1`.
+    let document = parsed.documents.pop().unwrap_or_default();
+    let mut variables = HashSet::new();
+    numeric_variables(&document, &mut variables);
+    if let Some(number) = parsed.respelled.iter().find(|number| variables.contains(&number.read)) {
+        return Err((
+            number.line,
+            format!("`{}` would become `{}`; write that, or use quotes", number.written, number.read),
+        ));
+    }
+    Ok(document)
+}
+
+fn numeric_variables<'a>(value: &'a Value, found: &mut HashSet<&'a Number>) {
+    found.extend(value["env"].as_object().into_iter().flat_map(Map::values).filter_map(Value::as_number));
+
+    let steps = ["steps", "finally"].into_iter().filter_map(|list| value[list].as_object());
+    for part in steps.flat_map(Map::values).chain(value.get("action")) {
+        numeric_variables(part, found);
+    }
 }
 
 /// The line, from 1, of the value at a JSON Pointer, or of its closest ancestor that begins a line.
@@ -86,6 +108,12 @@ mod tests {
             let value = json!({ text: [text, { "a": text, "b": [[text], {}, [], null, 1.5] }] });
             assert_eq!(read(&write(&value)), Ok(value));
         }
+    }
+
+    #[test]
+    fn a_variable_does_not_lose_its_spelling() {
+        assert_eq!(read("steps:\n  a:\n    env: {V: 1.10}").map_err(|(line, _)| line), Err(3));
+        assert!(read("env: {PORT: 5432}\nretry: {jitter: .5}").is_ok());
     }
 
     #[test]

@@ -62,6 +62,7 @@ pub(super) struct StepLine {
     /// The page on which it is selected, or its items are listed. A step that was not reached has none.
     pub(super) page: Option<String>,
     pub(super) name: String,
+    pub(super) description: String,
     pub(super) tag: String,
     pub(super) icon: StatusIcon,
     pub(super) bars: Vec<Bar>,
@@ -182,6 +183,7 @@ fn execution_line(run: &Run<'_>, axis: &TimeAxis, row: &ExecutionRow, query: &st
     StepLine {
         page: Some(run.selecting(query, row)),
         name: excerpt(item_name(row).unwrap_or_default()),
+        description: String::new(),
         tag: if row.callee().is_some() { "call".into() } else { String::new() },
         icon: icon_of(run, row),
         bars: axis.bars(row),
@@ -206,7 +208,9 @@ fn step_line(run: &Run<'_>, axis: &TimeAxis, step: &WorkflowStep) -> StepLine {
     if is_finally {
         line.tag = "finally".into();
     }
-    StepLine { name: step.name.to_string(), is_finally, ..line }
+    let description =
+        planned.map(|planned| excerpt(planned.step.extension.description.clone())).unwrap_or_default();
+    StepLine { name: step.name.to_string(), description, is_finally, ..line }
 }
 
 /// The line of a step that has no execution of its own: a matrix, or one that was not reached.
@@ -228,6 +232,7 @@ fn matrix_line(run: &Run<'_>, axis: &TimeAxis, step: &WorkflowStep) -> StepLine 
     StepLine {
         page: step.status.map(|_| items_address(run, step, None, 0)),
         name: String::new(),
+        description: String::new(),
         tag: step.total.map(|total| counted(total as usize, one, many)).unwrap_or_default(),
         icon: step.status.map_or(unreached, StatusIcon::of),
         bars: bars.into_iter().collect(),

@@ -4,6 +4,24 @@ use escapement_formats::json::{Node, Shape};
 
 use super::steps::{step_pointer, steps_pointer};
 
+/// The fields of an action that a task or a step with `script` has in place of `action`.
+pub const SCRIPT_FIELDS: &[&str] = &[
+    "script",
+    "interpreter",
+    "image",
+    "env",
+    "stdin",
+    "limits",
+    "user",
+    "directory",
+    "artifacts",
+    "junit",
+    "kill_grace",
+    "mounts",
+    "pull",
+    "kubernetes",
+];
+
 fn field<'a>(owner: Node<'a>, name: &str) -> Option<Node<'a>> {
     owner.field(name).filter(|node| node.shape() != Shape::Null)
 }

@@ -4,9 +4,22 @@
 
 use serde_json::{Map, Value};
 
+use crate::lines;
+
 /// The keys that come first in a mapping. The others follow in alphabetical order.
-const LEADING_KEYS: [&str; 10] =
-    ["type", "name", "description", "title", "trigger", "parameters", "needs", "action", "steps", "finally"];
+const LEADING_KEYS: [&str; 11] = [
+    "type",
+    "name",
+    "description",
+    "title",
+    "trigger",
+    "parameters",
+    "needs",
+    "script",
+    "action",
+    "steps",
+    "finally",
+];
 const RESERVED_WORDS: [&str; 10] =
     ["true", "false", "null", "yes", "no", "on", "off", "nan", "inf", "infinity"];
 
@@ -22,15 +35,15 @@ pub fn write(value: &Value) -> String {
         Value::Array(items) if !items.is_empty() => {
             items.iter().map(|item| format!("- {}", indented(&write(item)).trim_start())).collect()
         }
-        Value::String(text) if fits_literal(text) => {
-            format!("|{}\n{}", if text.ends_with('\n') { "" } else { "-" }, indented(text))
-        }
+        // The indentation indicator of a literal counts from a key, which this value does not have.
+        Value::String(text) if fits_literal(text) && !text.starts_with(char::is_whitespace) => literal(text),
         Value::String(text) => scalar(text) + "\n",
         other => format!("{other}\n"),
     }
 }
 
 /// The lines in which two mappings differ, marked with `-` and `+`, below the keys that lead to them.
+/// Texts of several lines are compared line by line.
 #[must_use]
 pub fn difference(before: &Value, after: &Value) -> Vec<String> {
     let mut names: Vec<&String> = after.as_object().into_iter().flat_map(Map::keys).collect();
@@ -42,9 +55,13 @@ pub fn difference(before: &Value, after: &Value) -> Vec<String> {
             (old, new) if old == new => {}
             (Some(old @ Value::Object(_)), Some(new @ Value::Object(_))) => {
                 lines.push(format!("  {}:", scalar(name)));
-                lines.extend(
-                    difference(old, new).iter().map(|line| format!("{}  {}", &line[..2], &line[2..])),
-                );
+                lines.extend(difference(old, new).iter().map(|line| nested(line)));
+            }
+            (Some(Value::String(old)), Some(Value::String(new)))
+                if old.contains('\n') || new.contains('\n') =>
+            {
+                lines.push(format!("  {}: |", scalar(name)));
+                lines.extend(lines::difference(old, new).iter().map(|line| nested(line)));
             }
             (old, new) => {
                 for (sign, value) in [('-', old), ('+', new)] {
@@ -57,14 +74,20 @@ pub fn difference(before: &Value, after: &Value) -> Vec<String> {
     lines
 }
 
+/// Indents a line of a difference after its mark.
+fn nested(line: &str) -> String {
+    format!("{}  {}", &line[..2], &line[2..])
+}
+
 fn rank(name: &str) -> usize {
     LEADING_KEYS.iter().position(|key| *key == name).unwrap_or(usize::MAX)
 }
 
 fn entry(name: &str, value: &Value) -> String {
-    match is_block(value) {
-        true => format!("{}:\n{}", scalar(name), indented(&write(value))),
-        false => format!("{}: {}", scalar(name), write(value)),
+    match value {
+        Value::String(text) if fits_literal(text) => format!("{}: {}", scalar(name), literal(text)),
+        _ if is_block(value) => format!("{}:\n{}", scalar(name), indented(&write(value))),
+        _ => format!("{}: {}", scalar(name), write(value)),
     }
 }
 
@@ -73,7 +96,7 @@ fn is_block(value: &Value) -> bool {
 }
 
 fn indented(text: &str) -> String {
-    text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
+    text.lines().flat_map(|line| [if line.is_empty() { "" } else { "  " }, line, "\n"]).collect()
 }
 
 fn needs_escape(letter: char) -> bool {
@@ -81,10 +104,20 @@ fn needs_escape(letter: char) -> bool {
 }
 
 fn fits_literal(text: &str) -> bool {
-    let body = text.strip_suffix('\n').unwrap_or(text);
-    body.contains('\n')
-        && body.trim() == body
-        && !body.contains(|letter| letter != '\n' && needs_escape(letter))
+    text.contains('\n')
+        && !text.trim().is_empty()
+        && !text.contains(|letter| !matches!(letter, '\n' | '\t') && needs_escape(letter))
+}
+
+/// A literal block scalar, whose header keeps the white space at both ends of the text.
+fn literal(text: &str) -> String {
+    let indentation = if text.starts_with(char::is_whitespace) { "2" } else { "" };
+    let chomping = match text.len() - text.trim_end_matches('\n').len() {
+        0 => "-",
+        1 => "",
+        _ => "+",
+    };
+    format!("|{indentation}{chomping}\n{}", indented(text))
 }
 
 fn scalar(text: &str) -> String {
@@ -114,6 +147,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn every_arrangement_of_white_space_is_read_back() {
+        let letters = ["", "a", " ", "\t", "\n", "#"];
+        for number in 0..letters.len().pow(4) {
+            let text: String =
+                (0..4).map(|place| letters[number / letters.len().pow(place) % letters.len()]).collect();
+            let value = json!({ "script": text, "steps": [{ "a": text }, text], "z": text });
+            let written = write(&value);
+            assert_eq!(crate::yaml::read(&written).expect(&written), [value], "{written}");
+        }
+        assert_eq!(write(&json!({ "script": "if a\n\tb\n\nfi\n" })), "script: |\n  if a\n  \tb\n\n  fi\n");
+    }
 
     #[test]
     fn a_difference_has_only_the_changed_fields_and_their_keys() {

@@ -1,5 +1,7 @@
 //! The difference between two actions as YAML, without credentials: the output of `apply` often ends up in a CI log.
 
+use std::collections::BTreeSet;
+
 use escapement_documents::tasks::{lift_finally, minimal_fields};
 use escapement_formats::yaml;
 use escapement_service::tasks::redaction::conceal_value;
@@ -9,12 +11,19 @@ use serde_json::{Value, json};
 pub(crate) fn definition_difference(before: &Value, after: &Value) -> Vec<String> {
     let without_action = |definition: &Value| {
         let mut fields = definition.as_object().cloned().unwrap_or_default();
-        fields.retain(|name, value| name != "action" && !value.is_null());
+        fields.retain(|name, value| name != "action" && name != "env" && !value.is_null());
         fields.into()
     };
     let mut lines = yaml::difference(&without_action(before), &without_action(after));
+    lines.extend(env_difference(&before["env"], &after["env"]));
     lines.extend(action_difference(&before["action"], &after["action"]));
     lines
+}
+
+/// The changed lines of a task's `env`.
+pub(crate) fn env_difference(before: &Value, after: &Value) -> Vec<String> {
+    let document = |env: &Value| if env.is_null() { json!({}) } else { json!({ "env": env }) };
+    concealed_difference(&document(before), &document(after))
 }
 
 /// The changed lines.
@@ -24,13 +33,15 @@ pub(crate) fn action_difference(before: &Value, after: &Value) -> Vec<String> {
         lift_finally(&mut fields);
         Value::from(fields)
     };
-    let shown = |action: &Value| {
-        let mut document = minimal(action.clone());
-        conceal_value(&mut document);
-        document
-    };
-    let (old, mut new) = (shown(before), shown(after));
-    mark_hidden_changes([&minimal(before.clone()), &minimal(after.clone()), &old], &mut new);
+    concealed_difference(&minimal(before.clone()), &minimal(after.clone()))
+}
+
+fn concealed_difference(before: &Value, after: &Value) -> Vec<String> {
+    let mut old = before.clone();
+    let mut new = after.clone();
+    conceal_value(&mut old);
+    conceal_value(&mut new);
+    mark_hidden_changes([before, after, &old], &mut new);
     yaml::difference(&old, &new)
 }
 
@@ -48,9 +59,23 @@ fn mark_hidden_changes([before, after, old]: [&Value; 3], new: &mut Value) {
                 mark_hidden_changes([&before[index], &after[index], &old[index]], new);
             }
         }
+        Value::String(text) if text.contains('\n') => {
+            mark_hidden_lines([before, after, old].map(|it| it.as_str().unwrap_or_default()), text);
+        }
         Value::String(text) if is_hidden_change => text.push_str(" (changed)"),
         _ => {}
     }
+}
+
+/// The same for each line of a text. Concealing a text keeps its line breaks.
+fn mark_hidden_lines([before, after, old]: [&str; 3], new: &mut String) {
+    let written: BTreeSet<&str> = before.split('\n').collect();
+    let shown: BTreeSet<&str> = old.split('\n').collect();
+    let lines = new.split('\n').zip(after.split('\n')).map(|(line, original)| {
+        let is_hidden_change = shown.contains(line) && !written.contains(original);
+        if is_hidden_change { format!("{line} (changed)") } else { line.to_owned() }
+    });
+    *new = lines.collect::<Vec<_>>().join("\n");
 }
 
 #[cfg(test)]

@@ -142,7 +142,7 @@ pub(crate) fn fit_to_cluster(definition: &mut Value, stored: Option<&Value>) -> 
                 .map(|fields| fields.remove("anchor"));
         }
     }
-    let is_manual = |task: &Value| task["trigger"]["type"] == "manual";
+    let is_manual = |task: &Value| task["trigger"].is_null() || task["trigger"]["type"] == "manual";
     let loses_trigger = !is_manual(definition) && stored.is_none_or(is_manual);
     let is_finished = definition["state"] == "finished";
     let Some(fields) = definition.as_object_mut().filter(|_| is_finished) else { return false };

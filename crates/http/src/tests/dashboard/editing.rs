@@ -141,3 +141,26 @@ async fn a_breaking_change_in_the_form_is_saved_only_as_reviewed() {
     assert!(review.contains(&text(&job, "id")), "{review}");
     assert_eq!(send(&hidden(&review, "reviewed")).await.status, 303);
 }
+
+#[actix_web::test]
+async fn a_script_is_saved_from_the_form_and_its_history_shows_the_changed_lines() {
+    let api = Api::start();
+    let step = json!({ "script": "a\nb\n", "description": "Loads" });
+    let task =
+        json!({ "name": "a", "hosts": {}, "env": { "DB_PASSWORD": "hunter2" }, "steps": { "load": step } });
+    let id = text(&api.create(task).await, "id");
+    let fields = [("step", "load"), ("step.action.script", "a\r\nc <d\r\n")];
+    assert_eq!(submit(&api, &format!("/tasks/{id}/edit"), Role::Admin, &fields).await.status, 303);
+
+    let saved = api.get(&format!("/api/scheduled-tasks/{id}")).await.expect(200);
+    let step = &saved["action"]["steps"]["load"];
+    assert_eq!((&step["action"]["script"], &step["description"]), (&json!("a\nc <d\n"), &json!("Loads")));
+    assert_eq!(saved["env"]["DB_PASSWORD"], "hunter2");
+    let history = get_page(&api, &format!("/tasks/{id}/history"), Role::Admin).await.text;
+    assert!(history.contains("<span>  a</span><del>- b</del><ins>+ c &#60;d</ins>"), "{history}");
+
+    for path in [format!("/tasks/{id}"), format!("/tasks/{id}?yaml"), format!("/tasks/{id}?definition")] {
+        let page = get_page(&api, &path, Role::Viewer).await.text;
+        assert!(page.contains("DB_PASSWORD") && !page.contains("hunter2"), "{page}");
+    }
+}
