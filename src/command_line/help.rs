@@ -73,8 +73,8 @@ escapement import dkron jobs.json --apply";
 
 /// The top-level commands by purpose, everyday ones first.
 const GROUPS: [(&str, &str); 7] = [
-    ("everyday", "dev status task apply logs why run execution approve reject exec"),
-    ("definitions", "import export changes undo schedule calendar secret pool limit"),
+    ("everyday", "dev status task try apply logs why run execution approve reject exec"),
+    ("definitions", "check import export changes undo schedule calendar secret pool limit"),
     ("starting work", "timer event hook agent queue"),
     ("results", "tests artifact approval statistics report notification alert monitor breaker"),
     ("access and audit", "token access user tenant quota audit legal-hold"),

@@ -33,6 +33,7 @@ use escapement_cli::monitors::monitor;
 use escapement_cli::node_command::NodeCommand;
 use escapement_cli::schedules::schedule;
 use escapement_cli::tasks::import;
+use escapement_cli::tasks::trial::TryCommand;
 use escapement_cli::{audit, cluster};
 use escapement_client::connection::{ConnectionOptions, Format, Output};
 use escapement_client::failure::Failure;
@@ -42,6 +43,7 @@ use escapement_client::zone::Zone;
 use escapement_client::{colour, table, terminal, with_node};
 
 pub use self::serve::{DevCommand, ServerCommand};
+use crate::runtime::start_temporary;
 use crate::zone_data::ZoneSources;
 
 const GETTING_STARTED: &str = "Escapement fires every task exactly once, on a Raft-replicated event log.
@@ -82,6 +84,7 @@ pub struct CommandLine {
 enum Command {
     Dev(serve::DevArguments),
     Server(ServerCommand),
+    Try(Box<TryCommand>),
     /// Check or reload a node's configuration
     #[command(subcommand)]
     Config(configuration::ConfigCommand),
@@ -116,6 +119,7 @@ enum Command {
     #[command(subcommand)]
     Storage(storage::StorageCommand),
     Bench(BenchCommand),
+    Check(escapement_cli::tasks::files::CheckCommand),
     Schema(schema::SchemaCommand),
     Completion(completion::CompletionCommand),
     #[command(hide = true)]
@@ -241,6 +245,7 @@ impl Command {
         match self {
             Self::Dev(command) => command.run(),
             Self::Server(command) => command.run(),
+            Self::Try(command) => command.run(start_temporary, connection, screen),
             Self::Config(command) => command.run(connection, screen),
             Self::Token(command) => command.run(connection, screen),
             Self::OfNode(command) => with_node(connection, async |client| command.run(&client, screen).await),
@@ -260,6 +265,7 @@ impl Command {
             Self::Recover(command) => command.run(screen),
             Self::Storage(command) => command.run(screen),
             Self::Bench(command) => command.run(connection, screen),
+            Self::Check(command) => command.run(screen),
             Self::Schema(command) => command.run(screen),
             Self::Completion(command) => command.run(screen),
             Self::Man(command) => command.run(),

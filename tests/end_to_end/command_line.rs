@@ -109,7 +109,7 @@ fn tasks_are_managed_from_the_command_line() {
     let gone = run_cli(&api, &["task", "show", &id], None).expect(1);
     assert!(gone.out.is_empty() && !gone.err.is_empty(), "{gone:?}");
     let refused = run_cli(&api, &["task", "create", "-f", "-"], Some("{\"name\":\"x\"}")).expect(1);
-    assert!(refused.err.contains("/trigger"), "{}", refused.err);
+    assert!(refused.err.contains("/action"), "{}", refused.err);
 }
 
 #[test]

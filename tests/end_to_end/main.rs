@@ -111,6 +111,7 @@ mod surface;
 mod targets;
 mod task_changes;
 mod task_commands;
+mod task_files;
 mod tasks;
 mod tasks_as_code;
 mod tenant_files;
@@ -121,6 +122,7 @@ mod tls;
 #[cfg(feature = "otlp")]
 mod traces;
 mod triggers;
+mod trying;
 mod upgrades;
 mod user_text;
 mod using_the_log;

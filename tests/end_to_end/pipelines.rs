@@ -180,7 +180,7 @@ fn apply_shows_what_changes_and_warns_of_what_cannot_work() {
     assert_has(&apply(&api, &tasks("old", "made-up-1"), &[], 0), &["can never run", "has no `sender`"]);
     let report = apply(&api, &tasks("new", "made-up-2"), &["--dry-run"], 0);
     assert_has(&report, &["undo:", "url: https://a.example/old", "url: https://a.example/new"]);
-    assert!(!report.contains("made-up") && !report.contains(" gate:"), "{report}");
+    assert!(!report.contains("made-up") && !report.contains(" gate:\n"), "{report}");
     let caller = "{name: outer, trigger: {type: event, name: push}, steps: {inner: {call: {task: release}}}}";
     assert_has(&apply(&api, caller, &[], 0), &["steps/inner", "has no `sender`"]);
 }

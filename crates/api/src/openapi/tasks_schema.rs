@@ -21,6 +21,7 @@ const SETTINGS: [(&str, &str); 7] = [
 ];
 
 /// The schema: a file holds one task, a list of tasks, or lists under `tasks` and the keys of the settings.
+/// `escapement schema` adds the short forms and variables to it.
 #[must_use]
 pub fn tasks_schema() -> Value {
     let document: Value = serde_json::from_str(&super::served()).unwrap_or_default();

@@ -110,12 +110,12 @@ impl TaskFile {
         let Some(file) = file.filter(|_| output == Output::Table) else {
             return print_warnings(response, output);
         };
-        for warning in &response.parse::<Task>()?.warnings {
-            if file.is_overridden(warning) {
-                note(&format!("warning: {}", visible(warning)));
-            } else {
-                note(&file.manifest.warning(warning));
-            }
+        let mut warnings = response.parse::<Task>()?.warnings;
+        for warning in warnings.extract_if(.., |warning| file.is_overridden(warning)) {
+            note(&format!("warning: {}", visible(&warning)));
+        }
+        for warning in file.manifest.located_warnings(&warnings) {
+            note(&format!("warning: {warning}"));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 pub(crate) mod definition;
 pub mod demo;
 pub(crate) mod editing;
-pub(crate) mod files;
+pub mod files;
 pub(crate) mod host_options;
 pub mod import;
 pub(crate) mod pause;
@@ -14,4 +14,5 @@ pub(crate) mod task_ref;
 pub(crate) mod task_run;
 pub(crate) mod task_selection;
 pub(crate) mod task_view;
+pub mod trial;
 pub(crate) mod versions;

@@ -41,6 +41,7 @@ mod trigger;
 mod trigger_settings;
 mod unreachable_steps;
 mod warnings;
+mod without_cluster;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -81,6 +82,7 @@ pub use self::short_forms::{SCRIPT_FIELDS, written_pointer};
 pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};
 pub use self::warnings::warnings;
+pub use self::without_cluster::{validate_without_cluster, warnings_without_cluster};
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 pub use program_limits::memory_size;

@@ -19,6 +19,11 @@ use super::placed_actions;
 /// Returns the warnings for a tenant's definition. `rules` are this node's.
 #[must_use]
 pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> Vec<String> {
+    warnings_on(definition, Some((tenant, rules)))
+}
+
+/// Without a tenant and a node's rules, nothing is said about programs and users.
+pub(super) fn warnings_on(definition: &Definition, node: Option<(&str, &ProcessRules)>) -> Vec<String> {
     let expression = definition.trigger.parts().iter().find_map(|part| match part {
         Trigger::Cron { expression, syntax: Syntax::Crontab, .. } => looks_like_quartz(expression),
         _ => None,
@@ -26,6 +31,7 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
     let expression = expression.map(|detail| format!("/trigger/expression: {detail}"));
     let program = placed_actions(&definition.action).filter_map(|(place, action)| match action {
         Action::Process(program) if !has_hosts(definition, &place) => {
+            let (tenant, rules) = node?;
             of_program(program, &place, tenant, rules)
         }
         _ => None,

@@ -5,7 +5,7 @@
 //! events are read from there on, otherwise from the task's creation. Does not contain: why the cluster had
 //! no leader or a worker was busy, which no task event records.
 
-mod wording;
+pub(super) mod wording;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

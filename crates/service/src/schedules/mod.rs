@@ -10,6 +10,8 @@ pub mod occurrence_input;
 pub(crate) mod occurrences;
 pub(crate) mod upcoming;
 
+pub use self::explanation::wording::schedule as describe_definition;
+
 crate::feature::feature_service! {
     /// Schedules: calendars, single occurrences, backfills, forecasts and explanations.
     ScheduleService, schedule_service

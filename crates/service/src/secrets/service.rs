@@ -5,19 +5,18 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_actors::machine::Machine;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{placed_actions, warnings};
+use escapement_documents::tasks::warnings;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::StoredSecret;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::security::{SecretScope, SecurityRequest};
-use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::SecretSource;
 use escapement_formats::json::ValidationError;
-use escapement_security::{Permission, Vault, references, secrets_named};
+use escapement_security::{Permission, Vault, secrets_named};
 use serde_json::json;
 
 use super::SecretService;
@@ -196,13 +195,6 @@ impl<'a> SecretService<'a> {
                         "{pointer}: there is no secret `{name}` yet; no attempt can start without it"
                     ));
                 }
-            }
-        }
-        for (place, action) in placed_actions(&definition.action) {
-            if let Action::Queue { payload: Some(payload), .. } = action
-                && !references(payload).is_empty()
-            {
-                found.push(format!("{place}/payload: external workers receive this unchanged: secrets are only substituted in http, process and container actions"));
             }
         }
         for (place, name) in definition.notify.iter().enumerate() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_documents::tasks::TaskNames;
+use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
@@ -17,6 +18,28 @@ use crate::hooks::input::{blind_approval, may_publish};
 pub(super) fn placed_calls(definition: &Definition) -> impl Iterator<Item = (String, &Call)> {
     let steps = definition.action.steps().iter();
     steps.filter_map(|step| Some((format!("/action/steps/{}/call", step.name), step.call()?)))
+}
+
+/// Warns of values that do not match the parameters of a called task, which `find` returns if it exists.
+pub fn call_mismatches(definition: &Definition, find: &dyn Fn(TaskId) -> Option<Definition>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (place, call) in placed_calls(definition) {
+        let Some(called) = find(call.task) else { continue };
+        for name in call.parameters.keys().filter(|name| !called.parameters.contains_key(*name)) {
+            let (task, step) = (&called.name, escaped(name));
+            warnings.push(format!(
+                "{place}/parameters/{step}: `{task}` has no such parameter yet, so the call fails"
+            ));
+        }
+        for (name, parameter) in
+            called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
+        {
+            if parameter.default.is_none() && parameter.from.as_deref() != Some("/scheduled_at") {
+                warnings.push(format!("{place}: `{}` needs a value for its parameter `{name}`", called.name));
+            }
+        }
+    }
+    warnings
 }
 
 impl TaskService<'_> {
@@ -48,26 +71,9 @@ impl TaskService<'_> {
 
     /// Warns of values that do not match the parameters of a called task. That task may be about to change too.
     pub(crate) fn call_warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for (place, call) in placed_calls(definition) {
-            let task = self.find_task(caller.tenant(), call.task);
-            let Some(Ok(called)) = task.map(|task| task.definition.open_definition()) else { continue };
-            for name in call.parameters.keys().filter(|name| !called.parameters.contains_key(*name)) {
-                let (task, step) = (&called.name, escaped(name));
-                warnings.push(format!(
-                    "{place}/parameters/{step}: `{task}` has no such parameter yet, so the call fails"
-                ));
-            }
-            for (name, parameter) in
-                called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
-            {
-                if parameter.default.is_none() && parameter.from.as_deref() != Some("/scheduled_at") {
-                    warnings
-                        .push(format!("{place}: `{}` needs a value for its parameter `{name}`", called.name));
-                }
-            }
-        }
-        warnings
+        call_mismatches(definition, &|id| {
+            self.find_task(caller.tenant(), id)?.definition.open_definition().ok()
+        })
     }
 
     /// Whether a step is an approval that passes `test`, or leads to one through calls.

@@ -26,6 +26,8 @@ pub(crate) mod versions;
 pub mod view;
 pub(crate) mod wait_reasons;
 
+pub use self::calls::call_mismatches;
+
 crate::feature::feature_service! {
     /// Task definitions: creating, changing, listing and applying them.
     TaskService, task_service

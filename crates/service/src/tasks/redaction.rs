@@ -318,8 +318,10 @@ pub(crate) fn restore(action: &mut Action, present: &Action) {
     });
 }
 
-/// Returns a warning for each plaintext credential in a header, variable or URL, and for each mask that was saved.
-pub(crate) fn plaintext_warnings(action: &Action) -> Vec<String> {
+/// Returns a warning for each plaintext credential in a header, variable or URL, for each mask that was saved, and
+/// for a secret in a payload.
+#[must_use]
+pub fn plaintext_warnings(action: &Action) -> Vec<String> {
     let mut warnings: Vec<String> =
         placed_actions(action).flat_map(|(place, action)| plaintext_warnings_at(&place, action)).collect();
 
@@ -353,7 +355,12 @@ fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
         let secret = values.iter().filter(move |(name, value)| is_secret(name) && is_plaintext(value));
         secret.map(move |(name, _)| advice(format!("{place}/{part}/{}", escaped(name))))
     });
-    url.into_iter().chain(named).collect()
+    let has_reference =
+        matches!(action, Action::Queue { payload: Some(payload), .. } if !references(payload).is_empty());
+    let payload = has_reference.then(|| {
+        format!("{place}/payload: external workers receive this unchanged: secrets are only substituted in http, process and container actions")
+    });
+    url.into_iter().chain(named).chain(payload).collect()
 }
 
 /// The strings of an action and of its steps that may refer to secrets, each with its JSON Pointer.

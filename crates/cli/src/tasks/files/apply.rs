@@ -20,14 +20,13 @@ use escapement_client::table::visible;
 use escapement_documents::tasks::{BREAKING_CHANGE, SKIPPED_STEP_WARNING};
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
-use escapement_formats::json::nearest;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::Task;
 use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
-use super::apply_order::{pointer_to_task, sort_by_dependency};
-use super::apply_report::{note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
+use super::apply_order::{missing_task, sort_by_dependency};
+use super::apply_report::{locate, note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
 use super::export_portability::{
@@ -400,31 +399,6 @@ fn obstacle(problem: &Problem) -> Option<&'static str> {
     }
 }
 
-/// Formats an error with the place that its JSON Pointer into the request refers to.
-fn locate(pointer: &str, text: &str, changes: &[&Manifest], to_prune: &[(String, String)]) -> Option<String> {
-    let mut steps = pointer.splitn(4, '/').skip(1);
-    let list = steps.next()?;
-    let number = steps.next()?.parse::<usize>().ok()?;
-    if list == "delete" {
-        return Some(visible(&format!("`{}` cannot be deleted: {text}", to_prune.get(number)?.1)));
-    }
-    let field = steps.next().map_or_else(String::new, |field| format!("/{field}"));
-    Some(changes.get(number)?.error(&field, text))
-}
-
-/// The error for a predecessor or a called task that does not exist.
-fn missing_task(manifest: &Manifest, other: &str, names: &BTreeSet<String>) -> String {
-    let pointer = pointer_to_task(&manifest.task, other);
-    let verb = if pointer.starts_with("/trigger") { "runs after" } else { "calls" };
-    let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| *name != manifest.name).collect();
-    let advice = nearest(other, &names).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
-    let text = format!(
-        "`{}` {verb} `{other}`, which is neither in the input nor in the cluster{advice}",
-        manifest.name
-    );
-    manifest.origin.message(&pointer, &text)
-}
-
 /// A cache of task ids by name.
 struct TaskIdCache<'a> {
     client: &'a Client,
@@ -501,8 +475,9 @@ async fn plan(
                 planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
                 let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
                 let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
-                for warning in planned.warnings.iter().filter(|warning| !settings.resolves(task, warning)) {
-                    note(&manifest.warning(warning));
+                planned.warnings.retain(|warning| !settings.resolves(task, warning));
+                for warning in manifest.located_warnings(&planned.warnings) {
+                    note(&format!("warning: {warning}"));
                 }
                 let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
                 let change = match planned.change {

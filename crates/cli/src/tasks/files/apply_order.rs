@@ -1,9 +1,9 @@
-//! Orders the tasks of `apply` so that each can be written on its own.
+//! Orders the tasks of `apply` so that each can be written on its own, and finds where one names another.
 
 use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
-use escapement_formats::json::escaped;
+use escapement_formats::json::{escaped, nearest};
 use serde_json::Value;
 
 use super::export_portability::{STEP_LISTS, predecessors};
@@ -42,7 +42,7 @@ pub(super) fn step_pointers(task: &Value) -> Vec<String> {
 }
 
 /// The JSON Pointer at which a task names a predecessor, or a task that it calls.
-pub(super) fn pointer_to_task(task: &Value, other: &str) -> String {
+fn pointer_to_task(task: &Value, other: &str) -> String {
     let count = task["trigger"]["tasks"].as_array().map_or(0, Vec::len);
     let awaited = (0..count).map(|index| format!("/trigger/tasks/{index}"));
     let called = step_pointers(task).into_iter().map(|step| step + "/call/task");
@@ -50,6 +50,19 @@ pub(super) fn pointer_to_task(task: &Value, other: &str) -> String {
         .chain(called)
         .find(|pointer| task.pointer(pointer).is_some_and(|name| name == other))
         .unwrap_or_default()
+}
+
+/// The error for a predecessor or a called task that does not exist.
+pub(super) fn missing_task(manifest: &Manifest, other: &str, names: &BTreeSet<String>) -> String {
+    let pointer = pointer_to_task(&manifest.task, other);
+    let verb = if pointer.starts_with("/trigger") { "runs after" } else { "calls" };
+    let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| *name != manifest.name).collect();
+    let advice = nearest(other, &names).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
+    let text = format!(
+        "`{}` {verb} `{other}`, which is neither in the input nor in the cluster{advice}",
+        manifest.name
+    );
+    manifest.origin.message(&pointer, &text)
 }
 
 #[cfg(test)]

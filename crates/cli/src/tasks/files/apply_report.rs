@@ -15,6 +15,7 @@ use super::action_difference::action_difference;
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::export_portability::steps_of;
+use super::manifest::Manifest;
 use super::setting::{Setting, SettingId, SettingKind};
 use super::setting_credentials::sends_mail;
 
@@ -128,6 +129,23 @@ pub(super) fn blind_approvals(task: &Value, settings: &mut dyn Iterator<Item = &
         }
     }
     warnings
+}
+
+/// Formats an error with the place that its JSON Pointer into the request refers to.
+pub(super) fn locate(
+    pointer: &str,
+    text: &str,
+    changes: &[&Manifest],
+    to_prune: &[(String, String)],
+) -> Option<String> {
+    let mut steps = pointer.splitn(4, '/').skip(1);
+    let list = steps.next()?;
+    let number = steps.next()?.parse::<usize>().ok()?;
+    if list == "delete" {
+        return Some(visible(&format!("`{}` cannot be deleted: {text}", to_prune.get(number)?.1)));
+    }
+    let field = steps.next().map_or_else(String::new, |field| format!("/{field}"));
+    Some(changes.get(number)?.error(&field, text))
 }
 
 /// Reports what a dry run cannot check, because the node has no dry run for settings.

@@ -16,19 +16,16 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::Screen;
 use escapement_client::system;
 use escapement_client::table::{Table, visible};
-use escapement_documents::import::read_task;
-use escapement_documents::tasks::{RequestedState, TaskNames, definition_json};
+use escapement_documents::tasks::{RequestedState, TaskNames, definition_json, validate_without_cluster};
 use escapement_domain::change::{Saved, Subject};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Hash;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::{duration, json};
 use escapement_service::limits::gate_input;
 use escapement_service::schedules::calendar_input::calendar;
 
+use super::check::assumed_id;
 use super::export_portability::fit_to_cluster;
 use super::manifest::{Definitions, Manifest};
-use super::origin::split_pointer;
 use super::setting::{Setting, SettingKind};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -92,7 +89,9 @@ fn proposed_task(
     state: &SchedulingState,
     names: &TaskNames,
 ) -> Result<(Subject, Proposed), String> {
-    let [id] = names[&manifest.name][..] else { return Err("several tasks have this name".into()) };
+    let [id] = names[&manifest.name][..] else {
+        return Err(manifest.error("/name", "several tasks have this name"));
+    };
     let (subject, mut task) = (Subject::Task(id), manifest.task.clone());
     let current = state.values.get(&subject).and_then(Saved::task);
     let stored = current.and_then(|it| {
@@ -101,7 +100,14 @@ fn proposed_task(
         Some(stored)
     });
     fit_to_cluster(&mut task, stored.as_ref());
-    let read = read_task(&task, names, state.at)?;
+
+    let text = task.to_string();
+    let node = json::parse(text.as_bytes()).map_err(|error| manifest.error("", &error.detail))?;
+    let read = validate_without_cluster(node, names, state.at).map_err(|errors| {
+        let located: Vec<String> = errors.iter().map(|it| manifest.error(&it.pointer, &it.detail)).collect();
+        located.join("\n")
+    })?;
+
     let is_paused = read
         .state
         .map(|state| state == RequestedState::Paused)
@@ -146,19 +152,11 @@ fn proposal(
         names.entry(task.name).or_default().push(*id);
     }
     for Manifest { name, .. } in &input.tasks {
-        let id = TaskId(u128::from_be_bytes(
-            Hash::of(name.as_bytes()).0.first_chunk().copied().unwrap_or_default(),
-        ));
-        names.entry(name.clone()).or_insert_with(|| vec![id]);
+        names.entry(name.clone()).or_insert_with(|| vec![assumed_id(name)]);
     }
     let settings =
         input.settings.iter().map(|it| proposed_setting(it, &state.name).map_err(|error| it.located(&error)));
-    let tasks = input.tasks.iter().map(|it| {
-        proposed_task(it, state, &names).map(Some).map_err(|error| {
-            let (pointer, text) = split_pointer(&error);
-            it.error(pointer, text)
-        })
-    });
+    let tasks = input.tasks.iter().map(|it| proposed_task(it, state, &names).map(Some));
     let items: Vec<_> = settings.chain(tasks).collect::<Result<_, String>>().map_err(Failure::stopped)?;
     let mut proposal: Proposal = items.into_iter().flatten().collect();
     for subject in state

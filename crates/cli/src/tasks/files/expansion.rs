@@ -81,7 +81,8 @@ impl Expansion<'_> {
             _ if path == ["script"] => self.script(value, pointer),
             Value::Number(_) | Value::Bool(_) if matches!(path[..], ["env", _]) => {
                 let written = self.syntax.keep_spelling(value, self.origin, pointer);
-                if written != value.to_string() {
+                let read = value.to_string();
+                if written != read {
                     *value = written.into();
                 }
             }
@@ -144,7 +145,9 @@ impl Expansion<'_> {
         let is_element = matches!(within_program(pointer)[..], ["env" | "headers" | "args", _]);
         match variable.text {
             Some(written) if takes_text && is_scalar || is_element => return Ok(Some(written.into())),
-            Some(written) if variable.value.is_number() && written != variable.value.to_string() => {
+            Some(written)
+                if variable.value.as_number().is_some_and(|number| number.to_string() != written) =>
+            {
                 let text = format!(
                     "`{text}` is {written}, which is read as the number {}; put it into quotes in `vars` if it is text",
                     variable.value

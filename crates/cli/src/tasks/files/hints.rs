@@ -23,13 +23,14 @@ pub(super) fn hint(task: &Value, pointer: &str) -> Option<String> {
         }
         (["env"], Value::Array(_)) => "`env` is a mapping: `env: {NAME: value}`",
         (["script"], Value::Array(_)) => "write `script: |`, and the commands on the lines below it",
-        (["shell"], _) if !pointer.contains("/action/") => {
-            "the program that runs a `script` is its `interpreter`"
+        (["args" | "command" | "labels" | "headers", _], Value::Number(_) | Value::Bool(_)) => {
+            "put it into quotes"
         }
         (["inputs"], Value::Array(_)) | (["inputs", _], Value::Object(_)) | (["params"], _) => {
             "declare the values of a run as `parameters: {NAME: {type: string, default: VALUE}}`"
         }
         (["vars" | "variables"], _) => "`vars` belongs at the top level of the file",
+        (["retries"], _) => "`retry` counts the first attempt too, so two retries are `retry: 3`",
         (["timeout"], Value::Number(_)) => "add a unit, such as `90s` or `10m`",
         _ => return None,
     };

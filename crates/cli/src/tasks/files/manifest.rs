@@ -6,6 +6,8 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::screen::Screen;
+use escapement_documents::tasks::written_pointer;
+use escapement_formats::json;
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use serde_json::{Value, json};
 
@@ -69,9 +71,23 @@ impl Manifest {
         refusal(problem, &|pointer, text| self.error(pointer, text))
     }
 
-    pub(super) fn located_warning(&self, warning: &str) -> String {
+    /// Locates warnings, without the repetitions that each step causes for the task's `env`.
+    pub(crate) fn located_warnings(&self, warnings: &[String]) -> Vec<String> {
+        let mut located = Vec::new();
+        for warning in warnings.iter().map(|warning| self.located_warning(warning)) {
+            if !located.contains(&warning) {
+                located.push(warning);
+            }
+        }
+        located
+    }
+
+    fn located_warning(&self, warning: &str) -> String {
         let (pointer, text) = split_pointer(warning);
-        self.located(pointer, text)
+        // A warning points into the task as responses have it.
+        let task = self.task.to_string();
+        let written = json::parse(task.as_bytes()).map(|task| written_pointer(task, pointer));
+        self.located(written.as_deref().unwrap_or(pointer), text)
     }
 
     fn located(&self, pointer: &str, text: &str) -> String {

@@ -70,6 +70,7 @@ fn odd_character_warning(file: &SourceFile) -> Option<String> {
 pub(super) fn parse(file: &SourceFile) -> Result<(Vec<Value>, Syntax), Failure> {
     let text = &file.text;
     let (mut documents, respelled) = match file.extension.as_deref() {
+        Some("toml") if is_blank(text) => return Err(Failure::stopped(format!("{} is empty", file.name))),
         Some("toml") => {
             let document = toml::from_str(text).map_err(|error| {
                 syntax_error(file, error.span().map(|bytes| bytes.start), "is not TOML", error.message())

@@ -1,4 +1,4 @@
-//! Tasks as code: `apply` and `export`, and the files that they read and write.
+//! Tasks as code: `apply`, `check` and `export`, and the files that they read and write.
 
 pub(crate) mod action_difference;
 pub(crate) mod apply;
@@ -6,6 +6,7 @@ pub(crate) mod apply_order;
 pub(crate) mod apply_report;
 pub(crate) mod apply_settings;
 mod backtest;
+mod check;
 mod expansion;
 pub(crate) mod export;
 pub(crate) mod export_portability;
@@ -20,6 +21,7 @@ pub(crate) mod setting_credentials;
 pub(crate) mod setting_hooks;
 mod variables;
 
+pub use self::check::CheckCommand;
 pub use self::loading::load_files;
 pub use self::manifest::{Definitions, Manifest};
 pub use self::variables::VariableOptions;

@@ -19,7 +19,7 @@ use super::positions::{Position, Positions};
 /// How much of a long line is shown on each side of the place, in bytes.
 const CONTEXT_BYTES: usize = 80;
 /// How much of a line is searched for credentials and counted for the column. Generated JSON may be one line.
-const LINE_BYTES_MAX: usize = 4_096;
+const LINE_BYTES_MAX: usize = 1_024;
 
 /// The text of a definition file.
 #[derive(Debug, Default)]
@@ -106,16 +106,15 @@ impl SourceFile {
 
 /// The part of a line around the marked bytes, and the marks to print below it.
 fn excerpt(line: &str, marked: &Range<usize>) -> (String, String) {
-    let shown = marked.start.saturating_sub(CONTEXT_BYTES)..marked.start + CONTEXT_BYTES;
-    let hidden = credentials(line);
-    let mut excerpt = String::new();
-    let mut marks = String::new();
-    for (at, character) in line.char_indices() {
+    let start = line.floor_char_boundary(marked.start.saturating_sub(CONTEXT_BYTES));
+    let end = line.floor_char_boundary(marked.start + CONTEXT_BYTES);
+    let mut hidden = credentials(line);
+    hidden.retain(|bytes| bytes.start < end && bytes.end > start);
+
+    let mut excerpt = if start > 0 { "…" } else { "" }.to_owned();
+    let mut marks = " ".repeat(excerpt.chars().count());
+    for (at, character) in line[start..end].char_indices().map(|(at, character)| (start + at, character)) {
         let piece = match hidden.iter().find(|bytes| bytes.contains(&at)) {
-            _ if !shown.contains(&at) && (at == 0 || at + character.len_utf8() == line.len()) => {
-                "…".to_owned()
-            }
-            _ if !shown.contains(&at) => continue,
             Some(bytes) if bytes.start == at => "***".to_owned(),
             Some(_) => continue,
             None if character.is_control() => " ".to_owned(),
@@ -125,6 +124,9 @@ fn excerpt(line: &str, marked: &Range<usize>) -> (String, String) {
         excerpt += &piece;
     }
 
+    if end < line.len() {
+        excerpt.push('…');
+    }
     if !marks.contains('^') {
         marks.push('^');
     }

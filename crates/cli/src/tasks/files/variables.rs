@@ -97,6 +97,11 @@ impl Overrides {
         for path in &options.variable_files {
             let file = read_file(path)?;
             let (documents, mut syntax) = parse(&file)?;
+            // Otherwise a file that a generator failed to write would select the defaults.
+            if documents.is_empty() {
+                return Err(Failure::stopped(format!("{} is empty, and sets no variable", file.name))
+                    .advise("check the file, or leave out --var-file to use the defaults"));
+            }
             for (number, document) in documents.into_iter().enumerate() {
                 let origin = Origin::of(&file).child(&number.to_string());
                 let Value::Object(values) = document else {

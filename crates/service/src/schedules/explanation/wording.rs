@@ -14,7 +14,7 @@ use crate::read_models::ExecutionRow;
 
 /// Describes a task's schedule and the calendars that restrict it. `mode` and `name` look up a calendar's
 /// mode and a task's name, and return `None` if it was deleted.
-pub(super) fn schedule(
+pub fn schedule(
     definition: &Definition,
     mode: impl Fn(&str) -> Option<CalendarMode>,
     name: impl Fn(TaskId) -> Option<String>,

@@ -1,0 +1,245 @@
+//! `check`: validates definition files without a node, with the node's own readers.
+//!
+//! Invariant: what only a cluster knows (its programs, users, secrets and other definitions) is assumed to exist and
+//! to be allowed, so `check` never rejects a file that `apply` can accept.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note};
+use escapement_client::system;
+use escapement_client::table::visible;
+use escapement_documents::tasks::{
+    TaskNames, no_occurrence_error, predecessor_names, validate_without_cluster, warnings_without_cluster,
+};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::record::Hash;
+use escapement_domain::schedule::calendar::Calendar;
+use escapement_domain::schedule::{DisplayedInstant, LocalClock};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::plan::Timetable;
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json;
+use escapement_service::schedules::calendar_input::calendar;
+use escapement_service::schedules::describe_definition;
+use escapement_service::tasks::call_mismatches;
+use escapement_service::tasks::redaction::plaintext_warnings;
+use serde_json::{Value, json};
+
+use super::apply_order::sort_by_dependency;
+use super::apply_report::blind_approvals;
+use super::apply_settings::oversized_shares;
+use super::export_portability::fit_to_cluster;
+use super::loading::Loader;
+use super::setting::{Setting, SettingKind};
+use super::{Manifest, VariableOptions};
+
+/// How many of a schedule's next times are shown.
+const NEXT_TIMES: usize = 3;
+
+const EXAMPLES: &str = "Examples:
+  escapement check tasks.yaml
+  escapement check --strict tasks/ --var-file production.yaml     in CI
+
+It needs no node, and validates tasks and settings with the node's own code. What only a cluster knows is left to \
+`apply --dry-run`: its allowed programs and users, secrets, permissions, and definitions that are not in the files.";
+
+/// Validate definition files without a node, and show when their tasks run
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLES)]
+pub struct CheckCommand {
+    /// Files or directories with definitions; - for standard input
+    #[arg(value_name = "FILE|DIR", required_unless_present = "file")]
+    paths: Vec<PathBuf>,
+    /// The same, as `apply` takes them
+    #[arg(short, long, hide = true)]
+    file: Vec<PathBuf>,
+    #[command(flatten)]
+    variables: VariableOptions,
+    /// Exit with 1 if there is a warning
+    #[arg(long)]
+    strict: bool,
+}
+
+/// The valid definitions of the files.
+#[derive(Default)]
+struct Valid<'a> {
+    tasks: Vec<(&'a Manifest, Definition)>,
+    /// The name behind each id that stands in for a task of the cluster.
+    names: BTreeMap<TaskId, String>,
+    calendars: BTreeMap<&'a str, Arc<Calendar>>,
+}
+
+impl CheckCommand {
+    /// Checks the files, and prints the schedules, the errors and the warnings.
+    ///
+    /// # Errors
+    /// [`Failure`] if a file has an error, or with `--strict` a warning.
+    pub fn run(&self, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let paths = [&self.paths[..], &self.file].concat();
+        let Loader { mut found, mut errors, mut warnings, .. } = Loader::of_paths(&paths, &self.variables)?;
+        let now = system::now();
+        if found.tasks.is_empty() && found.settings.is_empty() && errors.is_empty() {
+            warnings.push("the input contains no tasks and no settings".into());
+        }
+        for manifest in &mut found.tasks {
+            fit_to_cluster(&mut manifest.task, None);
+        }
+
+        let mut valid = Valid::default();
+        for setting in &found.settings {
+            valid.add_setting(setting, &mut errors);
+        }
+        for manifest in &found.tasks {
+            valid.add_task(manifest, now, &mut errors);
+        }
+        errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
+        errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
+        valid.add_warnings(&found.settings, now, &mut warnings);
+
+        let tasks: Vec<Value> =
+            valid.tasks.iter().map(|(_, definition)| valid.summary(definition, now)).collect();
+        match screen.output {
+            Output::Json => {
+                screen.line(&json!({ "tasks": tasks, "errors": errors, "warnings": warnings }).to_string())?
+            }
+            Output::Table => {
+                tasks.iter().try_for_each(|task| print_summary(task, screen))?;
+                warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+                errors.iter().for_each(|error| note(&format!("error: {error}")));
+            }
+        }
+
+        let outcome = format!("{}, {}", counted(errors.len(), "error"), counted(warnings.len(), "warning"));
+        if !errors.is_empty() || self.strict && !warnings.is_empty() {
+            return Err(Failure::stopped(format!("the check failed: {outcome}")));
+        }
+        if screen.output == Output::Table {
+            let checked = [counted(tasks.len(), "task"), counted(found.settings.len(), "setting")];
+            screen.line(&format!("checked {}: {outcome}", checked.join(" and ")))?;
+        }
+        Ok(())
+    }
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// An id that stands in for the one that the cluster gives to the task with this name.
+pub(super) fn assumed_id(name: &str) -> TaskId {
+    TaskId(u128::from_be_bytes(Hash::of(name.as_bytes()).0.first_chunk().copied().unwrap_or_default()))
+}
+
+impl<'a> Valid<'a> {
+    fn add_setting(&mut self, setting: &'a Setting, errors: &mut Vec<String>) {
+        if let Err(found) = setting.normalized() {
+            errors.extend(found.iter().map(|error| setting.error(&error.pointer, &error.detail)));
+        } else if setting.id.kind == SettingKind::Calendar
+            && let Ok(Ok(calendar)) = json::parse(setting.body.to_string().as_bytes()).map(calendar)
+        {
+            self.calendars.insert(&setting.id.name, Arc::new(calendar));
+        }
+    }
+
+    fn add_task(&mut self, manifest: &'a Manifest, now: Timestamp, errors: &mut Vec<String>) {
+        let text = manifest.task.to_string();
+        let node = match json::parse(text.as_bytes()) {
+            Ok(node) => node,
+            Err(error) => {
+                return errors.push(manifest.error(&error.pointer.unwrap_or_default(), &error.detail));
+            }
+        };
+        if matches!(manifest.name.as_str(), "." | "..") {
+            errors.push(manifest.error("/name", "a name that is only dots cannot be part of a URL"));
+        }
+
+        let mut names = TaskNames::new();
+        for name in predecessor_names(node) {
+            self.names.insert(assumed_id(&name), name.clone());
+            names.insert(name.clone(), vec![assumed_id(&name)]);
+        }
+        match validate_without_cluster(node, &names, now) {
+            Ok(task) => self.tasks.push((manifest, task.definition)),
+            Err(found) => {
+                errors.extend(found.iter().map(|error| manifest.error(&error.pointer, &error.detail)))
+            }
+        }
+    }
+
+    fn add_warnings(&self, settings: &[Setting], now: Timestamp, warnings: &mut Vec<String>) {
+        let mut by_id = BTreeMap::new();
+        for (manifest, definition) in &self.tasks {
+            by_id.insert(assumed_id(&manifest.name), definition);
+        }
+
+        for (manifest, definition) in &self.tasks {
+            let mut found = warnings_without_cluster(definition);
+            found.extend(plaintext_warnings(&definition.action));
+            found.extend(call_mismatches(definition, &|id| by_id.get(&id).map(|called| (*called).clone())));
+            found.extend(blind_approvals(&manifest.task, &mut settings.iter()));
+            // Only a warning, because `apply` accepts it for a task that exists.
+            found.extend(no_occurrence_error(definition, "", now).map(|error| {
+                format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
+            }));
+            warnings.extend(manifest.located_warnings(&found));
+        }
+    }
+
+    /// A task's name, its trigger in words, and its next times if it were created now.
+    fn summary(&self, definition: &Definition, now: Timestamp) -> Value {
+        let mode = |name: &str| self.calendars.get(name).map(|calendar| calendar.mode);
+        let schedule = describe_definition(definition, mode, |id| self.names.get(&id).cloned());
+
+        let calendars: Vec<_> = definition
+            .calendars
+            .iter()
+            .filter_map(|name| self.calendars.get(name.as_str()).cloned())
+            .collect();
+        let count = definition.max_runs.map_or(NEXT_TIMES, |most| NEXT_TIMES.min(most as usize));
+        let times = |id| match Timetable::compile(definition, id, now, calendars.clone()) {
+            Ok(timetable) => timetable.allowed(Timestamp(now.0 + 1), Timestamp::MAX).take(count).collect(),
+            Err(_) => Vec::new(),
+        };
+        let instants = times(assumed_id(&definition.name));
+
+        let mut notes = Vec::new();
+        if [TaskId(1), TaskId(u128::MAX)].into_iter().any(|other| times(other) != instants) {
+            notes.push(
+                "these times are examples, because `H` depends on the id that the cluster assigns".to_owned(),
+            );
+        }
+        for name in definition.calendars.iter().filter(|name| mode(name).is_none() && !instants.is_empty()) {
+            notes.push(format!("these times ignore the calendar `{name}`, which is not in the files"));
+        }
+
+        let clock = LocalClock::of(&definition.trigger);
+        let mut next = Vec::new();
+        for DisplayedInstant { at, local, note } in DisplayedInstant::row(clock, now, instants) {
+            next.push(
+                json!({ "at": at.to_string(), "local": local, "weekday": clock.weekday(at), "note": note }),
+            );
+        }
+        json!({ "name": definition.name, "schedule": schedule, "next": next, "notes": notes })
+    }
+}
+
+fn print_summary(task: &Value, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    let text = |value: &Value| visible(value.as_str().unwrap_or_default());
+    screen.line(&format!("{}: {}", text(&task["name"]), text(&task["schedule"])))?;
+    for time in task["next"].as_array().into_iter().flatten() {
+        // The milliseconds of an interval only tell when the command ran.
+        let local = text(&time["local"]).replace('T', " ");
+        let (seconds, rest) = local.split_once('.').unwrap_or((&local, ""));
+        let local = format!("{seconds} {}", rest.trim_start_matches(|it: char| it.is_ascii_digit()));
+        screen.line(format!("  {} {local}  {}", text(&time["weekday"]), text(&time["note"])).trim_end())?;
+    }
+    for note in task["notes"].as_array().into_iter().flatten() {
+        screen.line(&format!("  {}", text(note)))?;
+    }
+    Ok(())
+}
