@@ -30,6 +30,8 @@ pub(super) struct Credentials<'a> {
     pub(super) keys: &'a Keys,
     pub(super) vault: Vault,
     pub(super) mail: Option<MailServer>,
+    /// Whether they are those of a temporary node.
+    pub(super) is_temporary: bool,
 }
 
 /// The parts of a node that use its disk directly.
@@ -48,7 +50,7 @@ pub(super) struct Telemetry<'a> {
 pub(super) fn build_environment(
     config: &Config,
     node_config: &NodeConfig,
-    Credentials { keys, vault, mail }: Credentials<'_>,
+    Credentials { keys, vault, mail, is_temporary }: Credentials<'_>,
     Telemetry { metrics, spans }: Telemetry<'_>,
     NodeDisk { disk_space, artifacts }: NodeDisk,
     machine: Arc<Machine>,
@@ -113,8 +115,12 @@ pub(super) fn build_environment(
         let (executors, runner) =
             executors(options, &executor_clock, housekeeping, backups, reports(service.clone()))
                 .map_err(|error| error.to_string())?;
-        containers.sweep();
-        sender.set_runner(runner);
+        // A temporary node must not touch the containers of others. Its executors must end with its actors, and the
+        // sender would keep them alive.
+        if !is_temporary {
+            containers.sweep();
+            sender.set_runner(runner);
+        }
         service.task_service().accept_roles_of(keys.clone());
         let builtin = Arc::new(BuiltinGuard { executor: executors.builtin, service: service.clone(), keys });
         Ok(traced(Executors { builtin, ..executors }, &executor_spans, &executor_clock))

@@ -31,6 +31,7 @@ mod run_error;
 mod scrub;
 mod settings;
 mod shards;
+mod temporary;
 
 pub(crate) use artifacts::restored_artifacts;
 pub(crate) use demo::Demo;
@@ -39,3 +40,4 @@ pub use run::{DevOptions, ServerOptions, run_dev, run_server};
 pub(crate) use run::{run_dev_with_config, unused_by_dev};
 pub use run_error::RunError;
 pub(crate) use shards::shard_link;
+pub(crate) use temporary::start_temporary;

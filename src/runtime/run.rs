@@ -298,7 +298,7 @@ async fn serve(
         demo.as_ref().and_then(|_| Demo::prelude(&config, &node_config.data, disk.artifacts.clone()));
     let (storage, files) = open_stores(&config, &node_config, data_keys)?;
     log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
-    let credentials = Credentials { keys: &keys, vault, mail };
+    let credentials = Credentials { keys: &keys, vault, mail, is_temporary: false };
     let telemetry = Telemetry { metrics: &metrics, spans: &traces.spans };
     let dependencies = NodeDependencies {
         node: node_config.id,

@@ -199,7 +199,7 @@ impl DownloadOptions {
     }
 }
 
-async fn download(client: &Client, artifact: &Artifact, target: &Path) -> Result<(), Failure> {
+pub(crate) async fn download(client: &Client, artifact: &Artifact, target: &Path) -> Result<(), Failure> {
     let request = Request::get(["api", "executions", &artifact.execution_id, "artifacts", "content"])
         .query("attempt", Some(artifact.attempt))
         .query("path", Some(&artifact.path))

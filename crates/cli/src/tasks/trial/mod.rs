@@ -1,0 +1,205 @@
+//! `try`: runs a task of a file now, in a temporary node.
+//!
+//! Invariants: whatever is known to stop the task is reported before anything runs, and the exit status is 0 only if
+//! something ran. The cluster is only read, and only with `--like`. Does not contain: the node, which the binary
+//! starts.
+
+mod adaptation;
+mod following;
+mod node;
+mod recorded_run;
+mod secrets;
+mod single_step;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use escapement_boxed::boxed;
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::ConnectionOptions;
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, exact_time, note};
+use escapement_client::table::visible;
+use escapement_documents::tasks::typed_value;
+use escapement_domain::json::Json;
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::suggestion;
+use escapement_responses::executions::Execution;
+
+use self::adaptation::{Adaptation, TrialTask};
+use self::following::{Follower, Signals};
+pub use self::node::{NodeEvent, StartNode, TemporaryNode};
+use self::recorded_run::RecordedRun;
+use self::single_step::SingleStep;
+use super::files::{Definitions, Manifest, VariableOptions, load_files};
+use super::task_run::{by_name, parse_assignment};
+use crate::arguments::time_input::parse_instant;
+use crate::executions::execution_ref::ExecutionRef;
+
+/// The node's clock needs room after the scheduled time, for its token and for timeouts.
+const YEAR_9000_MS: i64 = 221_845_392_000_000;
+
+const EXAMPLES: &str = "Examples:
+  escapement try dump.yaml
+  escapement try jobs.yaml release --param commit=4f2a91c --secret github-token
+  escapement try dump.yaml --var database=crm --at yesterday
+  escapement try nightly.yaml --like nightly#412 --step load
+
+The task really runs: its programs act on this machine, with your PATH and in this directory, and its calls are sent. No schedule fires and nobody is notified. Approvals are asked on the terminal.
+
+Ctrl-C cancels the run and waits for its `finally` steps; a second one stops at once.
+
+Exit status: 0 if the task succeeded, 1 if it did not or if nothing ran, 130 after Ctrl-C.";
+
+/// Run a task of a file now, on this machine and without a server
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLES)]
+pub struct TryCommand {
+    /// A file or directory with definitions; - for standard input
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The task's name, if the file has several
+    #[arg(value_name = "TASK")]
+    task: Option<String>,
+    /// A value for a parameter, converted to the type of its schema; JSON for a list or an object
+    #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
+    parameters: Vec<(String, String)>,
+    #[command(flatten)]
+    variables: VariableOptions,
+    /// A secret, from the environment variable NAME, also in capitals and with `_`, or else from a prompt
+    #[arg(long = "secret", value_name = "NAME")]
+    secrets: Vec<String>,
+    /// The run's scheduled time, past or future [default: now]
+    #[arg(long, value_name = "TIME", value_parser = parse_scheduled_time, allow_hyphen_values = true)]
+    at: Option<Timestamp>,
+    /// Run only this step of a workflow
+    #[arg(long, value_name = "NAME")]
+    step: Option<String>,
+    /// Take the parameters and time of this run in the cluster; with --step, also the results and artifacts of earlier steps
+    #[arg(long, value_name = "TASK#NUMBER")]
+    like: Option<ExecutionRef>,
+    /// Run on this machine what the task runs on `hosts`
+    #[arg(long)]
+    here: bool,
+}
+
+fn parse_scheduled_time(text: &str) -> Result<Timestamp, String> {
+    let at = parse_instant(text)?;
+    let is_valid = (0..YEAR_9000_MS).contains(&at.0);
+    if is_valid { Ok(at) } else { Err("the year must be from 1970 to 8999".into()) }
+}
+
+impl TryCommand {
+    pub fn run(
+        self,
+        start_node: StartNode,
+        connection: &ConnectionOptions,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        if connection.watch.is_some() {
+            return Err(Failure::Usage("--watch only works with read-only commands".into()));
+        }
+        let file = load_files(std::slice::from_ref(&self.file), &self.variables)?;
+        escapement_client::runtime()?.block_on(self.try_task(&file, start_node, connection, screen))
+    }
+
+    #[boxed(?Send)]
+    async fn try_task(
+        &self,
+        file: &Definitions,
+        start_node: StartNode,
+        connection: &ConnectionOptions,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let recorded = match &self.like {
+            Some(run) => Some(RecordedRun::find(run, connection).await?),
+            None => None,
+        };
+        let mut task = TrialTask::read(self.choose(file, recorded.as_ref())?)?;
+        let parameters = self.values(&task, recorded.as_ref())?;
+        let step = match &self.step {
+            Some(name) => Some(SingleStep::isolate(name, &mut task, recorded.as_ref()).await?),
+            None => None,
+        };
+        let mut tasks = Adaptation::new(file, self.here)?.with_called_tasks(task)?;
+        let secrets = secrets::collect(&self.secrets, &tasks)?;
+
+        let at = self.at.or(recorded.as_ref().map(RecordedRun::scheduled_at).transpose()?);
+        if let Some(at) = at {
+            note(&format!("the run's scheduled time is {}", exact_time(&at.to_string(), screen.zone)));
+        }
+
+        // From here on there is something to remove, so a signal must not end the process.
+        let mut signals = Signals::install()?;
+        let mut node = start_node(at)?;
+        let client = node.client()?;
+        let preparation = async {
+            if let Some((step, task)) = step.as_ref().zip(tasks.last_mut()) {
+                step.add_stand_ins(task, recorded.as_ref(), &node.directory).await?;
+            }
+            node.ready().await?;
+            secrets::store(&secrets, &client).await?;
+            adaptation::create_all(file, &tasks, &client).await
+        };
+        let task_id = tokio::select! {
+            created = preparation => created?,
+            status = signals.next() => return Err(Failure::Exited(status)),
+        };
+
+        let run = start(&task_id, parameters, &client).await?;
+        (node.resume_clock)();
+        Follower::new(run, self.step.as_deref(), &client, screen).follow(&mut node, &mut signals).await
+    }
+
+    fn choose<'a>(
+        &self,
+        file: &'a Definitions,
+        recorded: Option<&RecordedRun>,
+    ) -> Result<&'a Manifest, Failure> {
+        let path = self.file.display();
+        let names: Vec<&str> = file.tasks.iter().map(|task| task.name.as_str()).collect();
+        let wanted = match (self.task.as_deref(), &file.tasks[..]) {
+            (_, []) => return Err(Failure::stopped(format!("{path} contains no task"))),
+            (None, [only]) => return Ok(only),
+            (wanted, _) => wanted.or(recorded.and_then(RecordedRun::task_name)),
+        };
+
+        let Some(wanted) = wanted else {
+            return Err(Failure::stopped(visible(&format!(
+                "{path} has several tasks: {}",
+                names.join(", ")
+            )))
+            .advise(visible(&format!("name one, as in `escapement try {path} {}`", names[0]))));
+        };
+        file.tasks.iter().find(|task| task.name == wanted).ok_or_else(|| {
+            Failure::stopped(visible(&format!(
+                "{path} has no task `{wanted}`; {}",
+                suggestion(wanted, &names)
+            )))
+        })
+    }
+
+    /// The values of the run's parameters: those of `--param`, and then those of the recorded run.
+    fn values(&self, task: &TrialTask, recorded: Option<&RecordedRun>) -> Result<Json, Failure> {
+        let declared = &task.document["parameters"];
+        let mut values = BTreeMap::new();
+        for (name, text) in by_name(&self.parameters)? {
+            values.insert(name.to_owned(), Json::Plain(typed_value(&declared[name], text)));
+        }
+        if let Some(recorded) = recorded {
+            recorded.add_parameters(&mut values, task, self.at.is_some());
+        }
+        Ok(Json::Object(values))
+    }
+}
+
+async fn start(task: &str, parameters: Json, client: &Client) -> Result<Execution, Failure> {
+    let request = Request::post(["api", "scheduled-tasks", task, "run"]);
+    match client.fetch(&request.body(format!(r#"{{"parameters":{parameters}}}"#))).await {
+        Err(Failure::Refused(problem)) if !problem.errors.is_empty() => {
+            Err(Failure::stopped(problem.reason()).advise("give values with --param NAME=VALUE"))
+        }
+        started => started,
+    }
+}
