@@ -106,9 +106,10 @@ CompletionWithFiles = TypedDict("CompletionWithFiles", {"artifact": NotRequired[
     "junit": NotRequired[list[str] | None]})
 ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[str]], "command": NotRequired[list[str]],
     "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]], "image": str,
-    "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
+    "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
     "kubernetes": NotRequired["KubernetesJob | None"], "limits": NotRequired["Limits"],
-    "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "type": Literal['container']})
+    "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "script": NotRequired[str | None],
+    "type": Literal['container']})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
@@ -355,9 +356,10 @@ Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": st
     "errors": NotRequired["list[FieldError]"], "execution_id": NotRequired[str | None], "status": int,
     "subcode": NotRequired[str], "title": str, "type": str})
 ProcessAction = TypedDict("ProcessAction", {"args": NotRequired[list[str]], "artifacts": NotRequired[list[str]],
-    "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]], "junit": NotRequired[str | None],
-    "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"], "program": str,
-    "stdin": NotRequired[str | None], "type": Literal['process'], "user": NotRequired[str | None]})
+    "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]], "interpreter": NotRequired[list[str]],
+    "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
+    "program": str, "script": NotRequired[str | None], "stdin": NotRequired[str | None], "type": Literal['process'],
+    "user": NotRequired[str | None]})
 ProgramChannel = TypedDict("ProgramChannel", {"args": NotRequired[list[str]], "program": str,
     "type": Literal['program']})
 Progress = TypedDict("Progress", {"message": str, "percent": int})
@@ -436,10 +438,11 @@ SuppressedOccurrences = TypedDict("SuppressedOccurrences", {"has_more": bool, "i
 Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]],
     "circuit_breaker": NotRequired["CircuitBreaker | None"], "created_at": str, "deadline": NotRequired[str | None],
     "delete_after": NotRequired[str | None], "delivery": NotRequired["Delivery"], "description": NotRequired[str],
-    "end_at": NotRequired[str | None], "execution_timeout": NotRequired[str | None], "failures_in_a_row": int,
-    "hold": NotRequired["TaskHold"], "hosts": NotRequired["TaskHosts | None"], "id": str,
-    "inputs": NotRequired[dict[str, str]], "jitter": NotRequired[str], "keep_executions": NotRequired[str | None],
-    "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
+    "end_at": NotRequired[str | None], "env": NotRequired[dict[str, str] | None],
+    "execution_timeout": NotRequired[str | None], "failures_in_a_row": int, "hold": NotRequired["TaskHold"],
+    "hosts": NotRequired["TaskHosts | None"], "id": str, "inputs": NotRequired[dict[str, str]],
+    "jitter": NotRequired[str], "keep_executions": NotRequired[str | None], "kind": NotRequired["Kind"],
+    "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
     "loan": NotRequired["TaskLoan | None"], "lost_after": NotRequired[str | None],
     "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
     "name": str, "next_fire_at": str | None, "next_timer_at": NotRequired[str | None],
@@ -457,16 +460,17 @@ TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "creat
 TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": NotRequired[list[str]],
     "circuit_breaker": NotRequired["CircuitBreaker | None"], "deadline": NotRequired[str | None],
     "delete_after": NotRequired[str | None], "delivery": NotRequired["Delivery"], "description": NotRequired[str],
-    "end_at": NotRequired[str | None], "execution_timeout": NotRequired[str | None],
-    "hosts": NotRequired["TaskHosts | None"], "inputs": NotRequired[dict[str, str]], "jitter": NotRequired[str],
-    "keep_executions": NotRequired[str | None], "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]],
-    "lost_after": NotRequired[str | None], "max_concurrent": NotRequired[int | None],
-    "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"], "name": str,
-    "notify": NotRequired[list[str]], "offline": NotRequired[str | None], "overlap": NotRequired["Overlap"],
-    "parameters": NotRequired["TaskParameters"], "pause_after_failures": NotRequired[int | None],
-    "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int], "queue_timeout": NotRequired[str | None],
-    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
-    "state": NotRequired["State"], "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger"})
+    "end_at": NotRequired[str | None], "env": NotRequired[dict[str, str] | None],
+    "execution_timeout": NotRequired[str | None], "hosts": NotRequired["TaskHosts | None"],
+    "inputs": NotRequired[dict[str, str]], "jitter": NotRequired[str], "keep_executions": NotRequired[str | None],
+    "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]], "lost_after": NotRequired[str | None],
+    "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
+    "name": str, "notify": NotRequired[list[str]], "offline": NotRequired[str | None],
+    "overlap": NotRequired["Overlap"], "parameters": NotRequired["TaskParameters"],
+    "pause_after_failures": NotRequired[int | None], "per_key": NotRequired["PerKey | None"],
+    "priority": NotRequired[int], "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]],
+    "retry": NotRequired["Retry"], "start_at": NotRequired[str | None], "state": NotRequired["State"],
+    "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger"})
 TaskFigures = TypedDict("TaskFigures", {"figures": "Figures", "task_id": str, "task_name": str | None})
 TaskHold = TypedDict("TaskHold", {"calendar": NotRequired[str | None], "reason": str, "until": NotRequired[str | None]})
 TaskHosts = TypedDict("TaskHosts", {"batch": NotRequired[list[Any] | None], "if_offline": NotRequired["IfOffline"],
@@ -539,10 +543,10 @@ Worker = TypedDict("Worker", {"holds": "list[Held]", "id": str, "incarnation": s
 WorkflowAction = TypedDict("WorkflowAction", {"steps": "dict[str, WorkflowStep]", "type": Literal['workflow']})
 WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | None"],
     "approval": NotRequired["StepApproval | None"], "call": NotRequired["StepCall | None"],
-    "finally": NotRequired[bool], "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]],
-    "matrix": NotRequired[dict[str, Any]], "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]],
-    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None],
-    "when": NotRequired["StepWhen"]})
+    "description": NotRequired[str], "finally": NotRequired[bool], "hosts": NotRequired["TaskHosts | None"],
+    "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]], "max_parallel": NotRequired[int | None],
+    "needs": NotRequired[list[str]], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"],
+    "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']

@@ -4446,6 +4446,8 @@ export interface components {
              * @example docker.io/library/alpine:3.20
              */
             image: string;
+            /** @description The name or path of the program that runs `script`, and its arguments. The script's file is the last argument. */
+            interpreter?: string[];
             /** @description The path or glob pattern of the container's `JUnit` XML reports, relative to the same directory. */
             junit?: string | null;
             /** @description The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation. */
@@ -4457,6 +4459,11 @@ export interface components {
             mounts?: components["schemas"]["ContainerMount"][];
             /** @description When the image is downloaded. Default: `missing`. */
             pull?: components["schemas"]["ImagePull"];
+            /**
+             * @description A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
+             *     which stops at the first failure.
+             */
+            script?: string | null;
             /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
@@ -7611,6 +7618,8 @@ export interface components {
             env?: {
                 [key: string]: string;
             };
+            /** @description The name or path of the program that runs `script`, and its arguments. The script's file is the last argument. */
+            interpreter?: string[];
             /** @description The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory. */
             junit?: string | null;
             /** @description The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation. */
@@ -7618,10 +7627,15 @@ export interface components {
             /** @description Its resource limits. */
             limits?: components["schemas"]["Limits"];
             /**
-             * @description Its absolute path.
+             * @description Its absolute path; empty with `script`.
              * @example /usr/bin/true
              */
             program: string;
+            /**
+             * @description A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
+             *     which stops at the first failure.
+             */
+            script?: string | null;
             /** @description Written to its standard input. */
             stdin?: string | null;
             /**
@@ -8388,7 +8402,10 @@ export interface components {
         Syntax: "crontab" | "quartz";
         /** @description A task. It can be sent back unchanged: only the fields of its definition are read. */
         Task: {
-            /** @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`. */
+            /**
+             * @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
+             *     `script` with the other fields of a `process` or a `container` beside it.
+             */
             action: components["schemas"]["Action"];
             /**
              * @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it.
@@ -8416,6 +8433,15 @@ export interface components {
             description?: string;
             /** @description Nothing is due after this time. */
             end_at?: string | null;
+            /**
+             * @description Environment variables of all its scripts, programs and containers, unless they set the same name.
+             * @example {
+             *       "DAY": "{{run.date}}"
+             *     }
+             */
+            env?: {
+                [key: string]: string;
+            } | null;
             /** @description How long an execution may take in total, from its fire to its end. Default: unlimited. */
             execution_timeout?: string | null;
             /**
@@ -8532,7 +8558,7 @@ export interface components {
             resources?: {
                 [key: string]: number;
             };
-            /** @description How failed attempts are retried. Default: a single attempt. */
+            /** @description How failed attempts are retried. A request may have the number of attempts instead. Default: a single attempt. */
             retry?: components["schemas"]["Retry"];
             /** @description Nothing is due before this time. */
             start_at?: string | null;
@@ -8544,7 +8570,10 @@ export interface components {
             timeout?: string;
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
             title?: string | null;
-            /** @description When it runs. A request may have a list, which is short for a trigger of type `schedules`. */
+            /**
+             * @description When it runs. A request may have a list, which is short for a trigger of type `schedules`, or none for a
+             *     manual task.
+             */
             trigger: components["schemas"]["Trigger"];
             /** @description When its definition or state last changed. */
             updated_at: string;
@@ -8579,7 +8608,10 @@ export interface components {
         };
         /** @description The writable fields of a task. */
         TaskDefinition: {
-            /** @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`. */
+            /**
+             * @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
+             *     `script` with the other fields of a `process` or a `container` beside it.
+             */
             action: components["schemas"]["Action"];
             /**
              * @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it.
@@ -8605,6 +8637,15 @@ export interface components {
             description?: string;
             /** @description Nothing is due after this time. */
             end_at?: string | null;
+            /**
+             * @description Environment variables of all its scripts, programs and containers, unless they set the same name.
+             * @example {
+             *       "DAY": "{{run.date}}"
+             *     }
+             */
+            env?: {
+                [key: string]: string;
+            } | null;
             /** @description How long an execution may take in total, from its fire to its end. Default: unlimited. */
             execution_timeout?: string | null;
             hosts?: components["schemas"]["TaskHosts"] | null;
@@ -8688,7 +8729,7 @@ export interface components {
             resources?: {
                 [key: string]: number;
             };
-            /** @description How failed attempts are retried. Default: a single attempt. */
+            /** @description How failed attempts are retried. A request may have the number of attempts instead. Default: a single attempt. */
             retry?: components["schemas"]["Retry"];
             /** @description Nothing is due before this time. */
             start_at?: string | null;
@@ -8698,7 +8739,10 @@ export interface components {
             timeout?: string;
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
             title?: string | null;
-            /** @description When it runs. A request may have a list, which is short for a trigger of type `schedules`. */
+            /**
+             * @description When it runs. A request may have a list, which is short for a trigger of type `schedules`, or none for a
+             *     manual task.
+             */
             trigger: components["schemas"]["Trigger"];
         };
         /** @description The statistics of one task. */
@@ -9443,11 +9487,13 @@ export interface components {
              */
             type: "workflow";
         };
-        /** @description One step of a workflow. It has one of `action`, `approval` and `call`. */
+        /** @description One step of a workflow. It has one of `action`, `approval` and `call`. A request may have `script` instead, as for a task. */
         WorkflowStep: {
             action?: components["schemas"]["StepAction"] | null;
             approval?: components["schemas"]["StepApproval"] | null;
             call?: components["schemas"]["StepCall"] | null;
+            /** @description A human-readable description. */
+            description?: string;
             /** @description Whether it runs last, after every outcome. Its `when` then refers to the run, and is `always` by default. */
             finally?: boolean;
             hosts?: components["schemas"]["TaskHosts"] | null;
@@ -9470,7 +9516,7 @@ export interface components {
              * @description How many items of its matrix may be open at once. Default: 1000.
              */
             max_parallel?: number | null;
-            /** @description The steps that must end first. */
+            /** @description The steps that must end first. A request may have a single name. */
             needs?: string[];
             /** @description Shares of pools that the step, or each item of its matrix, holds while it runs. */
             resources?: {

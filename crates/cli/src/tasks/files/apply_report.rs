@@ -11,7 +11,7 @@ use escapement_formats::yaml;
 use escapement_service::hooks::input::{blind_approval, may_publish};
 use serde_json::{Value, json};
 
-use super::action_difference::action_difference;
+use super::action_difference::{action_difference, env_difference};
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::export_portability::steps_of;
@@ -59,6 +59,11 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
                     match &*field.field {
                         "action" => lines.extend(
                             action_difference(&field.before, &field.after)
+                                .iter()
+                                .map(|line| format!("        {line}")),
+                        ),
+                        "env" => lines.extend(
+                            env_difference(&field.before, &field.after)
                                 .iter()
                                 .map(|line| format!("        {line}")),
                         ),

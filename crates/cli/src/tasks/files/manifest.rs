@@ -17,8 +17,20 @@ use super::setting::{Setting, SettingKind};
 use escapement_client::table::visible;
 
 /// Fields that are written first.
-const LEADING_FIELDS: [&str; 9] =
-    ["name", "description", "kind", "trigger", "parameters", "title", "action", "steps", "finally"];
+const LEADING_FIELDS: [&str; 12] = [
+    "name",
+    "description",
+    "kind",
+    "trigger",
+    "parameters",
+    "title",
+    "env",
+    "interpreter",
+    "script",
+    "action",
+    "steps",
+    "finally",
+];
 
 /// A task definition from a file.
 #[derive(Clone, Debug)]
