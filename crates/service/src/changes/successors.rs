@@ -114,7 +114,7 @@ impl Successors {
 
     /// The possible successors of a task, with their names; more than [`STAND_INS_MAX`] if there are too many.
     ///
-    /// `is_new` says whether a task that was created at a time has never run beside it. Many unrelated tasks share a
+    /// `is_new` says whether a task that was created at a time is recent enough to replace it. Many unrelated tasks share a
     /// trigger, so an older task counts only if it does the same work.
     pub(super) fn of_task(
         &self,

@@ -31,6 +31,8 @@ use crate::read_models::Mark;
 
 /// The occurrences of one task that are examined.
 const EXAMINED_MAX: usize = 1_000_000;
+/// How long a successor is assumed to run beside the task that it replaces.
+const PARALLEL_RUN_MAX: Span = Span::hours(31 * 24);
 
 /// The suppressed occurrences of one task.
 #[derive(Clone, Debug)]
@@ -294,7 +296,9 @@ fn add_successors(
         return Ok(());
     };
     let is_new = |created_at: Timestamp| {
-        created_at > task.created_at && timetable.allowed(created_at, deleted_at).next().is_none()
+        created_at > task.created_at
+            && (created_at >= deleted_at.minus(PARALLEL_RUN_MAX)
+                || timetable.allowed(created_at, deleted_at).next().is_none())
     };
 
     let stand_ins = sequel.stand_ins.entry(task.id).or_default();

@@ -117,8 +117,8 @@ fn nothing_is_started_while_another_task_may_have_done_the_work() {
     let cases = [
         (None, 0, Some(edited(cron("new", "*/2"))), true),
         (Some(cron("new", "*")), 2_000, None, true),
-        (Some(edited(cron("new", "*"))), 0, None, true),
-        (Some(edited(cron("unrelated", "*"))), 2_000, None, false),
+        (Some(edited(cron("new", "*"))), 2_000, None, true),
+        (Some(edited(cron("unrelated", "*/2"))), 2_000, None, false),
     ];
     for (earlier, beside, created, is_unknown) in cases {
         let api = Client::start();
