@@ -28,16 +28,8 @@ fn a_backfill_has_the_dates_of_its_zone_in_steps_and_calls() {
         },
     }));
 
-    let backfill = [
-        "task",
-        "backfill",
-        "load",
-        "--from",
-        "2024-02-01T00:00:00Z",
-        "--to",
-        "2024-04-01T00:00:00Z",
-        "--yes",
-    ];
+    let backfill =
+        ["task", "backfill", "load", "--from", "2024-02-01T00:00:00Z", "--to", "2024-04-01T00:00:00Z"];
     run_cli(&api, &backfill, None).expect(0);
     await_count(&api, &task, "succeeded", 1);
     assert_eq!(

@@ -19,7 +19,15 @@ const ACCEPTED_FORMATS: &str = "expected a time such as 2026-03-01T02:00:00Z, 20
 /// # Errors
 /// A message that lists the accepted formats.
 pub(crate) fn parse_instant(text: &str) -> Result<Timestamp, String> {
-    parse_at(text.trim(), Zone::of_terminal(), system::now())
+    parse_instant_in(text, Zone::of_terminal())
+}
+
+/// Like [`parse_instant`], in the given zone.
+///
+/// # Errors
+/// A message that lists the accepted formats.
+pub(crate) fn parse_instant_in(text: &str, zone: Zone) -> Result<Timestamp, String> {
+    parse_at(text.trim(), zone, system::now())
 }
 
 /// Parses a future time: a weekday or a time of day alone means the next one.

@@ -9,7 +9,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_documents::tasks::typed_value;
-use escapement_responses::executions::{Execution, Status};
+use escapement_responses::executions::{Execution, Status, TriggeredBy};
 use escapement_responses::received::Task;
 use escapement_responses::workflows::run::Run;
 use serde_json::Value;
@@ -59,11 +59,22 @@ async fn notice(id: &str, client: &Client) -> Option<String> {
     // A name that begins with a dash would be taken for an option.
     let name = unique_name(client, &task.id).await.filter(|name| !name.starts_with('-'));
     let values = execution.parameters.as_deref().map_or("{}", RawValue::get);
+    let name = name.as_ref().unwrap_or(&task.id);
+    // Only a backfill keeps the scheduled time, which decides the dates of the run.
+    let (same, command) = if execution.trigger == TriggeredBy::Schedule
+        || execution.trigger == TriggeredBy::Backfill
+    {
+        let at = &execution.scheduled_at;
+        (
+            "for the same scheduled time",
+            format!("escapement task backfill {} --from {at} --to {at}", shell_word(name)),
+        )
+    } else {
+        ("with the same values, and today's date", start_command(name, &task.definition.parameters, values))
+    };
     Some(format!(
-        "{changed}: a retry still runs version {}. To start version {} with the same values:\n  {}",
-        execution.task_version,
-        task.version,
-        start_command(name.as_ref().unwrap_or(&task.id), &task.definition.parameters, values)
+        "{changed}: a retry still runs version {}. To start version {} {same}:\n  {command}",
+        execution.task_version, task.version,
     ))
 }
 

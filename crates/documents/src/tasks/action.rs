@@ -309,9 +309,14 @@ pub(super) fn read_of_task(
             errors.add(&finally.pointer, "`finally` requires `steps`; make the action a step");
         }
         let Some(script) = script else {
-            let hint = Some("write `script`, `steps` or `action`");
-            return task
-                .read_required("action", hint, errors, |field, errors| read(field, context, names, errors));
+            let Some(action) = task.take("action") else {
+                return missing_work(
+                    task,
+                    "`action` is required: write `script`, `steps` or `action`",
+                    errors,
+                );
+            };
+            return read(&action, context, names, errors);
         };
         if task.take("action").is_some() {
             errors.add(&script.pointer, "`script` replaces `action`: leave one of them out");
@@ -326,6 +331,19 @@ pub(super) fn read_of_task(
         errors.add(&script.pointer, "a task has either `script` or `steps`; make the script a step");
     }
     steps::read(&steps, finally.as_ref(), context, names, errors)
+}
+
+/// Reports a task or a step without work. It probably has another word for `script`, so a script's fields are no further errors.
+pub(super) fn missing_work<T>(
+    owner: &mut Fields<'_>,
+    detail: &str,
+    errors: &mut ValidationErrors,
+) -> Option<T> {
+    errors.add(owner.pointer_to("action"), detail);
+    for name in ["interpreter", "env", "image", "directory", "user", "limits", "artifacts", "junit"] {
+        owner.take(name);
+    }
+    None
 }
 
 /// Reads a `script` that stands in place of `action`, with the fields beside it.

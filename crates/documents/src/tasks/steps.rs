@@ -294,7 +294,7 @@ fn step(
     let hosts = fields.read("hosts", errors, hosts::read);
     let mut extension = StepExtension::default();
     extension.description = fields.read("description", errors, super::description).unwrap_or_default();
-    let work = work(field, &mut fields, &hosts::context_of(field, context), names, errors);
+    let work = work(&mut fields, &hosts::context_of(field, context), names, errors);
     fields.finish("a step", errors);
     let step = domain::Step {
         name: name.to_owned(),
@@ -352,7 +352,6 @@ fn needs(field: &Field<'_>, known: &[&str], errors: &mut ValidationErrors) -> Op
 }
 
 fn work(
-    step: &Field<'_>,
     fields: &mut Fields<'_>,
     context: &ValidationContext<'_>,
     names: &TaskNames,
@@ -383,8 +382,7 @@ fn work(
             None
         }
         (None, None, None) => {
-            errors.add(step.pointer_to("action"), "a step requires `script`, `action`, `approval` or `call`");
-            None
+            action::missing_work(fields, "a step requires `script`, `action`, `approval` or `call`", errors)
         }
     }
 }

@@ -1,12 +1,16 @@
 //! Warnings about text that would run or be sent other than its author expects: command lines, and near misses of references.
 
+use std::collections::BTreeSet;
+
 use escapement_domain::run_values;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
-use escapement_formats::json::{nearest, shown};
+use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_formats::json::{escaped, nearest, shown};
 use escapement_security::references;
 
 use super::action::document_with_inherited;
+use super::hosts::HOST_AXIS;
 use super::parameter_references::visit_texts;
 use super::program::shell_line;
 use super::{placed_actions, script};
@@ -20,6 +24,15 @@ const ROOTS: [(&str, &[&str]); 4] = [
     ("parameters", &["parameter", "params", "param", "inputs", "input", "option"]),
     ("steps", &["step", "needs", "outputs"]),
     ("vars", &["var", "variables"]),
+];
+
+/// Names and functions in the templates of Airflow and Kestra, each with our reference.
+const FOREIGN: [(&str, &str); 5] = [
+    ("ds", "run.date"),
+    ("prev_ds", "run.previous_date"),
+    ("logical_date", "run.scheduled_at"),
+    ("execution_date", "run.scheduled_at"),
+    ("secret", "secrets.NAME"),
 ];
 
 pub(super) fn warnings(definition: &Definition) -> Vec<String> {
@@ -38,6 +51,17 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
         found.extend(of_line.into_iter().map(|detail| format!("{place}/shell: {detail}")));
         if script::value_chooses_directory(action) {
             found.push(format!("{place}/env/HOME: {}", script::VALUE_IN_HOME));
+        }
+
+        let of_script = of_script(action, &script_variables(definition, &place));
+        found.extend(of_script.into_iter().map(|(field, detail)| format!("{place}/{field}: {detail}")));
+        // Older tasks and imported jobs may mean such text as it is.
+        for (name, value) in action.env().into_iter().flatten().filter(|_| has_run && !is_imported) {
+            if value.contains("$(") || shell_variables(value).next().is_some() {
+                let detail = "no shell reads `env`, so `$` stays text; use a reference such as `{{parameters.NAME}}` or \
+                              `{{run.date}}`, or set the variable in the script";
+                found.push(format!("{place}/env/{}: {detail}", escaped(name)));
+            }
         }
 
         visit_texts(&document_with_inherited(action), &place, &mut |text, pointer, _| {
@@ -60,6 +84,18 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
     found
 }
 
+/// The variables with the parameters and axes of the action at a JSON Pointer.
+fn script_variables(definition: &Definition, place: &str) -> Vec<String> {
+    let step = definition.action.steps().iter().find(|step| place.split('/').nth(3) == Some(&step.name));
+    let hosts = step.map_or(definition.hosts.as_deref(), |step| definition.hosts_of(step));
+    let host = hosts.filter(|hosts| hosts.is_each()).map(|_| HOST_AXIS);
+
+    let axes = step.into_iter().flat_map(|step| step.matrix.keys()).map(String::as_str).chain(host);
+    let parameters =
+        definition.parameters.keys().map(|name| Script::variable(Script::PARAMETER_PREFIX, name));
+    parameters.chain(axes.map(|name| Script::variable(Script::AXIS_PREFIX, name))).collect()
+}
+
 fn of_shell(line: &str) -> Vec<&'static str> {
     let mut found = Vec::new();
     if line.trim_start().starts_with("#!") {
@@ -78,16 +114,96 @@ fn of_shell(line: &str) -> Vec<&'static str> {
     if shape.has_pipe && !line.contains("pipefail") {
         found.push("a failure before the last command of a pipe is ignored; use `script`, which stops at any failure");
     }
-    let mut words = line.split([' ', '\t', '\n', ';']).filter(|word| !word.is_empty()).peekable();
-    let mut stops = line.contains("errexit");
-    while let Some(word) = words.next() {
-        stops |= word == "set"
-            && words.peek().is_some_and(|options| options.starts_with('-') && options.contains('e'));
-    }
-    if shape.commands > 1 && !stops {
+    if shape.commands > 1 && !stops_at_failures(line) {
         found.push("a failure before the last line is ignored; use `script`, which stops at any failure");
     }
     found
+}
+
+fn stops_at_failures(text: &str) -> bool {
+    let words: Vec<&str> = text.split([' ', '\t', '\n', ';']).filter(|word| !word.is_empty()).collect();
+    let sets = |word: &str| word == "set" || word.starts_with("#!") || word.ends_with("sh");
+    text.contains("errexit")
+        || words.windows(2).any(|pair| {
+            sets(pair[0]) && pair[1].starts_with('-') && !pair[1].starts_with("--") && pair[1].contains('e')
+        })
+}
+
+/// The warnings about an action's script, each with the field that it concerns. `known` has the variables of its values.
+fn of_script(action: &Action, known: &[String]) -> Vec<(&'static str, String)> {
+    let mut found = Vec::new();
+    let Some(script) = action.script() else { return found };
+    let text = &script.text;
+    let (program, args) = match action {
+        Action::Process(process) => (Some(&process.program), &process.args[..]),
+        Action::Container(container, _) => {
+            container.entrypoint.split_first().map_or((None, &[][..]), |(first, rest)| (Some(first), rest))
+        }
+        _ => return found,
+    };
+    let name = program.and_then(|program| program.rsplit('/').next()).unwrap_or_default();
+
+    match script.interpreter {
+        InterpreterSource::Default if text.trim_start().starts_with("#!") => {
+            found.push((
+                "script",
+                "`#!` chooses the interpreter only at the very start of a script, so bash runs this one"
+                    .into(),
+            ));
+        }
+        InterpreterSource::Shebang if matches!(name, "sh" | "bash" | "dash" | "ksh" | "zsh") => {
+            let shape = ShellShape::of(text);
+            // A script that sets `+e` handles its failures itself.
+            let goes_on = shape.commands > 1 && !stops_at_failures(text)
+                || shape.has_pipe && !text.contains("pipefail");
+            if goes_on && !text.contains("set +e") {
+                let detail = "after `#!`, the shell ignores failures in pipes and before the last line; remove that line, or add \
+                              `set -eo pipefail`, or `set +e` if that is intended";
+                found.push(("script", detail.into()));
+            }
+        }
+        InterpreterSource::Field
+            if name == "psql" && args.last().is_none_or(|last| last != "-f" && last != "--file") =>
+        {
+            let detail =
+                "psql takes the script's path for a database; write `[psql, --set, ON_ERROR_STOP=1, --file]`";
+            found.push(("interpreter", detail.into()));
+        }
+        _ => {}
+    }
+
+    let is_set = |name: &str| {
+        known.iter().any(|it| it == name) || action.env().is_some_and(|env| env.contains_key(name))
+    };
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"_=".contains(it));
+    let assigned: BTreeSet<&str> = words.filter_map(|word| Some(word.split_once('=')?.0)).collect();
+    let is_ours =
+        |name: &&str| name.starts_with(Script::PARAMETER_PREFIX) || name.starts_with(Script::AXIS_PREFIX);
+    if let Some(name) =
+        shell_variables(text).filter(is_ours).find(|name| !is_set(name) && !assigned.contains(name))
+    {
+        let known: Vec<&str> = known.iter().map(String::as_str).collect();
+        let advice =
+            nearest(name, &known).map(|near| format!("; did you mean `${near}`?")).unwrap_or_default();
+        found.push((
+            "script",
+            format!("`${}` is empty, because there is no such parameter or axis{advice}", shown(name)),
+        ));
+    }
+    found
+}
+
+/// The names in capitals that follow `$` or `${`, unless they have a default as in `${NAME:-x}`.
+fn shell_variables(text: &str) -> impl Iterator<Item = &str> {
+    text.split('$').skip(1).filter_map(|rest| {
+        let is_braced = rest.starts_with('{');
+        let rest = &rest[usize::from(is_braced)..];
+        let end = rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_').unwrap_or(rest.len());
+        let (name, after) = rest.split_at(end);
+        let is_name =
+            name.starts_with(|it: char| it.is_ascii_uppercase()) && !name.contains(char::is_lowercase);
+        (is_name && (!is_braced || after.starts_with('}'))).then_some(name)
+    })
 }
 
 /// What a command line has outside quotes and comments.
@@ -141,7 +257,11 @@ fn near_miss(text: &str, has_values: bool, has_run: bool, is_script: bool) -> Op
     text.split("}}").take(text.matches("}}").count()).find_map(|piece| {
         let (before, inside) = piece.rsplit_once("{{")?;
         let inside = inside.trim_matches(' ');
-        let (root, rest) = inside.split_once('.')?;
+        let is_plain = !before.ends_with('$') && !is_script;
+        if let Some((_, ours)) = FOREIGN.iter().find(|(theirs, _)| inside.split('(').next() == Some(theirs)) {
+            return Some(format!("`{{{{{}}}}}` is not a reference, and stays text; ours is `{{{{{ours}}}}}`", shown(inside)));
+        }
+        let (root, rest) = inside.split_once('.').filter(|(root, _)| *root != "secrets" || !is_plain)?;
         let written = shown(inside);
         let alias = ROOTS.iter().find(|(_, aliases)| aliases.contains(&root)).map(|(ours, _)| *ours);
         let ours = alias.or_else(|| nearest(root, &["secrets", "parameters"]).filter(|ours| *ours != root && root.len() > 4));

@@ -4,7 +4,7 @@
 //! `null` counts as omitted.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -365,6 +365,12 @@ impl<'a> Fields<'a> {
         (node.shape() != Shape::Null).then(|| Field::new(node, [&self.pointer, "/", name].concat()))
     }
 
+    /// The JSON Pointer to a field.
+    #[must_use]
+    pub fn pointer_to(&self, name: &str) -> String {
+        format!("{}/{name}", self.pointer)
+    }
+
     /// Takes a required field.
     pub fn required(&mut self, name: &'static str, errors: &mut ValidationErrors) -> Option<Field<'a>> {
         let field = self.take(name);
@@ -418,7 +424,12 @@ impl<'a> Fields<'a> {
     }
 
     /// Reports every field that was not taken as an error.
-    pub fn finish(self, of: &str, errors: &mut ValidationErrors) {
+    pub fn finish(mut self, of: &str, errors: &mut ValidationErrors) {
+        if !self.entries.is_empty() {
+            // Two readers may ask for the same field.
+            let mut seen = BTreeSet::new();
+            self.known.retain(|name| seen.insert(*name));
+        }
         for name in self.entries.keys() {
             errors.add_with(|| ValidationError {
                 pointer: format!("{}/{}", self.pointer, escaped(name)),

@@ -37,7 +37,7 @@ async fn a_task_is_returned_in_the_documented_shape() {
                    "retry_on": null },
         "circuit_breaker": null,
         "misfire": { "policy": "run_latest", "grace": "1m", "window": "366d" },
-        "overlap": "skip", "delivery": "at_least_once", "priority": 5, "resources": {}, "max_concurrent": null, "jitter": "0s", "inputs": {},
+        "overlap": "skip", "delivery": "at_least_once", "priority": 5, "resources": {}, "max_concurrent": null, "jitter": "0s", "inputs": {}, "env": null,
         "parameters": {},
         "calendars": [], "labels": { "team": "qa" }, "start_at": null, "end_at": null, "max_runs": null,
         "pause_after_failures": null, "notify": [], "state": "active", "pause_reason": null, "paused_until": null, "failures_in_a_row": 0, "created_at": NOW.to_string(), "updated_at": NOW.to_string(),

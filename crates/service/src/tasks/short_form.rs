@@ -2,6 +2,8 @@
 //!
 //! The checks of the service only see the definition, so their pointers have the long form `/action/…`.
 
+use std::collections::BTreeMap;
+
 use escapement_documents::tasks::written_pointer;
 use escapement_domain::json;
 use escapement_formats::json::{Node, ValidationError};
@@ -13,10 +15,24 @@ const LONG_FORM: &str = "/action";
 /// Rewrites the pointers of errors about `document`, whose own pointer is `place`. It is a task, or contains
 /// tasks.
 pub fn point_into(document: Node<'_>, place: &str, errors: &mut [ValidationError]) {
+    // Finding a child reads all of its parent, and thousands of tasks may have errors.
+    let mut lists: BTreeMap<String, Vec<Node<'_>>> = BTreeMap::new();
     for error in errors {
         let within = error.pointer.strip_prefix(place).and_then(|within| within.split_once(LONG_FORM));
         let Some((to_task, rest)) = within else { continue };
-        if let Some(task) = node_at(document, to_task) {
+        let task = match to_task
+            .rsplit_once('/')
+            .and_then(|(list, index)| Some((list, index.parse::<usize>().ok()?)))
+        {
+            Some((list, index)) => {
+                let elements = || node_at(document, list).and_then(Node::elements).unwrap_or_default();
+                lists.entry(list.to_owned()).or_insert_with(elements).get(index).copied()
+            }
+            // The errors of a document's own checks point into its short steps already.
+            None if to_task.contains("/steps/") || to_task.contains("/finally/") => None,
+            None => node_at(document, to_task),
+        };
+        if let Some(task) = task {
             let own = written_pointer(task, &format!("{LONG_FORM}{rest}"));
             error.pointer = format!("{place}{to_task}{own}");
         }

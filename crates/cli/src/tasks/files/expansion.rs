@@ -160,6 +160,12 @@ impl Expansion<'_> {
     }
 
     fn script(&mut self, script: &mut Value, pointer: &str) {
+        let spelling = script.as_str().zip(self.origin.spelling(pointer));
+        if spelling.is_some_and(|(text, (_, written))| has_joined_commands(text, written)) {
+            let text = "YAML joins these lines into one command; write `script: |` to keep them apart";
+            self.warnings.push(self.origin.message(pointer, text));
+        }
+
         let mut source = "the script".to_owned();
         if let Value::Object(fields) = script {
             match self.script_file(fields, pointer) {
@@ -220,4 +226,20 @@ impl Expansion<'_> {
             text.map_err(|error| failed(error.to_string()))?.replace("\r\n", "\n"),
         ))
     }
+}
+
+/// Whether YAML has folded two lines of a script that do not look like one long command.
+fn has_joined_commands(text: &str, written: &str) -> bool {
+    let lines = |text: &str| text.lines().filter(|line| !line.trim().is_empty()).count();
+    let written = match written.strip_prefix(['>', '|']) {
+        Some(block) => block.split_once('\n').map_or("", |(_, rest)| rest),
+        None => written,
+    };
+
+    let parts: Vec<&str> = written.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let are_apart = |pair: &[&str]| {
+        !pair[0].ends_with(['|', '&', ';', '\\'])
+            && pair[1].starts_with(|first: char| first.is_alphabetic() || "./#[".contains(first))
+    };
+    lines(text) < parts.len() && parts.windows(2).any(are_apart)
 }

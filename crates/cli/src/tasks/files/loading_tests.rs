@@ -36,6 +36,22 @@ fn tasks_are_read_in_each_form() {
 }
 
 #[test]
+fn lines_of_a_script_that_yaml_joins_get_a_warning() {
+    for (script, warnings) in [
+        ("\n  echo a\n  false", 1),
+        (">\n  echo a\n  false\n", 1),
+        ("|\n  echo a\n  false\n", 0),
+        (">-\n  curl\n  --fail h &&\n  true\n", 0),
+    ] {
+        assert_eq!(
+            load("f", &format!("name: a\nscript: {script}"), &[]).warnings.len(),
+            warnings,
+            "{script}"
+        );
+    }
+}
+
+#[test]
 fn each_mistake_is_reported_once_with_its_position() {
     let doubling: String =
         (0..40).map(|n| format!("  v{}: '{{{{vars.v{n}}}}}{{{{vars.v{n}}}}}'\n", n + 1)).collect();

@@ -21,8 +21,10 @@ use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note};
 use escapement_client::table::visible;
+use escapement_client::zone::Zone;
 use escapement_documents::tasks::typed_value;
 use escapement_domain::json::Json;
+use escapement_domain::schedule::LocalClock;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::suggestion;
 use escapement_responses::executions::Execution;
@@ -34,7 +36,7 @@ use self::recorded_run::RecordedRun;
 use self::single_step::SingleStep;
 use super::files::{Definitions, Manifest, VariableOptions, load_files};
 use super::task_run::{by_name, parse_assignment};
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::time_input::parse_instant_in;
 use crate::executions::execution_ref::ExecutionRef;
 
 /// The node's clock needs room after the scheduled time, for its token and for timeouts.
@@ -70,9 +72,9 @@ pub struct TryCommand {
     /// A secret, from the environment variable NAME, also in capitals and with `_`, or else from a prompt
     #[arg(long = "secret", value_name = "NAME")]
     secrets: Vec<String>,
-    /// The run's scheduled time, past or future [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_scheduled_time, allow_hyphen_values = true)]
-    at: Option<Timestamp>,
+    /// The run's scheduled time, past or future, in the task's time zone [default: now]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    at: Option<String>,
     /// Run only this step of a workflow
     #[arg(long, value_name = "NAME")]
     step: Option<String>,
@@ -84,10 +86,12 @@ pub struct TryCommand {
     here: bool,
 }
 
-fn parse_scheduled_time(text: &str) -> Result<Timestamp, String> {
-    let at = parse_instant(text)?;
+fn parse_scheduled_time(text: &str, zone: Zone) -> Result<Timestamp, Failure> {
+    let invalid =
+        |problem: &str| Failure::Usage(visible(&format!("invalid value '{text}' for --at: {problem}")));
+    let at = parse_instant_in(text, zone).map_err(|problem| invalid(&problem))?;
     let is_valid = (0..YEAR_9000_MS).contains(&at.0);
-    if is_valid { Ok(at) } else { Err("the year must be from 1970 to 8999".into()) }
+    if is_valid { Ok(at) } else { Err(invalid("the year must be from 1970 to 8999")) }
 }
 
 impl TryCommand {
@@ -117,6 +121,9 @@ impl TryCommand {
             None => None,
         };
         let mut task = TrialTask::read(self.choose(file, recorded.as_ref())?)?;
+        // A date must become the date of the run, which is that of the task's zone.
+        let zone = LocalClock::of(&task.definition.trigger).name().parse().map_or(screen.zone, Zone);
+        let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
         let parameters = self.values(&task, recorded.as_ref())?;
         let step = match &self.step {
             Some(name) => Some(SingleStep::isolate(name, &mut task, recorded.as_ref()).await?),
@@ -125,9 +132,9 @@ impl TryCommand {
         let mut tasks = Adaptation::new(file, self.here)?.with_called_tasks(task)?;
         let secrets = secrets::collect(&self.secrets, &tasks)?;
 
-        let at = self.at.or(recorded.as_ref().map(RecordedRun::scheduled_at).transpose()?);
+        let at = at.or(recorded.as_ref().map(RecordedRun::scheduled_at).transpose()?);
         if let Some(at) = at {
-            note(&format!("the run's scheduled time is {}", exact_time(&at.to_string(), screen.zone)));
+            note(&format!("the run's scheduled time is {}", exact_time(&at.to_string(), zone)));
         }
 
         // From here on there is something to remove, so a signal must not end the process.

@@ -147,3 +147,28 @@ fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
     let dollar = warned(&script("ls", json!({ "env": { "A": "${{ secrets.x }}" } })));
     assert!(dollar[0].starts_with("/action/env/A: the `$`"), "{dollar:?}");
 }
+
+#[test]
+fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
+    let repo = json!({ "parameters": { "repo": { "type": "string" } } });
+    for (text, fields, expected) in [
+        ("#!/bin/bash\nfalse | gzip", json!({}), "set -eo pipefail"),
+        ("\n#!/usr/bin/env python3\npass", json!({}), "very start"),
+        ("select 1", json!({ "interpreter": "psql" }), "--file"),
+        ("ls ${PARAM_REPOS}", repo.clone(), "did you mean `$PARAM_REPO`?"),
+        ("ls", json!({ "env": { "PATH": "/opt/bin:$PATH" } }), "`$` stays text"),
+        ("ls", json!({ "env": { "DAY": "{{ ds }}" } }), "`{{run.date}}`"),
+        ("ls", json!({ "env": { "A": "{{ secret('a') }}" } }), "`{{secrets.NAME}}`"),
+    ] {
+        let found = warned(&script(text, fields));
+        assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
+    }
+
+    for text in [
+        "#!/bin/sh -e\na\nb",
+        "#!/bin/bash\nset -euo pipefail\na | b",
+        "PARAM_A=1\nls $PARAM_A $PARAM_REPO ${PARAM_B:-}",
+    ] {
+        assert_eq!(warned(&script(text, repo.clone())), [""; 0], "{text}");
+    }
+}

@@ -64,7 +64,7 @@ fn invalid_definitions_are_rejected_with_a_pointer() {
             "/trigger/colour",
         ),
         (json!({ "trigger": every_second(), "action": { "type": "builtin", "operation": "noop" } }), "/name"),
-        (json!({ "name": "bad", "action": { "type": "builtin", "operation": "noop" } }), "/trigger"),
+        (bad(json!({ "trigger": 7 })), "/trigger"),
         (json!({ "name": "bad", "trigger": manual() }), "/action"),
     ];
     for (body, pointer) in cases {
