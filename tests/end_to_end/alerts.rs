@@ -7,6 +7,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
     await_count, await_status, cancel, event_log, long, manual, noop, run, script, with,
 };
+use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, queued};
 use crate::harness::program::run_cli;
 use crate::harness::wait::{eventually, until};
@@ -94,6 +95,47 @@ fn a_queue_backlog_raises_an_alert() {
     until("both are settled", || raised(&api, "length").is_empty() && raised(&api, "age").is_empty());
     let untried = run_cli(&api, &["alert", "test", "length"], None).expect(1).err;
     assert!(untried.contains("history is not recorded"), "{untried}");
+}
+
+#[test]
+fn a_rule_on_a_result_is_applied_exported_and_raised() {
+    let development = Development::start();
+    let api = development.api();
+    let cli = |arguments: &[&str], input: Option<&str>| run_cli(&api, arguments, input).expect(0).out;
+    let file = r#"
+tasks:
+- {name: dump, script: 'echo bytes=20 >> "$ESCAPEMENT_RESULT_FILE"'}
+alerts:
+- {name: size, figure: result, pointer: /bytes, below: 1000, tasks: {names: [dump]}}
+"#;
+    cli(&["apply", "-f", "-"], Some(file));
+    let exported = cli(&["export", "--all"], None);
+    assert!(exported.contains("below: 1000") && !exported.contains("over"), "{exported}");
+    cli(&["apply", "-f", "-"], Some(&exported));
+    assert_eq!(api.get("/api/alerts/size")["version"], 1);
+
+    cli(&["task", "run", "dump", "--wait"], None);
+    let found = eventually("it is raised", || raised(&api, "size").pop());
+    assert_eq!(text(&found, "reason"), "`/bytes` was 20; the minimum is 1,000");
+    assert!(cli(&["alert", "list"], None).contains("result /bytes < 1000"));
+    let lax = [
+        "alert",
+        "test",
+        "lax",
+        "--metric",
+        "result",
+        "--pointer",
+        "/bytes",
+        "--below",
+        "-1",
+        "--task",
+        "dump",
+    ];
+    assert!(cli(&lax, None).contains("would not have fired"));
+
+    cli(&["apply", "-f", "-"], Some(&file.replace("below: 1000, ", "")));
+    let rule = api.get("/api/alerts/size");
+    assert_eq!((&rule["below"], &rule["raised"]), (&Value::Null, &json!([])));
 }
 
 #[test]

@@ -131,6 +131,8 @@ notifications:
 alerts:
 - {name: failures, figure: failure_rate, limit: 0.2, over: 1h}
 - {name: slow, figure: duration, limit: 10m}
+- {name: size, figure: result, pointer: /bytes, tasks: {names: [dump]}}
+- {name: rows, figure: result, pointer: /rows, step: load, below: 0.5, above: 1000, tasks: {names: [load]}}
 hooks:
 - {name: github, verify: github, secret: "{{secrets.github}}", event: push, types: [push]}
 grants:
@@ -240,6 +242,8 @@ notifications: [{name: a, events: [Failed], channel: {type: event, event: a}}]
 notifications: [{name: a, channel: {type: event, event: a, to: b}}]
 # invalid: an unknown figure
 alerts: [{name: a, figure: failures}]
+# invalid: a result without a pointer
+alerts: [{name: a, figure: result, tasks: {names: [dump]}}]
 # invalid: an unknown verification
 hooks: [{name: a, verify: gitea, event: a}]
 # invalid: a grant without labels

@@ -142,6 +142,8 @@ capabilities! {
     StartRules = 24,
     /// Scripts, a task's `env`, and the values of runs.
     Scripts = 24,
+    /// Alert rules on `result`.
+    ResultAlerts = 24,
 }
 
 impl Capability {

@@ -12,9 +12,9 @@ use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
-use escapement_responses::alerts::AlertTrial;
-use escapement_responses::received::Alert;
-use escapement_service::alerts::AlertMetric;
+use escapement_responses::alerts::{AlertTrial, ExtendedAlert};
+use escapement_responses::received::TaskScopeFields;
+use escapement_service::alerts::{AlertMetric, AnyAlertRule};
 use serde_json::{Map, Value, json};
 
 use crate::arguments::completion::task_names;
@@ -26,8 +26,10 @@ use crate::notifications::notification::parse_label;
 /// Testing a rule against many tasks or a long range is slow.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+type Rule = ExtendedAlert<TaskScopeFields>;
+
 /// The flag for each field of a request. A longer pointer precedes its prefix.
-const FLAGS: [(&str, &str); 11] = [
+const FLAGS: [(&str, &str); 16] = [
     ("/figure", "--metric"),
     ("/limit", "--threshold"),
     ("/spreads", "--deviations"),
@@ -37,6 +39,11 @@ const FLAGS: [(&str, &str); 11] = [
     ("/tasks/labels", "--label"),
     ("/tasks", "--task or --label"),
     ("/queue", "--queue"),
+    ("/pointer", "--pointer"),
+    ("/step", "--step"),
+    ("/above", "--above"),
+    ("/below", "--below"),
+    ("/since", "--since"),
     ("?from", "--from"),
     ("?to", "--to"),
 ];
@@ -48,6 +55,8 @@ const PUT_EXAMPLES: &str = "Examples:
   escapement alert put disks --metric disk_free --threshold 10000000000
   escapement alert put filling --metric disk_full_in      a disk will be full within a day at its current rate
   escapement alert put runners --metric queue_age --threshold 10m --queue suites      no worker leases from the queue
+  escapement alert put dump-size --metric result --pointer /bytes --task dump      far from the task's earlier results
+  escapement alert put rows --metric result --pointer /rows --step load --below 1 --task import
 
 Without --threshold, a rule detects anomalies: values far from the median of the same hour over the previous 14 days. Test it first: `escapement alert test` takes the same options. Notifications include alerts unless they select other events.";
 
@@ -99,7 +108,7 @@ pub(crate) struct AlertName {
 #[derive(Debug, Args)]
 pub(crate) struct RuleOptions {
     /// The rule in JSON; - for standard input
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["metric", "threshold", "deviations", "window", "min_executions", "task", "label", "queue"])]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["metric", "threshold", "deviations", "window", "min_executions", "task", "label", "queue", "pointer", "step", "above", "below", "since"])]
     file: Option<PathBuf>,
     /// The metric to watch
     #[arg(long = "figure", visible_alias = "metric", value_parser = metric_parser())]
@@ -119,7 +128,7 @@ pub(crate) struct RuleOptions {
     /// The time window to evaluate [default: 1h]
     #[arg(long = "over", visible_alias = "window", value_name = "DURATION", requires = "metric")]
     window: Option<String>,
-    /// Minimum number of executions in the window [default: 10]
+    /// Minimum number of executions in the window [default: 10], or of earlier results [default: 1]
     #[arg(long = "at-least", visible_alias = "min-executions", value_name = "N", requires = "metric")]
     min_executions: Option<u32>,
     /// Only the task with this name
@@ -131,10 +140,30 @@ pub(crate) struct RuleOptions {
     /// Only executions waiting in this worker queue
     #[arg(long, value_name = "QUEUE", requires = "metric")]
     queue: Option<String>,
+    /// For `result`: a JSON Pointer to the number, such as /bytes
+    #[arg(long, value_name = "POINTER", requires = "metric")]
+    pointer: Option<String>,
+    /// For `result`: the step of a workflow that returns the number
+    #[arg(long, value_name = "NAME", requires = "pointer")]
+    step: Option<String>,
+    /// For `result`: alert on a larger number
+    #[arg(long, value_name = "NUMBER", requires = "pointer", allow_negative_numbers = true)]
+    above: Option<String>,
+    /// For `result`: alert on a smaller number
+    #[arg(long, value_name = "NUMBER", requires = "pointer", allow_negative_numbers = true)]
+    below: Option<String>,
+    /// For `result`: compare only with results from this time on, which accepts a new level
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, requires = "pointer", allow_hyphen_values = true)]
+    since: Option<Timestamp>,
 }
 
 fn metric_parser() -> clap::builder::PossibleValuesParser {
-    AlertMetric::WORDS.iter().map(|(metric_name, _)| *metric_name).collect::<Vec<_>>().into()
+    AnyAlertRule::figures().collect::<Vec<_>>().into()
+}
+
+/// Numbers are sent as JSON numbers. The node validates the type for the metric.
+fn limit_json(limit: &str) -> Value {
+    limit.parse().map_or_else(|_| limit.into(), Value::Number)
 }
 
 impl RuleOptions {
@@ -144,18 +173,27 @@ impl RuleOptions {
             return read_json(file, "run `put` once for each, with its own name").map(Some);
         }
         let Some(metric) = &self.metric else { return Ok(None) };
-        // Numbers are sent as JSON numbers. The node validates the type for the metric.
-        let limit = self.threshold.as_ref().map(|limit| {
-            let number = limit.parse::<serde_json::Number>();
-            number.map_or_else(|_| Value::from(limit.as_str()), Value::Number)
-        });
+        let limit = self.threshold.as_deref().map(limit_json);
         let labels: Map<String, Value> =
             self.label.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect_tree();
-        let rule = json!({
+        let mut rule = json!({
             "figure": metric, "limit": limit, "spreads": self.deviations, "over": self.window,
             "at_least": self.min_executions,
             "tasks": { "names": self.task, "labels": labels }, "queue": self.queue,
         });
+
+        // Other metrics reject these fields even if they are null.
+        for (name, value) in [
+            ("pointer", self.pointer.as_deref().map(Value::from)),
+            ("step", self.step.as_deref().map(Value::from)),
+            ("above", self.above.as_deref().map(limit_json)),
+            ("below", self.below.as_deref().map(limit_json)),
+            ("since", self.since.map(|since| since.to_string().into())),
+        ] {
+            if let Some(value) = value {
+                rule[name] = value;
+            }
+        }
         Ok(Some(rule.to_string()))
     }
 
@@ -197,17 +235,18 @@ impl AlertCommand {
                 })?;
                 let request = Request::put(alert.path()).with_fresh_key()?.body(body);
                 let response = client.execute(&request).await.map_err(|failure| rule.with_flags(failure))?;
-                screen.response(&response, |alert: &Alert, _| {
-                    let name = &alert.name;
+                screen.response(&response, |saved: &Rule, _| {
+                    let name = &saved.alert.name;
                     let is_testable = |(metric_name, known): &(&str, AlertMetric)| {
-                        *metric_name == alert.metric && known.is_on_record()
+                        *metric_name == saved.alert.metric && known.is_on_record()
                     };
-                    let hint = if AlertMetric::WORDS.iter().any(is_testable) {
-                        format!("; test it against history: escapement alert test {name}")
-                    } else {
-                        String::new()
-                    };
-                    format!("saved alert {name}: {}{hint}\n", condition(alert))
+                    let hint =
+                        if saved.extension.pointer.is_some() || AlertMetric::WORDS.iter().any(is_testable) {
+                            format!("; test it against history: escapement alert test {name}")
+                        } else {
+                            String::new()
+                        };
+                    format!("saved alert {name}: {}{hint}\n", condition(saved))
                 })
             }
             Self::List(options) => screen.list(&client.execute(&options.request("alerts")).await?, table),
@@ -231,7 +270,19 @@ impl AlertCommand {
 }
 
 /// Describes a rule's metric and threshold.
-fn condition(alert: &Alert) -> String {
+fn condition(rule: &Rule) -> String {
+    let Rule { alert, extension, .. } = rule;
+    if let Some(pointer) = &extension.pointer {
+        let step = extension.step.as_ref().map(|step| format!(" of {step}")).unwrap_or_default();
+        let number = format!("result {pointer}{step}");
+        return match (&extension.below, &extension.above) {
+            (Some(below), Some(above)) => format!("{number} < {below} or > {above}"),
+            (Some(below), None) => format!("{number} < {below}"),
+            (None, Some(above)) => format!("{number} > {above}"),
+            (None, None) => format!("unusual {number}"),
+        };
+    }
+
     match &alert.limit {
         Some(limit) if matches!(&*alert.metric, "disk_free" | "disk_full_in") => {
             format!("{} < {}", alert.metric, json_text(limit))
@@ -241,7 +292,7 @@ fn condition(alert: &Alert) -> String {
     }
 }
 
-fn table(alerts: &[Alert], zone: Zone) -> String {
+fn table(alerts: &[Rule], zone: Zone) -> String {
     if alerts.is_empty() {
         return "no alert rules; to alert on slow executions, run `escapement alert put slow --metric running_time`\n".into();
     }
@@ -252,9 +303,10 @@ fn table(alerts: &[Alert], zone: Zone) -> String {
         Narrow::Cut("CONDITION"),
         Narrow::Cut("TASK"),
     ]);
-    for alert in alerts {
+    for rule in alerts {
+        let alert = &rule.alert;
         let name = &alert.name;
-        let condition = condition(alert);
+        let condition = condition(rule);
         if alert.raised.is_empty() {
             table.row([name.clone(), condition.clone(), "-".into(), String::new(), String::new()]);
         }

@@ -5,7 +5,7 @@ use escapement_domain::alert::AlertFinding;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
 use escapement_security::Permission;
-use escapement_service::alerts::{AlertMetric, AlertRule};
+use escapement_service::alerts::{AlertMetric, AlertRule, AnyAlertRule, ResultRule};
 use escapement_service::{AlertView, Caller, Consistency};
 
 use super::csv::{Rows, optional_cell as cell, table};
@@ -18,6 +18,7 @@ use super::settings::alert_rules::AlertRules;
 /// The alerts of a rule that the list of all rules shows.
 const ALERTS_PER_RULE_MAX: usize = 5;
 const ALERT_MARKUP_BYTES: usize = 350;
+const USUAL: &str = "within the usual range";
 const CSV_HEAD: &str = "alert,figure,limit,raised_since,reason,task_id,execution_id";
 
 #[derive(Template)]
@@ -60,8 +61,8 @@ impl ActiveAlert {
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
-    let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
-    let rule_row = |view: AlertView| RuleRow {
+    let found = visitor.call.service.alert_service().any_alerts(&visitor.caller).await?;
+    let rule_row = |view: AlertView<AnyAlertRule>| RuleRow {
         name: view.name.to_string(),
         path: AlertRules::KIND.path(&view.name),
         about: about(&view.rule),
@@ -114,11 +115,11 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 /// Returns the active alerts. Reads locally, so the page must already have made a linearizable read.
 pub(crate) async fn raised(visitor: &Visitor) -> Result<Vec<ActiveAlert>, PageError> {
     let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
-    let found = visitor.call.service.alert_service().alerts(&caller).await?;
+    let found = visitor.call.service.alert_service().any_alerts(&caller).await?;
     Ok(found.iter().flat_map(|view| raised_by(view, visitor)).collect())
 }
 
-fn raised_by(view: &AlertView, visitor: &Visitor) -> Vec<ActiveAlert> {
+fn raised_by(view: &AlertView<AnyAlertRule>, visitor: &Visitor) -> Vec<ActiveAlert> {
     let now = visitor.call.service.now();
     let raise = |(since, finding, task): &(Timestamp, AlertFinding, Option<String>)| ActiveAlert {
         rule: view.name.to_string(),
@@ -133,11 +134,12 @@ fn raised_by(view: &AlertView, visitor: &Visitor) -> Vec<ActiveAlert> {
 
 /// One row per active alert, and one per rule without any.
 pub(crate) async fn csv(visitor: Visitor) -> Page {
-    let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
+    let found = visitor.call.service.alert_service().any_alerts(&visitor.caller).await?;
     let mut rows = Rows::new();
     for view in &found {
-        let limit = view.rule.limit.map(|limit| view.rule.shown(limit));
-        let rule = [view.name.to_string(), view.rule.figure.word().to_owned(), cell(limit)];
+        let limit = view.rule.metric().and_then(|rule| Some(rule.shown(rule.limit?)));
+        let limit = limit.or_else(|| view.rule.result().and_then(result_limits));
+        let rule = [view.name.to_string(), view.rule.figure().to_owned(), cell(limit)];
         let row = |cells: [String; 4]| rule.iter().cloned().chain(cells).collect::<Vec<_>>();
         if view.raised.is_empty() {
             rows.push(row(Default::default()));
@@ -166,19 +168,33 @@ pub(crate) fn metric_label(metric: AlertMetric) -> &'static str {
 }
 
 /// Describes a rule's metric and threshold.
-fn about(rule: &AlertRule) -> String {
-    let labels = rule.tasks.labels.iter().map(|(name, value)| format!("{name}={value}"));
-    let kinds = rule.tasks.kinds.iter().map(|kind| kind.word().to_owned());
-    let queue = rule.queue.iter().map(|queue| format!("queue {queue}"));
-    let parts: Vec<String> =
-        rule.tasks.names.iter().cloned().chain(labels).chain(kinds).chain(queue).collect();
+fn about(rule: &AnyAlertRule) -> String {
+    let tasks = rule.tasks();
+    let labels = tasks.labels.iter().map(|(name, value)| format!("{name}={value}"));
+    let kinds = tasks.kinds.iter().map(|kind| kind.word().to_owned());
+    let queue = rule.metric().and_then(|rule| rule.queue.as_ref()).map(|queue| format!("queue {queue}"));
+    let parts: Vec<String> = tasks.names.iter().cloned().chain(labels).chain(kinds).chain(queue).collect();
     let of = if parts.is_empty() { String::new() } else { format!(" ({})", excerpt(parts.join(", "))) };
-    format!("{}{of}: {}", metric_label(rule.figure), limit(rule))
+
+    let of_result = |rule: &ResultRule| {
+        let step = rule.step.as_ref().map(|step| format!(" of step {step}")).unwrap_or_default();
+        format!("Result {}{step}{of}: {}", rule.pointer, result_limits(rule).as_deref().unwrap_or(USUAL))
+    };
+    let of_metric = |rule: &AlertRule| format!("{}{of}: {}", metric_label(rule.figure), limit(rule));
+    rule.metric().map(of_metric).or_else(|| rule.result().map(of_result)).unwrap_or_default()
+}
+
+fn result_limits(rule: &ResultRule) -> Option<String> {
+    match rule.limits().map(|limit| limit.map(ResultRule::shown)) {
+        [Some(low), Some(high)] => Some(format!("from {low} to {high}")),
+        [Some(low), None] => Some(format!("at least {low}")),
+        [None, high] => high.map(|high| format!("at most {high}")),
+    }
 }
 
 fn limit(rule: &AlertRule) -> String {
     match (rule.figure, rule.limit.map(|limit| rule.shown(limit))) {
-        (_, None) => "within the usual range".into(),
+        (_, None) => USUAL.into(),
         (AlertMetric::DiskFree | AlertMetric::DiskFullIn, Some(limit)) => format!("at least {limit}"),
         (_, Some(limit)) => format!("at most {limit}"),
     }

@@ -3,6 +3,7 @@
 pub(crate) mod list;
 mod list_query;
 mod marks;
+mod result_charts;
 mod run_grid;
 pub(crate) mod selection;
 
@@ -30,6 +31,7 @@ use escapement_service::{TaskState, TaskView};
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::result_charts::ResultChart;
 use self::run_grid::RunGrid;
 use super::chain::Chain;
 use super::execution_list::{parameter_values, status_icon, task_name, trigger_name};
@@ -68,6 +70,7 @@ struct TaskPage {
     monitor: Option<MonitorSection>,
     graph: Option<Chain>,
     grid: Option<RunGrid>,
+    result_charts: Vec<ResultChart>,
     /// The page, the number and the cause of the last run, if it has failed.
     failure: Option<(String, String, String)>,
     version: u32,
@@ -221,6 +224,7 @@ impl TaskPage {
         self.grid.as_mut().is_some_and(RunGrid::shrink)
             || self.runs.drain(self.runs.len().div_ceil(2)..).count() > 0
             || self.graph.take().is_some()
+            || self.result_charts.pop().is_some()
     }
 
     /// Cuts the parts that grow with the definition.
@@ -284,12 +288,14 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let waits = waits.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
     let waits = waits.filter(|wait| wait.reason != "trigger" || task.definition.trigger != Trigger::Manual);
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
+    let results = service.alert_service().result_series(&visitor.caller, id).await?;
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
     Ok(TaskPage {
         frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
         id: id.to_string(),
         graph: super::task_steps::graph(visitor, &task),
         grid: RunGrid::of(visitor, &task, &last).await,
+        result_charts: results.into_iter().map(|series| ResultChart::of(series, visitor.zone)).collect(),
         failure: last
             .iter()
             .find(|row| row.status.is_final() && row.status != Status::Skipped)

@@ -2,8 +2,8 @@
 
 use escapement_domain::alert::AlertFinding;
 use escapement_domain::timestamp::Timestamp;
-use escapement_domain::words::Words as _;
 use escapement_service::alerts::input::AlertLimit;
+use escapement_service::alerts::{AnyAlertRule, ResultRule};
 use escapement_service::notifications::input::TaskScope;
 use escapement_service::{AlertView, BacktestFinding};
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub struct Alert<Scope = TaskScope> {
     pub limit: Option<Value>,
     /// The multiple of the usual spread that counts as unusual.
     pub spreads: u32,
-    /// The evaluation window.
+    /// The evaluation window; `0s` for `result`.
     pub over: String,
     /// The minimum number of executions for the rule to apply.
     pub at_least: u32,
@@ -41,6 +41,41 @@ pub struct Alert<Scope = TaskScope> {
     pub updated_by: String,
     /// The active alerts.
     pub raised: Vec<RaisedAlert>,
+}
+
+/// The fields of a rule on `result`, which [`Alert`] and its definition have gained since release 0.3.0.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AlertExtension {
+    /// For `result`, where it is required: a JSON Pointer to the number, such as `/bytes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pointer: Option<String>,
+    /// For `result`: the step of a workflow that returns the number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// For `result`: a larger number raises the alert. Without `above` and `below`, an unusual one does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<f64>)]
+    pub above: Option<Value>,
+    /// For `result`: a smaller number raises the alert.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<f64>)]
+    pub below: Option<Value>,
+    /// For `result`: results from before this time are not compared with, which accepts a new level.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+}
+
+/// An alert rule with all of its fields.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ExtendedAlert<Scope = TaskScope> {
+    /// Those of release 0.3.0.
+    #[serde(flatten)]
+    pub alert: Alert<Scope>,
+    /// The later ones.
+    #[serde(flatten)]
+    pub extension: AlertExtension,
 }
 
 /// An active alert.
@@ -96,25 +131,44 @@ fn ids(finding: &AlertFinding) -> (Option<String>, Option<String>) {
 impl From<AlertView> for Alert {
     fn from(view: AlertView) -> Self {
         let AlertView { name, rule, version, updated_at, updated_by, raised } = view;
+        let rule = AnyAlertRule::Metric(rule);
+        ExtendedAlert::from(AlertView { name, rule, version, updated_at, updated_by, raised }).alert
+    }
+}
+
+impl From<AlertView<AnyAlertRule>> for ExtendedAlert {
+    fn from(view: AlertView<AnyAlertRule>) -> Self {
+        let AlertView { name, rule, version, updated_at, updated_by, raised } = view;
         let raise = |(at, finding, task_name): (Timestamp, AlertFinding, Option<String>)| {
             let (task_id, execution_id) = ids(&finding);
             let reason = finding.reason.to_string();
             RaisedAlert { at: at.to_string(), reason, task_id, task_name, execution_id }
         };
-        Self {
+        let metric = rule.metric();
+        let result = rule.result();
+
+        let alert = Alert {
             name: name.to_string(),
-            metric: rule.figure.word().into(),
-            limit: rule.limit.map(|value| AlertLimit { figure: rule.figure, value }.to_json()),
-            spreads: rule.spreads,
-            over: rule.over.to_string(),
-            at_least: rule.at_least,
-            tasks: rule.tasks.into(),
-            queue: rule.queue,
+            metric: rule.figure().into(),
+            limit: metric.and_then(|it| Some(AlertLimit { figure: it.figure, value: it.limit? }.to_json())),
+            spreads: metric.map(|it| it.spreads).or(result.map(|it| it.spreads)).unwrap_or_default(),
+            over: metric.map_or_else(|| ResultRule::WINDOW.into(), |it| it.over.to_string()),
+            at_least: metric.map(|it| it.at_least).or(result.map(|it| it.at_least)).unwrap_or_default(),
+            tasks: rule.tasks().clone().into(),
+            queue: metric.and_then(|it| it.queue.clone()),
             version,
             updated_at: updated_at.to_string(),
             updated_by: updated_by.to_string(),
             raised: raised.into_iter().map(raise).collect(),
-        }
+        };
+        let extension = result.cloned().map(|rule| AlertExtension {
+            pointer: Some(rule.pointer),
+            step: rule.step,
+            above: rule.above.map(Value::from),
+            below: rule.below.map(Value::from),
+            since: rule.since.map(|since| since.to_string()),
+        });
+        Self { alert, extension: extension.unwrap_or_default() }
     }
 }
 

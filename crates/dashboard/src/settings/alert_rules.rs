@@ -2,9 +2,9 @@
 
 use escapement_api::problem::Problem;
 use escapement_domain::words::Words as _;
-use escapement_responses::alerts::Alert;
-use escapement_service::alerts::AlertMetric;
-use escapement_service::alerts::input::alert;
+use escapement_responses::alerts::ExtendedAlert;
+use escapement_service::alerts::input::any_alert;
+use escapement_service::alerts::{AlertMetric, ResultRule};
 use serde_json::{Value, json};
 
 use super::form::Control::{Number, Select, Text};
@@ -28,6 +28,7 @@ impl Setting for AlertRules {
 
     fn sections(_visitor: &Visitor) -> Vec<Section> {
         let metrics = AlertMetric::WORDS.iter().map(|(word, metric)| (*word, metric_label(*metric)));
+        let metrics = metrics.chain([(ResultRule::FIGURE, "A number in the results of tasks")]);
         let mut condition = vec![Field::new(Select, "figure", "Metric").choices(metrics)];
         for (word, metric) in AlertMetric::WORDS {
             condition.push(threshold(*metric).only_for(word));
@@ -36,10 +37,13 @@ impl Setting for AlertRules {
                     .push(Field::new(Text, "queue", "Queue").hint("If empty, all queues.").only_for(word));
             }
         }
+        condition.extend(result_fields().map(|field| field.only_for(ResultRule::FIGURE)));
+
         let evaluation = [
-            Field::new(Text, "over", "Evaluation window").hint("From `1m` to `1d`. Default: `1h`."),
+            Field::new(Text, "over", "Evaluation window")
+                .hint("From `1m` to `1d`. Default: `1h`. Not for results."),
             Field::new(Number, "at_least", "Minimum executions")
-                .hint("With fewer in the window, the rule does not apply. Default: 10."),
+                .hint("With fewer in the window, the rule does not apply. Default: 10, or 1 earlier result."),
             Field::new(Number, "spreads", "Tolerance without a threshold")
                 .hint("In multiples of the metric's usual spread. Default: 5."),
         ];
@@ -52,13 +56,17 @@ impl Setting for AlertRules {
     }
 
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
-        let alert: Alert = visitor.call.service.alert_service().alert(&visitor.caller, name).await?.into();
-        Ok(json!(alert))
+        let mut rule: ExtendedAlert =
+            visitor.call.service.alert_service().any_alert(&visitor.caller, name).await?.into();
+        if rule.extension.pointer.is_some() {
+            rule.alert.over.clear();
+        }
+        Ok(json!(rule))
     }
 
     async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
-        let rule = parse(&change.document, alert)?;
-        visitor.call.service.alert_service().put_alert(&visitor.caller, change.name, rule).await?;
+        let rule = parse(&change.document, any_alert)?;
+        visitor.call.service.alert_service().put_any_alert(&visitor.caller, change.name, rule).await?;
         Ok(None)
     }
 
@@ -69,6 +77,21 @@ impl Setting for AlertRules {
     async fn delete(visitor: &Visitor, name: &str) -> Result<(), Problem> {
         Ok(visitor.call.service.alert_service().delete_alert(&visitor.caller, name).await?)
     }
+}
+
+fn result_fields() -> [Field; 5] {
+    [
+        Field::new(Text, "pointer", "Number in the result").hint(
+            "A JSON Pointer, such as `/bytes`. Select the tasks that return it under Only certain tasks.",
+        ),
+        Field::new(Text, "step", "Step").hint("For a workflow: the step that returns the number."),
+        Field::new(Number, "below", "Minimum").hint("A smaller number raises the alert."),
+        Field::new(Number, "above", "Maximum").hint(
+            "Without a minimum and a maximum, a number far from the task's earlier ones raises the alert.",
+        ),
+        Field::new(Text, "since", "Compare with results since")
+            .hint("A time, such as `2027-01-05T00:00:00Z`, from which a new level is the usual one."),
+    ]
 }
 
 fn threshold(metric: AlertMetric) -> Field {

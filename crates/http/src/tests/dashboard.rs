@@ -298,6 +298,26 @@ async fn an_active_alert_is_on_the_alerts_page_and_the_home_page() {
 }
 
 #[actix_web::test]
+async fn a_watched_number_is_plotted_on_its_tasks_page() {
+    let api = Api::start_with(None);
+    api.node.worker(Programs::Any);
+    let id = text(&api.create(manual("nightly")).await, "id");
+    let rule =
+        json!({ "figure": "result", "pointer": "/passed", "below": 10, "tasks": { "names": ["nightly"] } });
+    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/alerts/few").json(&rule)).await.expect(201);
+    let run = post_form(&api, &format!("/tasks/{id}/run"), "http://node.example").await;
+    let run = run.header("location").and_then(|page| page.rsplit('/').next()).expect("the run's page");
+    api.node.succeed(run.parse().expect("an id"));
+    api.node.service.alert_service().check_results(&mut Default::default()).await;
+
+    let page = get_page(&api, &format!("/tasks/{id}"), Role::Viewer).await.text;
+    assert!(page.contains("was 7; the minimum is 10") && page.contains("<circle class=\"m-no\""), "{page}");
+    assert!(
+        get_page(&api, "/alerts", Role::Viewer).await.text.contains("Result /passed (nightly): at least 10")
+    );
+}
+
+#[actix_web::test]
 async fn only_users_who_may_create_alert_rules_see_the_command() {
     let api = Api::start();
     assert!(get_page(&api, "/alerts", Role::Admin).await.text.contains("escapement alert put"));

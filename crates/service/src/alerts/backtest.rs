@@ -15,7 +15,9 @@ use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::evaluation::{BacktestFinding, PAGE, about};
-use super::{AlertMetric, AlertRule, AlertService, BASELINE_DAYS, BASELINE_EXECUTIONS, Samples};
+use super::{
+    AlertMetric, AlertRule, AlertService, AnyAlertRule, BASELINE_DAYS, BASELINE_EXECUTIONS, Samples,
+};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::offloading::LargeRead;
@@ -27,11 +29,11 @@ use crate::reports::statistics::EXECUTIONS_MAX;
 /// Maximum evaluation points when executions are examined individually.
 const POINTS_MAX: u64 = 2_000;
 /// Maximum findings of a backtest.
-const FINDINGS_MAX: usize = 1_000;
+pub(super) const FINDINGS_MAX: usize = 1_000;
 const HOUR: Span = Span::hours(1);
 const DAY: Span = Span::hours(24);
 
-fn refused(pointer: &str, detail: String) -> ServiceError {
+pub(super) fn refused(pointer: &str, detail: String) -> ServiceError {
     ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
 }
 
@@ -40,6 +42,23 @@ fn instants(from: Timestamp, step: Span) -> impl Iterator<Item = Timestamp> {
 }
 
 impl<'a> AlertService<'a> {
+    /// Backtests a rule of any kind.
+    ///
+    /// # Errors
+    /// As [`Self::try_alert`].
+    #[boxed('a)]
+    pub async fn try_any_alert(
+        self,
+        caller: &Caller,
+        rule: &AnyAlertRule,
+        range: TimeWindow,
+    ) -> Result<Vec<BacktestFinding>, ServiceError> {
+        match rule {
+            AnyAlertRule::Metric(rule) => self.try_alert(caller, rule, range).await,
+            AnyAlertRule::Result(rule) => self.try_result_rule(caller, rule, range).await,
+        }
+    }
+
     /// Backtests a rule: returns when it would have alerted.
     ///
     /// # Errors

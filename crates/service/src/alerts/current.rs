@@ -58,7 +58,8 @@ impl AlertService<'_> {
         Some(self.current_text(tenant, name, &stored, finding).await.to_string())
     }
 
-    /// Measures a raised alert again. If this node cannot, it returns the text from when it was raised.
+    /// Measures a raised alert again. If this node cannot, or the rule is on results, it returns
+    /// the text from when it was raised.
     pub(super) async fn current_text(
         self,
         tenant: &str,

@@ -14,9 +14,9 @@ use escapement_domain::task::rules::Requirement;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::{Principal, Role};
 
-use super::service::read_rule;
+use super::service::read_any_rule;
 use super::thresholds::Reading;
-use super::{AlertMetric, AlertRule, AlertService, BASELINE_EXECUTIONS};
+use super::{AlertMetric, AlertRule, AlertService, AnyAlertRule, BASELINE_EXECUTIONS};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionQuery, ExecutionRow, QUARTER, RollupCollector, TaskPredicate};
@@ -62,7 +62,8 @@ impl<'a> AlertService<'a> {
         })
     }
 
-    /// Evaluates a rule against current metrics, and raises or resolves its alerts.
+    /// Evaluates a rule against current metrics, and raises or resolves its alerts. Rules on results are left to
+    /// [`Self::check_results`].
     ///
     /// # Errors
     /// [`ServiceError`]: retry after a short delay.
@@ -70,7 +71,7 @@ impl<'a> AlertService<'a> {
     pub async fn check_alert(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let caller = alerts_caller(tenant, name);
         let Some(stored) = self.find_alert(tenant, name) else { return Ok(()) };
-        let rule = read_rule(&stored)?;
+        let AnyAlertRule::Metric(rule) = read_any_rule(&stored)? else { return Ok(()) };
         let mut text: Option<Arc<str>> = None;
         let found = if rule.figure == AlertMetric::RunningTime {
             self.slow_executions(&caller, &rule).await?

@@ -3,43 +3,47 @@
 use escapement_documents::tasks::check_name;
 use escapement_domain::timestamp::Span;
 use escapement_domain::words::Words as _;
-use escapement_formats::json::{Encode, Field, Node, ValidationError, ValidationErrors, read, request_body};
+use escapement_formats::json::{
+    Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, unknown_name_error,
+};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::{AlertMetric, AlertRule};
+use super::result_input::result_rule;
+use super::{AlertMetric, AlertRule, AnyAlertRule, ResultRule};
 use crate::limits::gate_input;
 use crate::notifications::input::TaskScope;
 
 /// Response fields that are ignored when a client sends them back.
-const READ_ONLY: [&str; 5] = ["name", "version", "updated_at", "updated_by", "raised"];
+pub(super) const READ_ONLY: [&str; 5] = ["name", "version", "updated_at", "updated_by", "raised"];
 /// The longest evaluation window.
 const WINDOW_MAX: Span = Span::hours(24);
 /// Maximum value of `at_least`.
 const MIN_EXECUTIONS_MAX: u32 = 10_000;
 /// Maximum anomaly threshold, in spreads.
-const SPREADS_MAX: u32 = 1_000;
+pub(super) const SPREADS_MAX: u32 = 1_000;
 
 request_body! {
     /// The definition of an alert rule.
     #[derive(Debug, ToSchema)]
     pub struct AlertDefinition("an alert rule") ignoring READ_ONLY {
         /// `failure_rate`, `lateness`, `start_delay`, `duration`, `queue_time`, `running_time`, `disk_free`,
-        /// `disk_full_in`, `queue_length` or `queue_age`.
+        /// `disk_full_in`, `queue_length`, `queue_age`, or `result` for a number in the results of `tasks`.
         #[schema(example = "failure_rate")]
         figure: AlertMetric as String = required(Field::word),
         /// The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for `disk_free`, a
         /// count for `queue_length`, and a duration such as `5m` for the others. If omitted, the rule alerts
-        /// on values that are unusual for the hour; `disk_full_in` defaults to `1d`.
+        /// on values that are unusual for the hour; `disk_full_in` defaults to `1d`. `result` takes `above` and `below` instead.
         limit: Option<AlertLimit> as Option<Value> = optional(|field, errors| limit(figure?, field, errors)),
         /// How far a value must be from the usual level to count as unusual, in multiples of the usual
         /// spread. Default: 5.
         spreads: Option<u32> = optional(read::integer(1..=SPREADS_MAX)),
-        /// The evaluation window, ending now. Default: `1h`.
+        /// The evaluation window, ending now. Default: `1h`. `result` has none.
         #[schema(example = "1h")]
         over: Option<Span> as Option<String> = optional(read::span(Span::minutes(1)..=WINDOW_MAX)),
-        /// The minimum number of executions in the window for the rule to apply. Default: 10.
+        /// The minimum number of executions in the window for the rule to apply. Default: 10. For `result`, the
+        /// minimum number of earlier results, by default 1.
         at_least: Option<u32> = optional(read::integer(1..=MIN_EXECUTIONS_MAX)),
         /// The tasks to watch. Default: all.
         tasks: Option<TaskScope> = optional(scope),
@@ -90,7 +94,7 @@ pub fn alert_name(name: &str) -> Result<(), ValidationError> {
     check_name("an alert rule", name)
 }
 
-/// Parses an alert rule.
+/// Parses an alert rule on a metric.
 ///
 /// # Errors
 /// All validation errors, at least one.
@@ -108,7 +112,30 @@ pub fn alert(node: Node<'_>) -> Result<AlertRule, Vec<ValidationError>> {
     })
 }
 
-fn scope(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<TaskScope> {
+/// Parses an alert rule of any kind.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn any_alert(node: Node<'_>) -> Result<AnyAlertRule, Vec<ValidationError>> {
+    let Some(figure) = node.field("figure").and_then(Node::string) else {
+        return alert(node).map(AnyAlertRule::Metric);
+    };
+    if figure == ResultRule::FIGURE {
+        return result_rule(node).map(AnyAlertRule::Result);
+    }
+
+    // The figure decides which other fields there are, so they cannot be checked without it.
+    let figures: Vec<&str> = AnyAlertRule::figures().collect();
+    if !figures.contains(&figure.as_str()) {
+        return Err(vec![ValidationError {
+            pointer: "/figure".into(),
+            detail: unknown_name_error(&figure, &figures),
+        }]);
+    }
+    alert(node).map(AnyAlertRule::Metric)
+}
+
+pub(super) fn scope(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<TaskScope> {
     let scope = TaskScope::read(field, errors)?;
     if scope.opt_in {
         errors.add(

@@ -10,6 +10,12 @@ mod disk_writers;
 mod disks;
 pub(crate) mod evaluation;
 pub mod input;
+mod result_history;
+mod result_input;
+mod result_rule;
+#[cfg(test)]
+mod result_tests;
+mod result_watch;
 mod rule;
 pub(crate) mod service;
 #[cfg(test)]
@@ -17,7 +23,10 @@ mod tests;
 mod thresholds;
 
 pub use disk_forecast::DISK_SAMPLE_INTERVAL;
-pub use rule::{AlertMetric, AlertRule};
+pub use result_history::{ResultPoint, ResultSeries};
+pub use result_rule::ResultRule;
+pub use result_watch::ResultWatch;
+pub use rule::{AlertMetric, AlertRule, AnyAlertRule};
 pub use thresholds::{BASELINE_DAYS, BASELINE_EXECUTIONS, Samples};
 
 crate::feature::feature_service! {

@@ -3,8 +3,11 @@
 use escapement_domain::timestamp::Span;
 use escapement_domain::words::Words;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use crate::notifications::TaskScope;
+use super::ResultRule;
+use crate::changes::alert_json;
+use crate::notifications::{TaskScope, input};
 
 /// A metric that a rule can watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,5 +108,75 @@ impl AlertRule {
             _ if value >= 10_000 => Span(value / 1_000 * 1_000).to_string(),
             _ => Span(value).to_string(),
         }
+    }
+}
+
+/// A rule of any kind. [`AlertRule`] and [`AlertMetric`] are released, and cannot gain the fields of later kinds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AnyAlertRule {
+    /// A rule on a metric.
+    Metric(AlertRule),
+    /// A rule on a number in the results of tasks.
+    Result(ResultRule),
+}
+
+impl AnyAlertRule {
+    /// The values of `figure`.
+    pub fn figures() -> impl Iterator<Item = &'static str> {
+        AlertMetric::WORDS.iter().map(|(word, _)| *word).chain([ResultRule::FIGURE])
+    }
+
+    /// The rule, if it is on a metric.
+    #[must_use]
+    pub fn metric(&self) -> Option<&AlertRule> {
+        if let Self::Metric(rule) = self { Some(rule) } else { None }
+    }
+
+    /// The rule, if it is on results.
+    #[must_use]
+    pub fn result(&self) -> Option<&ResultRule> {
+        if let Self::Result(rule) = self { Some(rule) } else { None }
+    }
+
+    /// Its `figure`.
+    #[must_use]
+    pub fn figure(&self) -> &'static str {
+        self.metric().map_or(ResultRule::FIGURE, |rule| rule.figure.word())
+    }
+
+    /// The tasks that it watches.
+    #[must_use]
+    pub fn tasks(&self) -> &TaskScope {
+        match self {
+            Self::Metric(rule) => &rule.tasks,
+            Self::Result(rule) => &rule.tasks,
+        }
+    }
+
+    /// The rule as a file has it, with all defaults.
+    #[must_use]
+    pub fn into_json(self) -> Value {
+        let rule = match self {
+            Self::Metric(rule) => return alert_json(rule),
+            Self::Result(rule) => rule,
+        };
+        json!({
+            "figure": ResultRule::FIGURE, "pointer": rule.pointer, "step": rule.step, "above": rule.above,
+            "below": rule.below, "since": rule.since.map(|since| since.to_string()), "limit": null,
+            "spreads": rule.spreads, "over": ResultRule::WINDOW, "at_least": rule.at_least, "queue": null,
+            "tasks": input::TaskScope::from(rule.tasks),
+        })
+    }
+
+    pub(crate) fn to_stored(&self) -> serde_json::Result<String> {
+        match self {
+            Self::Metric(rule) => serde_json::to_string(rule),
+            Self::Result(rule) => serde_json::to_string(rule),
+        }
+    }
+
+    pub(crate) fn from_stored(text: &str) -> serde_json::Result<Self> {
+        serde_json::from_str(text).map(Self::Metric).or_else(|_| serde_json::from_str(text).map(Self::Result))
     }
 }

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::{ChangePart, ChangeService};
 use crate::access::task_rights::OwnedTask;
-use crate::alerts::AlertRule;
 use crate::alerts::input::AlertLimit;
+use crate::alerts::{AlertRule, AnyAlertRule};
 use crate::caller::Caller;
 use crate::notifications::input::{Escalation, TaskScope};
 use crate::notifications::service::NotificationInput;
@@ -120,7 +120,7 @@ impl ChangeService<'_> {
                     ways: if may_manage { ways.hidden() } else { ways.hidden_from_viewers() },
                 })
             }
-            (_, Saved::Alert(rule)) => alert_json(serde_json::from_str(rule).ok()?),
+            (_, Saved::Alert(rule)) => AnyAlertRule::from_stored(rule).ok()?.into_json(),
             (_, Saved::Hook(hook, _)) => json!({
                 "verify": hook.verify.word(), "event": hook.event, "types": hook.types, "sender": hook.sender, "subjects": hook.subjects,
             }),

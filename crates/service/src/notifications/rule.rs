@@ -199,7 +199,7 @@ impl TaskScope {
         !self.opt_in && self.fits(task) || names()
     }
 
-    fn fits(&self, task: &Task) -> bool {
+    pub(crate) fn fits(&self, task: &Task) -> bool {
         let has = |(name, value): (&String, &String)| {
             let labels = task.rules.claims.iter().flat_map(|claims| &claims.labels);
             labels.filter_map(|label| label.split_once('=')).any(|found| found == (name, value))

@@ -13,8 +13,9 @@ use escapement_domain::limits::CAPACITY_MAX;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::access::grants::{grant_name, wanted_grant};
-use escapement_service::alerts::input::{alert, alert_name};
-use escapement_service::changes::{alert_json, notification_json};
+use escapement_service::alerts::input::{alert_name, any_alert};
+use escapement_service::alerts::{AlertRule, ResultRule};
+use escapement_service::changes::notification_json;
 use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
 use escapement_service::notifications::input::{notification, notification_name};
@@ -227,6 +228,11 @@ impl Setting {
             SettingKind::Calendar => {
                 json!({ "description": "", "mode": "exclude", "days": [], "windows": [], "enforce": false })
             }
+            // Nor is a rule on results without tasks.
+            SettingKind::Alert if fields.contains_key("pointer") => json!({
+                "spreads": AlertRule::DEFAULT_SPREADS, "over": ResultRule::WINDOW, "at_least": ResultRule::DEFAULT_MIN_RESULTS,
+                "tasks": { "names": [], "labels": {}, "kinds": [], "opt_in": false },
+            }),
             kind => normalize(kind, &smallest.into()).unwrap_or_default(),
         };
         fields.retain(|name, value| {
@@ -262,6 +268,6 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
             let grant = wanted_grant(node)?;
             json!({ "subject": grant.subject, "role": grant.role, "labels": grant.labels })
         }
-        SettingKind::Alert => alert_json(alert(node)?),
+        SettingKind::Alert => any_alert(node)?.into_json(),
     })
 }

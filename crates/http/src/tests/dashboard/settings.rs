@@ -96,6 +96,10 @@ async fn saving_an_untouched_form_loses_nothing() {
         ("calendars/one", calendar),
         ("notifications/one", notification),
         ("alerts/one", alert),
+        (
+            "alerts/size",
+            json!({ "figure": "result", "pointer": "/n", "step": "a", "below": -0.5, "tasks": tasks }),
+        ),
         ("hooks/one", json!({ "verify": "gitlab", "secret": "hunter2", "event": "e", "types": ["a", "b"] })),
         ("limits/label:team=a%2Fb", json!({ "rate": "5/10m", "max_concurrent": 2 })),
     ] {
