@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::deadline::Deadline;
+use escapement_domain::expression::Expression;
 use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
@@ -29,6 +30,12 @@ pub const LABEL: (&str, &str) = ("suite", "nightly");
 pub const EVENT: &str = "build.finished";
 /// The payload field that some of them filter on, and its number of values.
 pub const FILTER_FIELD: (&str, u64) = ("side", 3);
+/// Filters that are expressions, each with the values of that field that it matches.
+pub const FILTER_EXPRESSIONS: [(&str, &[u64]); 3] = [
+    ("event.payload.side >= 1", &[1, 2]),
+    ("event.payload.missing == 1 || event.payload.side in [0, 2]", &[0, 2]),
+    ("event.payload.side != '1' || event.payload.side < 1", &[0]),
+];
 /// The program that only some nodes run.
 pub const RARE_PROGRAM: &str = "/bin/rare";
 /// Maximum duration of an attempt that others wait for, in ms.
@@ -82,6 +89,15 @@ pub fn draw(rng: &mut SimRng, now: Timestamp, aligned: bool) -> Definition {
         definition.jitter = Span::ZERO;
     }
     definition
+}
+
+/// Gives some event triggers an expression. The priority chooses it, so that it does not shift the seeds.
+pub(crate) fn maybe_add_filter_expression(definition: &mut Definition) {
+    if matches!(definition.trigger, Trigger::Event { .. })
+        && let Some((text, _)) = FILTER_EXPRESSIONS.get(usize::from(definition.priority / 2))
+    {
+        definition.extension.change(|extension| extension.filter = Expression::parse(text, &["event"]).ok());
+    }
 }
 
 /// A deadline that some executions meet and others miss. It is derived from another draw, so that it does not

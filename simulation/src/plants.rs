@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 68] = [
+    pub const ALL: [(&str, Self); 72] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -57,6 +57,10 @@ impl Plant {
         ("ignored-damage", Self::IgnoredDamage),
         ("early-step", Self::Program(Bug::EarlyStep)),
         ("bypassed-approval", Self::Program(Bug::BypassedApproval)),
+        ("waived-approval", Self::Defect(Defect::WaivedApproval)),
+        ("shallow-join", Self::Defect(Defect::ShallowJoin)),
+        ("counted-allowed-failure", Self::Defect(Defect::CountedAllowedFailure)),
+        ("ignored-exclusion", Self::Defect(Defect::IgnoredExclusion)),
         ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
         ("skipped-finally", Self::Program(Bug::SkippedFinally)),
         ("uncancelled-call", Self::Program(Bug::UncancelledCall)),

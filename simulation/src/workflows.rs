@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
 use escapement_domain::deadline::Deadline;
+use escapement_domain::expression::Expression;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::{Action, Completion, HttpAction};
 use escapement_domain::task::definition::{Definition, Delivery, Overlap};
@@ -75,10 +76,13 @@ pub(crate) enum FixedTask {
     /// Calls the procedure while it holds the procedure's pool.
     Pipeline,
     Release,
+    /// Has an allowed failure, joins, and an approval that its expression can waive.
+    Joins,
 }
 
 impl FixedTask {
-    pub(crate) const ALL: [Self; 4] = [Self::Job, Self::Procedure, Self::Pipeline, Self::Release];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Job, Self::Procedure, Self::Pipeline, Self::Release, Self::Joins];
 
     /// Its definition, given the ids of those before it.
     pub(crate) fn definition(self, earlier: &[TaskId]) -> Definition {
@@ -102,6 +106,7 @@ impl FixedTask {
                 ]
             }
             Self::Release => return release(),
+            Self::Joins => return joins(),
         };
         let action = Action::Workflow { steps, since: Since };
         let resources = BTreeMap::from([(LOCK_POOL.to_owned(), 1)]);
@@ -131,6 +136,26 @@ fn release() -> Definition {
     Definition { overlap: Overlap::Allow, resources, ..Definition::new("release", Trigger::Manual, action) }
 }
 
+fn joins() -> Definition {
+    let approval = Approval { expires: Some(Span(100)), ..Approval::default() };
+    let mut steps = vec![
+        step(0, work(10, 500), &[], When::Succeeded),
+        step(1, work(10, 350), &[0], When::Succeeded),
+        step(2, work(10, 0), &[1], When::Succeeded),
+        step(3, work(10, 0), &[2], When::Succeeded),
+        step(4, StepWork::Approval(approval), &[3], When::Succeeded),
+        step(5, work(10, 0), &[4], When::Succeeded),
+    ];
+    steps[0].extension.change(|extension| extension.allows_failure = true);
+    steps[4].extension.change(|extension| {
+        extension.expression = Expression::parse("steps.s3.result.odd == 1", &["steps"]).ok()
+    });
+    steps[3..].iter_mut().for_each(|step| step.extension.change(|extension| extension.is_join = true));
+
+    let action = Action::Workflow { steps, since: Since };
+    Definition { overlap: Overlap::Allow, ..Definition::new("joins", Trigger::Manual, action) }
+}
+
 /// Generates a workflow, which may run after some of `tasks` and call some of `callable`.
 pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> Definition {
     let mut steps = Vec::new();
@@ -138,6 +163,9 @@ pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> D
     let first_finally = count - rng.pick(&[0, 0, 1, 2]).min(count - 1);
     for position in 0..count {
         steps.push(draw_step(rng, &steps, callable, position >= first_finally));
+    }
+    if rng.per_mille(350) {
+        steps.iter_mut().for_each(|step| add_joins(step, rng));
     }
     let trigger = if rng.per_mille(300) {
         Trigger::Interval { every: Span(rng.between(8_000, 20_000)), anchor: None }
@@ -158,6 +186,25 @@ pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> D
     };
     maybe_add_upstream(&mut definition, rng, tasks);
     definition
+}
+
+/// Gives a step some of `none_failed`, `allow_failure`, `exclude` and an expression.
+fn add_joins(step: &mut Step, rng: &mut SimRng) {
+    let is_approval = step.approval().is_some();
+    let pointer = step.condition.pop_first().map(|(pointer, _)| pointer);
+    let pointer = pointer.or_else(|| (is_approval && rng.per_mille(700)).then(|| "/parameters/mode".into()));
+    let is_join = step.when == When::Succeeded && !step.is_finally && rng.per_mille(800);
+    let excludes = !step.matrix.is_empty() && rng.per_mille(500);
+
+    step.extension.change(|extension| {
+        extension.is_join = is_join;
+        extension.allows_failure = !is_approval && rng.per_mille(250);
+        extension.expression = pointer.and_then(|pointer| {
+            Expression::parse(&format!("{} == 1", pointer[1..].replace('/', ".")), &["steps", "parameters"])
+                .ok()
+        });
+        extension.exclude.extend(excludes.then(|| [("shard".into(), "1".into())].into()));
+    });
 }
 
 fn draw_step(rng: &mut SimRng, earlier: &[Step], callable: &[TaskId], is_finally: bool) -> Step {

@@ -519,3 +519,27 @@ fn a_second_waiting_job_with_one_key_is_found() {
 fn an_occurrence_that_is_caught_up_twice_is_found() {
     check_found(Plant::Defect(Defect::RepeatedCatchUp), Profile::Starts, 1, &["restored-once"]);
 }
+
+#[test]
+#[ignore = "long"]
+fn a_join_that_passes_a_rejected_approval_is_found() {
+    check_found(Plant::Defect(Defect::WaivedApproval), Profile::Workflows, 1, &["approved", "step-order"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_join_that_misses_an_earlier_failure_is_found() {
+    check_found(Plant::Defect(Defect::ShallowJoin), Profile::Workflows, 1, &["step-order"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn an_allowed_failure_that_fails_its_run_is_found() {
+    check_found(Plant::Defect(Defect::CountedAllowedFailure), Profile::Workflows, 1, &["run-status"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn an_excluded_combination_that_runs_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredExclusion), Profile::Workflows, 1, &["step-order"]);
+}

@@ -50,6 +50,7 @@ fn file_schema() -> Result<Value, Failure> {
     definitions["NotificationDefinition"]["properties"]["events"]["items"]["enum"] =
         notifiable_events().collect();
     add_scripts(&mut definitions);
+    definitions["ListedStep"] = listed_step(definitions["WorkflowStep"].clone());
     for definition in definitions.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
         adapt(definition);
     }
@@ -148,6 +149,17 @@ fn add_scripts(definitions: &mut Value) {
         }
         owner["allOf"] = rules.into();
     }
+}
+
+/// A step in a list has a name, and its place stands for its `needs`.
+fn listed_step(mut step: Value) -> Value {
+    let name =
+        json!({ "type": "string", "pattern": "^[A-Za-z0-9_-]{1,64}$", "description": "The step's name." });
+    step["properties"]["name"] = name;
+    step["properties"]["needs"] =
+        json!({ "type": "null", "description": "A step of a list follows the one before it." });
+    step["required"] = json!(["name"]);
+    step
 }
 
 /// Makes a schema reject unknown fields, and accept `null` for optional ones and a variable for any value.

@@ -1,5 +1,6 @@
-//! The cost of references, JSON, event filters and inputs.
+//! The cost of references, JSON, event filters, expressions and inputs.
 
+use escapement_domain::expression::{EXPRESSION_BYTES_MAX, EXPRESSION_PATHS_MAX, Expression};
 use escapement_domain::json::Json;
 use escapement_domain::limits::{
     AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, FILTER_VALUE_BYTES_MAX,
@@ -72,6 +73,22 @@ fn event_filters() {
         let listening = listening.expect("an event trigger");
         let payload = Json::parse(&format!("[{}]", [value; FILTER_VALUES_MAX].join(","))).expect("JSON");
         assert!((0..LISTENERS_PER_COMMAND_MAX).all(|_| listening.is_met_by(&payload, Timestamp(0))));
+    });
+}
+
+/// The longest text, with the most paths, on the largest event. A long number among many short ones would be
+/// quadratic if it were read for each.
+#[test]
+fn expressions() {
+    let input = |_: &mut Generator| {
+        let half = EVENT_PAYLOAD_BYTES_MAX / 2;
+        format!(r#"{{"v":[{},[{}]]}}"#, "1".repeat(half), vec!["1"; half / 2].join(","))
+    };
+    check(Budget::new(480, 16), input, |values| {
+        let values = Json::parse(values).expect("JSON");
+        let mut text = ["v[0] in v[1]"; EXPRESSION_PATHS_MAX / 2].join("||");
+        text += &"||1<1".repeat((EXPRESSION_BYTES_MAX - text.len()) / 5);
+        assert_eq!(Expression::parse(&text, &["v"]).expect("valid").evaluate(&values), Ok(false));
     });
 }
 

@@ -26,6 +26,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "json", run: text::json, seeds: text::json_seeds },
     Target { name: "document", run: text::document, seeds: text::document_seeds },
     Target { name: "references", run: text::references, seeds: text::references_seeds },
+    Target { name: "expression", run: text::expression, seeds: text::expression_seeds },
     Target { name: "crontab", run: importers::crontab, seeds: importers::crontab_seeds },
     Target { name: "systemd", run: importers::systemd, seeds: importers::systemd_seeds },
     Target { name: "calendar_event", run: importers::calendar_event, seeds: importers::calendar_event_seeds },

@@ -1,7 +1,8 @@
-//! Fuzz targets for schedules, zone files, JSON, request bodies and references.
+//! Fuzz targets for schedules, zone files, JSON, request bodies, references and expressions.
 
 use chrono_tz::Tz;
 use escapement_documents::tasks::{self, ProgramsOffered, Purpose, ValidationContext};
+use escapement_domain::expression::Expression;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
 use escapement_domain::schedule::{Schedule, ZoneData, describe, looks_like_quartz, once_of};
@@ -165,4 +166,31 @@ pub(super) fn references(input: &[u8]) -> bool {
 
 pub(super) fn references_seeds() -> Vec<Vec<u8>> {
     seeds(&["}}{{{secrets.a}}}{{ secrets.b.2 }}{{x{{secrets.c}}{{", "{{ id_token:\t{{ä }}{{id_token: }}"])
+}
+
+/// The input is an expression, a NUL, and the value of `v`. An expression and its negation must agree.
+pub(super) fn expression(input: &[u8]) -> bool {
+    let input = String::from_utf8_lossy(input);
+    let (text, value) = input.split_once('\0').unwrap_or((&input, "null"));
+    let Ok(expression) = Expression::parse(text, &["v"]) else { return false };
+    let values = Json::Object([("v".into(), Json::parse(value).unwrap_or_else(Json::null))].into());
+
+    let result = expression.evaluate(&values);
+    let explanation = expression.explain(&values);
+    assert!(explanation.len() < 4_096 && !explanation.is_empty(), "{explanation}");
+    std::hint::black_box((expression.paths(), expression.comparisons()));
+
+    // The longer text may exceed a limit.
+    if let Ok(negation) = Expression::parse(&format!("!({text})"), &["v"]) {
+        assert_eq!(negation.evaluate(&values), result.map(|holds| !holds));
+    }
+    true
+}
+
+pub(super) fn expression_seeds() -> Vec<Vec<u8>> {
+    seeds(&[
+        "!has(v.a) || (v.a['b-c'][0] in [-1.5e3, 'x', null,] && v.a != true)\0{\"a\":{\"b-c\":[-1500]}}",
+        "v.startsWith('\\u00e4') && v.endsWith(\"\\n\")\n|| v.contains(v) == false\0\"ä\\n\"",
+        "v[0] < v[1] && v[0] <= 0.1 && 2 > v[1] && 'k' in v[2] && v >= 'a'\0[1e-9,1,{\"k\":[]}]",
+    ])
 }

@@ -105,6 +105,7 @@ mod shares;
 #[cfg(feature = "oidc")]
 mod sign_in;
 mod spread;
+mod step_outcomes;
 mod storage;
 mod stragglers;
 mod surface;

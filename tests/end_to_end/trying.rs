@@ -210,6 +210,30 @@ finally: {clean: {script: 'trap "" TERM; echo $$ > clean; sleep "$PARAM_SECONDS"
 }
 
 #[test]
+fn a_list_of_steps_succeeds_despite_an_allowed_failure_and_says_what_it_left_out() {
+    let jobs = "
+tasks:
+- {name: build, script: echo built}
+- name: release
+  parameters: {target: {type: string, default: staging}}
+  steps:
+  - {name: build, call: {task: build}}
+  - {name: lint, script: exit 3, allow_failure: true}
+  - {name: approve, if: parameters.target == 'production', approval: {}}
+  - {name: deploy, script: echo deployed}
+  - {name: report, if: \"has(steps['lint'].result.count)\", script: echo reported}
+";
+    let project = Project::new(jobs);
+    let summary = "succeeded (skipped steps: approve, report; allowed failure: lint)";
+    assert_has(&project.run("release").expect(0).out, &["built", "deployed", "is \"staging\"", summary]);
+    assert_has(&project.run("release --step deploy").expect(0).out, &["deployed"]);
+    assert_has(&project.run("release --step report").expect(1).err, &["needs the result of `lint`"]);
+
+    let missing = Project::new(&jobs.replace("task: build", "task: other"));
+    assert_has(&missing.run("release").expect(1).err, &["jobs.yaml:7:", "`other` is not in this file"]);
+}
+
+#[test]
 fn a_step_is_repeated_with_the_values_and_artifacts_of_a_run_in_the_cluster() {
     let jobs = r#"
 name: nightly

@@ -26,6 +26,21 @@ pull: always
 mounts: [{source: /srv, target: /data, read_only: true}]
 kubernetes: {namespace: jobs}
 
+# valid: lists of steps
+vars: {stage: test}
+name: a
+parameters: {target: {type: string, enum: [staging, production], default: staging}}
+steps:
+- {name: lint, script: {file: job.sh}, allow_failure: true}
+- {name: "unit-{{vars.stage}}", script: make, matrix: {os: [linux, mac], v: [1, 2]}, exclude: [{os: mac, v: 1}]}
+- {name: approve, if: parameters.target == 'production', approval: {}}
+- {name: deploy, when: none_failed, call: {task: elsewhere}}
+finally:
+- {name: clean, script: make clean}
+
+# valid: a list of steps in an action
+{name: a, action: {type: workflow, steps: [{name: b, script: make}]}}
+
 # valid: steps in their short forms
 name: a
 parameters: {region: {type: string, default: north}}
@@ -152,8 +167,20 @@ grants:
 {name: a, steps: {b: {script: make, neds: a}}}
 # invalid: another scheduler's step
 {name: a, steps: {b: {run: make}}}
-# invalid: a list of steps
+# invalid: a listed step without a name
 {name: a, steps: [{script: make}]}
+# invalid: a listed step with needs
+{name: a, steps: [{name: b, script: make}, {name: c, needs: b, script: make}]}
+# invalid: a name in a map of steps
+{name: a, steps: {b: {name: b, script: make}}}
+# invalid: an empty list of steps
+{name: a, steps: []}
+# invalid: a number as a condition
+{name: a, steps: {b: {script: make, if: 1}}}
+# invalid: another scheduler's allow_failure
+{name: a, steps: {b: {script: make, continue-on-error: true}}}
+# invalid: an exclusion that is not in a list
+{name: a, steps: {b: {script: make, matrix: {os: [linux, mac]}, exclude: {os: mac}}}}
 # invalid: no steps
 {name: a, steps: {}}
 # invalid: a space in the name of a step
@@ -186,6 +213,13 @@ grants:
 {name: a, script: make, trigger: {type: daily}}
 # invalid: an unknown field of a trigger
 {name: a, script: make, trigger: {type: cron, expression: "@daily", tz: UTC}}
+# valid: an expression as a filter
+- {name: a, script: make, trigger: {type: event, name: push, filter: "event.payload.ref.startsWith('v')"}}
+- {name: b, script: make, trigger: {type: event, name: push, filter: {/a: 1}, expression: has(event.payload.b)}}
+
+# invalid: a list as a filter
+{name: a, script: make, trigger: {type: event, name: push, filter: [a]}}
+
 # invalid: an event among schedules
 {name: a, script: make, trigger: [{type: event, name: push}]}
 # invalid: a duration without a unit

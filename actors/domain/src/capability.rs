@@ -144,6 +144,8 @@ capabilities! {
     Scripts = 24,
     /// Alert rules on `result`.
     ResultAlerts = 24,
+    /// The error of a rejected approval has the comment.
+    RejectionComments = 24,
 }
 
 impl Capability {

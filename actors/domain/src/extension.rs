@@ -62,11 +62,13 @@ pub enum RejectionExtension {
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SkipReasonExtension {
     /// Its tenant, or the cluster, has reached its memory limit.
     MemoryFull(Since<24>),
+    /// It is a step whose expression is false, with the values that decided that.
+    ExpressionFalse(Arc<str>, Since<24>),
 }
 
 /// Later variants of [`Kind`](crate::incident::Kind).
@@ -99,6 +101,8 @@ pub enum RequirementExtension {
 pub struct DefinitionExtension {
     /// Whether it has an `env` of its own. The actions hold the variables.
     pub has_env: bool,
+    /// What an event must satisfy besides the filter of its trigger.
+    pub filter: Option<crate::expression::Expression>,
 }
 
 /// Later fields of [`Step`](crate::workflow::Step).
@@ -107,6 +111,14 @@ pub struct DefinitionExtension {
 pub struct StepExtension {
     /// A human-readable description.
     pub description: String,
+    /// Whether it has `when: none_failed`. Its `when` is then that of a step that does the run's regular work.
+    pub is_join: bool,
+    /// Whether its failure counts as a success, except for steps with `when: failed`.
+    pub allows_failure: bool,
+    /// Its `if`, in place of a condition with pointers.
+    pub expression: Option<crate::expression::Expression>,
+    /// The combinations that its matrix leaves out.
+    pub exclude: Vec<crate::workflow::Exclusion>,
 }
 
 /// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
@@ -134,8 +146,14 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false }
-    StepExtension { description: String::new() }
+    DefinitionExtension { has_env: false, filter: None }
+    StepExtension {
+        description: String::new(),
+        is_join: false,
+        allows_failure: false,
+        expression: None,
+        exclude: Vec::new(),
+    }
     ActionExtension { script: None, inherited: BTreeSet::new() }
     BindingExtension {
         key: None,

@@ -245,7 +245,7 @@ fn index(step: &str) -> Option<usize> {
 
 /// Normalizes a number to its sign, its digits without leading and trailing zeros, and the power of ten of
 /// the last digit.
-fn normalize_number(number: &str) -> Option<(bool, String, i64)> {
+pub(crate) fn normalize_number(number: &str) -> Option<(bool, String, i64)> {
     let (negative, size) = number.strip_prefix('-').map_or((false, number), |size| (true, size));
     let (digits, exponent) = match size.split_once(['e', 'E']) {
         Some((digits, exponent)) => (digits, exponent.parse::<i64>().ok()?),

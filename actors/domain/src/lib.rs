@@ -22,6 +22,7 @@
 //! | `wheel` | the hierarchical timer wheel |
 //! | `limits` | every maximum, with compile-time assertions on their relations |
 //! | `json` | JSON Pointer lookup and comparison, without floats |
+//! | `expression/` | conditions in a subset of CEL: their parser, and their evaluation without floats |
 //! | `sparse_box` | `SparseBox`, which stores rarely used fields in the size of a pointer. There can be millions of tasks, and `tests/memory.rs` checks the size of each |
 //! | `spelling` | suggestions for misspelled names |
 //!
@@ -42,6 +43,7 @@ pub mod configuration;
 pub mod deadline;
 pub mod event;
 pub mod execution;
+pub mod expression;
 pub mod extension;
 pub mod grant;
 pub mod hook;

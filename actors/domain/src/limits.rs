@@ -201,6 +201,10 @@ pub const STEPS_PER_COMMAND_MAX: usize = 512;
 pub const WORKFLOW_STEPS_MAX: usize = CHAIN_TASKS_MAX;
 /// Items of one matrix.
 pub const MATRIX_ITEMS_MAX: usize = 10_000;
+/// Entries in the `exclude` of one step.
+pub const EXCLUSIONS_MAX: usize = 64;
+/// Approvals with an expression in one workflow. Each later step evaluates them again.
+pub const CONDITIONAL_APPROVALS_MAX: usize = 8;
 /// Bytes of the values of one matrix.
 pub const MATRIX_BYTES_MAX: usize = 192 * 1024;
 /// Items of one matrix that are open at once, also the highest `max_parallel`.

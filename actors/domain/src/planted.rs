@@ -147,6 +147,14 @@ pub enum Defect {
     IgnoredJobKey,
     /// A catch-up is accepted although another has started since it was planned.
     RepeatedCatchUp,
+    /// A join passes every approval that was not granted.
+    WaivedApproval,
+    /// A join looks only at the steps that it needs directly.
+    ShallowJoin,
+    /// An allowed failure fails its run.
+    CountedAllowedFailure,
+    /// A matrix keeps the combinations that its step excludes.
+    IgnoredExclusion,
 }
 
 impl Defect {

@@ -12,6 +12,7 @@ use escapement_documents::tasks::RunRequestExtension;
 use escapement_responses::alerts::AlertExtension;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::{CalendarState, TaskHold};
+use escapement_responses::workflows::run::RunExtension;
 use escapement_service::tasks::holds::PauseEffect;
 use serde_json::{Value, json};
 pub use tasks_schema::tasks_schema;
@@ -73,6 +74,7 @@ fn add_extensions(schemas: &mut Value) {
         ("/Alert", AlertExtension::schema()),
         ("/List_Alert/properties/items/items", AlertExtension::schema()),
         ("/RunRequest", RunRequestExtension::schema()),
+        ("/Run", RunExtension::schema()),
         ("/Execution", ExecutionExtension::schema()),
         ("/List_Execution/properties/items/items", ExecutionExtension::schema()),
     ] {

@@ -9,6 +9,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_service::TaskFilter;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
+use escapement_service::workflows::step_summary::StepSummary;
 
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded};
@@ -220,6 +221,8 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         count => counted(count, "execution", "executions"),
     };
     let of_task = query.task.map(|id| format!(" of {}", task_name(&visitor, id))).unwrap_or_default();
+    let summaries =
+        visitor.call.service.workflow_service().step_summaries(&visitor.caller, &found.items).await?;
     let page = Executions {
         frame: Frame::new("Executions", "Executions", &visitor),
         headline: format!("{headline}{of_task}"),
@@ -227,7 +230,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         errors,
         statuses,
         candidates,
-        rows: found.items.iter().map(|row| listed(&visitor, row)).collect(),
+        rows: found.items.iter().zip(&summaries).map(|(row, steps)| listed(&visitor, row, steps)).collect(),
         older: found.next.map(|next| format!("{first_page}&before={next}")),
         newest: query.before.map(|_| first_page),
     };
@@ -235,9 +238,10 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         .render_with_status(if is_valid { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY }, &page))
 }
 
-fn listed(visitor: &Visitor, row: &ExecutionRow) -> ListedExecution {
+fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedExecution {
     let service = &visitor.call.service;
-    let detail = service.task_service().wait_reason(row.id).unwrap_or_else(|| error_of(row));
+    let detail =
+        service.task_service().wait_reason(row.id).or_else(|| steps.text()).unwrap_or_else(|| error_of(row));
     ListedExecution {
         id: row.id.to_string(),
         name: task_name(visitor, row.task),

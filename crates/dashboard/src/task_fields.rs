@@ -135,6 +135,7 @@ impl Draft {
         // The error of the cron parser would not help with a phrase.
         let expression = self.document["trigger"]["expression"].as_str().unwrap_or_default();
         if expression.chars().take_while(|letter| letter.is_alphabetic()).any(char::is_lowercase)
+            && self.document["trigger"]["type"] != "event"
             && self.base["trigger"]["expression"] != expression
         {
             let detail = "not understood; write a cron expression, `weekdays at 2:30` or `in 30m`".into();
@@ -191,12 +192,18 @@ impl Draft {
     }
 
     /// Switches the view or the open step, unless that would lose input that could not be applied.
-    pub(crate) fn navigate(self, button: &str) -> Self {
+    pub(crate) fn navigate(mut self, button: &str) -> Self {
         if !self.errors.is_empty() {
             return self;
         }
         let renamed = self.step_name().to_owned();
-        let mut next = Self::of(self.document, self.context);
+        let mut next = Self::of(self.document.clone(), self.context.clone());
+        // The controls edit steps by name, and would discard a list that could not be converted.
+        if next.document["steps"].is_array() && self.yaml.is_some() {
+            let detail = "each step of a list needs a `name` of its own, and has no `needs`".into();
+            self.errors.push(ValidationError { pointer: "/steps".into(), detail });
+            return self;
+        }
         match button.split_once(':') {
             Some(("add", _)) => next.add_step(),
             Some(("open", name)) => next.open_step(name),

@@ -306,8 +306,9 @@ impl<'a> Editor<'a> {
         let reviewed = posted.remove("reviewed");
         let draft = initial.submit(posted);
         if button.contains(':') {
+            let draft = draft.navigate(&button);
             let errors = draft.errors.clone();
-            return self.show(draft.navigate(&button), errors).await;
+            return self.show(draft, errors).await;
         }
         // A new task is incomplete for most of the time that its form is previewed.
         if button == "preview" && draft.yaml.is_none() && self.task.is_none() {

@@ -39,8 +39,11 @@ pub(crate) fn graph(visitor: &Visitor, task: &TaskView) -> Option<Chain> {
 /// The most telling fact about a step.
 fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
     let step = &planned.step;
+    let has_condition = !step.condition.is_empty() || step.extension.expression.is_some();
     let text = match &step.work {
         _ if step.is_finally => "finally".into(),
+        _ if step.extension.allows_failure => "may fail".into(),
+        StepWork::Approval(_) if has_condition => "approval on a condition".into(),
         StepWork::Approval(approval) => {
             approval.role.as_ref().map_or("approval".into(), |role| format!("approval: {role}"))
         }
@@ -50,7 +53,8 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
         StepWork::Action(_) if let Some(pool) = step.resources.keys().next() => {
             format!("uses the pool {pool}")
         }
-        StepWork::Action(_) if !step.condition.is_empty() => "on a condition".into(),
+        StepWork::Action(_) if has_condition => "on a condition".into(),
+        StepWork::Action(_) if step.extension.is_join && step.needs.len() > 1 => "if none failed".into(),
         StepWork::Action(_) => String::new(),
     };
     super::tasks::shortened(&text)

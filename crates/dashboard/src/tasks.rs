@@ -161,11 +161,13 @@ async fn runs(
 }
 
 impl ExecutionListRow {
-    fn of(visitor: &Visitor, row: &ExecutionRow) -> Self {
+    fn of(visitor: &Visitor, row: &ExecutionRow, step_summary: Option<String>) -> Self {
         let service = &visitor.call.service;
         let title = row.title().unwrap_or_default();
         let parameters =
             parameter_values(row).into_iter().filter(|(_, value)| !title.contains(value.as_str()));
+        let why =
+            service.task_service().wait_reason(row.id).or(step_summary).unwrap_or_else(|| error_of(row));
         Self {
             id: row.id.to_string(),
             icon: status_icon(visitor, row),
@@ -175,11 +177,7 @@ impl ExecutionListRow {
             parameters: parameters.take(PARAMETERS_SHOWN).collect(),
             by: row.requested_by.as_deref().map_or_else(|| trigger_name(row).into(), shortened),
             lasted: row.duration(service.now()).map(format_duration).unwrap_or_default(),
-            why: excerpt(
-                visitor
-                    .zone
-                    .localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| error_of(row))),
-            ),
+            why: excerpt(visitor.zone.localize(&why)),
         }
     }
 }
@@ -273,6 +271,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let at = visitor.zone.read(&requested_time);
     let explained = service.schedule_service().explain(&visitor.caller, id, at, FIRES).await?;
     let last = runs(visitor, id, EXECUTIONS).await?;
+    let summaries = service.workflow_service().step_summaries(&visitor.caller, &last).await?;
     let mut definition = definition_json(&task.definition);
     let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
     conceal_definition_json(&mut definition);
@@ -301,7 +300,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
             .find(|row| row.status.is_final() && row.status != Status::Skipped)
             .filter(|row| row.status.is_failure())
             .map(|row| {
-                let ExecutionListRow { id, number, why, .. } = ExecutionListRow::of(visitor, row);
+                let ExecutionListRow { id, number, why, .. } = ExecutionListRow::of(visitor, row, None);
                 (id, number, why)
             }),
         version: task.version,
@@ -323,7 +322,11 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         has_timers: matches!(task.definition.trigger, Trigger::Timer { .. }),
         may_create: visitor.may_create(),
         monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
-        runs: last.iter().map(|row| ExecutionListRow::of(visitor, row)).collect(),
+        runs: last
+            .iter()
+            .zip(summaries)
+            .map(|(row, steps)| ExecutionListRow::of(visitor, row, steps.text()))
+            .collect(),
         definition,
         yaml: Vec::new(),
         may_start: visitor.caller.may_start_task(&task).is_ok(),

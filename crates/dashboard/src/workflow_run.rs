@@ -17,7 +17,9 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::Plan;
 use escapement_service::Consistency;
 use escapement_service::LargeRead;
+use escapement_service::executions::causes::allows_failure;
 use escapement_service::read_models::ExecutionRow;
+use escapement_service::workflows::clean_up::CleanUp;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
 
 use self::host_groups::{HostFacts, HostGroups};
@@ -50,6 +52,8 @@ struct RunPage {
     title: String,
     icon: StatusIcon,
     state: String,
+    /// The steps that did not succeed, if it did.
+    step_summary: Option<String>,
     /// Its longest wait.
     first_cause: Option<String>,
     started: DisplayTime,
@@ -60,6 +64,7 @@ struct RunPage {
     approvals: Vec<(String, String)>,
     /// The label of the button that retries the run.
     retry: Option<String>,
+    clean_up: Option<CleanUp>,
     needs_force: bool,
     may_cancel: bool,
     may_edit: bool,
@@ -106,11 +111,24 @@ impl Run<'_> {
         row.status == Status::Queued && self.visitor.call.service.workflow_service().awaits_approval(row.id)
     }
 
-    /// The first failure, else what is running, else what ended last.
+    fn allows_failure(&self, row: &ExecutionRow) -> bool {
+        allows_failure(self.plan.as_deref(), row)
+    }
+
+    /// Whether a retry would repeat an execution whose failed cases are known.
+    fn has_failed_cases(&self) -> bool {
+        self.rows().any(|row| {
+            row.status != Status::Succeeded && row.retry_items.is_some() && !self.allows_failure(row)
+        })
+    }
+
+    /// The first failure that is not allowed, else what is running, else an allowed failure, else what ended last.
     fn default_selection(&self) -> Option<&Arc<ExecutionRow>> {
-        let failed = self.rows().filter(|row| row.status.is_failure()).min_by_key(|row| row.finished_at);
+        let failures = self.rows().filter(|row| row.status.is_failure());
+        let failed = failures.min_by_key(|row| (self.allows_failure(row), row.finished_at));
         let open = || self.rows().filter(|row| !row.status.is_final()).min_by_key(|row| row.attempt == 0);
-        failed.or_else(open).or_else(|| self.rows().max_by_key(|row| (row.attempt > 0, row.finished_at)))
+        let urgent = failed.filter(|row| !self.allows_failure(row)).or_else(open);
+        urgent.or(failed).or_else(|| self.rows().max_by_key(|row| (row.attempt > 0, row.finished_at)))
     }
 
     fn is_selected(&self, row: &ExecutionRow) -> bool {
@@ -214,6 +232,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
         icon: status_icon(visitor, &row),
         state: excerpt(visitor.zone.localize(&state(visitor, &row, None))),
         started: visitor.zone.day(row.started_at.unwrap_or(row.scheduled_at)),
+        step_summary: service.workflow_service().step_summary_text(caller, &row).await,
         first_cause: service.delay_service().first_cause(caller, &row).await,
         facts: run.facts(),
         parameters: parameter_values(&row),
@@ -223,11 +242,12 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
             .map(|it| (format!("/approvals/{}", it.id), it.step.to_string()))
             .collect(),
         retry: (may_retry && row.status != Status::Succeeded).then(|| run.retry_label()),
+        clean_up: service.workflow_service().clean_up_of(caller, &run.view).await.filter(|_| may_retry),
         needs_force,
         may_cancel: may_operate && !row.status.is_final(),
         may_edit: task.is_some_and(|task| caller.may_change_task(&task).is_ok()),
         has_tests: service.test_result_service().may_have_results(caller, &row),
-        has_failed_cases: run.rows().any(|row| row.status != Status::Succeeded && row.retry_items.is_some()),
+        has_failed_cases: run.has_failed_cases(),
         chart: hosts_step.and_then(|step| RolloutChart::of(&run, step)),
         hosts: match hosts_step {
             Some(step) => Some(HostGroups::of(&run, step, &host_facts).await),

@@ -135,6 +135,8 @@ struct OpenCollection {
     size: Size,
     is_mapping: bool,
     children: usize,
+    /// Whether its latest key names a field that takes an expression.
+    is_at_expression: bool,
 }
 
 /// Checks the expansion of aliases, and finds respelled numbers. Syntax errors are left to the second pass.
@@ -149,7 +151,13 @@ fn scan(text: &str, allowed: Size) -> Result<Vec<RespelledNumber>, Box<Error>> {
         let (anchor, size) = match event {
             Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
                 let size = Size { values: 1, bytes: 0 };
-                open.push(OpenCollection { anchor: anchor_id, size, is_mapping, children: 0 });
+                open.push(OpenCollection {
+                    anchor: anchor_id,
+                    size,
+                    is_mapping,
+                    children: 0,
+                    is_at_expression: false,
+                });
                 continue;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => match open.pop() {
@@ -159,6 +167,13 @@ fn scan(text: &str, allowed: Size) -> Result<Vec<RespelledNumber>, Box<Error>> {
             Event::Scalar { value, style, anchor_id, tag, .. } => {
                 // Keys keep their spelling.
                 let is_key = open.last().is_some_and(|parent| parent.is_mapping && parent.children % 2 == 0);
+                if let Some(parent) = open.last_mut() {
+                    if is_key {
+                        parent.is_at_expression = matches!(&*value, "if" | "filter" | "expression");
+                    } else if let Some(tag) = tag.as_ref().filter(|_| parent.is_at_expression) {
+                        check_negation(tag.suffix(), &value, line)?;
+                    }
+                }
                 if style.is_plain() && tag.is_none() && !is_key {
                     let number = |read| RespelledNumber { line, written: value.to_string(), read };
                     respelled.extend(respelling(&value).map(number));
@@ -188,6 +203,18 @@ fn scan(text: &str, allowed: Size) -> Result<Vec<RespelledNumber>, Box<Error>> {
         }
     }
     Ok(respelled)
+}
+
+/// Refuses `if: !parameters.dry_run`. Its first word is a tag, and dropping that would remove or invert the condition.
+fn check_negation(tag: &str, value: &str, line: usize) -> Result<(), Box<Error>> {
+    let text = [tag, value].concat();
+    let operands = ["(", "'", "has(", "parameters", "steps", "event", "true", "false"];
+    if operands.iter().any(|operand| text.trim_start_matches('!').starts_with(operand)) {
+        let detail =
+            format!("line {line}: YAML reads a leading `!` as a tag; put the expression into double quotes");
+        return Err(Box::new(Error::custom(detail)));
+    }
+    Ok(())
 }
 
 /// The number that an unquoted scalar is read as, if it is spelled differently.
@@ -231,6 +258,16 @@ mod tests {
             let found: Vec<_> = found.iter().map(|number| (number.line, number.written.as_str())).collect();
             assert_eq!(found, [(2, written)]);
         }
+    }
+
+    #[test]
+    fn a_negation_is_not_dropped_as_a_tag() {
+        for text in ["!parameters.a", "! parameters.a", "!!parameters.a", "!has(event.a) && b", "!(a == b)"] {
+            let error = read(&format!("a: 1\nif: {text}\nb: 2")).expect_err(text).to_string();
+            assert!(error.contains("line 2: YAML reads a leading `!` as a tag"), "{text}: {error}");
+        }
+        let kept = read("if: '!parameters.a'\nfilter: !!str true\nother: !event a").expect("valid");
+        assert_eq!(kept, [json!({ "if": "!parameters.a", "filter": "true", "other": "a" })]);
     }
 
     #[test]

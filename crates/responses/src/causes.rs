@@ -28,6 +28,9 @@ pub struct FailureCause {
     pub error: String,
     /// The last lines of the first. Only the output of a run's first 100 failures is read.
     pub output: Vec<String>,
+    /// Present and true if the step, or one that called it, has `allow_failure`. Such failures are listed last.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_allowed: bool,
 }
 
 impl From<causes::FailureCause> for FailureCause {
@@ -40,6 +43,7 @@ impl From<causes::FailureCause> for FailureCause {
             step: Some(cause.step).filter(|step| !step.is_empty()),
             error: cause.error,
             output: cause.output,
+            is_allowed: cause.is_allowed,
         }
     }
 }

@@ -3,6 +3,7 @@
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::sparse_box::Sparse as _;
 use escapement_service::read_models::ExecutionRow;
+use escapement_service::workflows::step_summary::StepSummary;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -27,6 +28,20 @@ pub struct ExecutionExtension {
     /// In the response to a start with options: whether it was already waiting with that key, so that no job was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<bool>,
+    /// For a successful run of a workflow: its steps that were skipped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped_steps: Vec<String>,
+    /// For a successful run of a workflow: its steps that failed with `allow_failure`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_steps: Vec<String>,
+}
+
+impl ExecutionExtension {
+    /// Names the steps of a successful run that did not succeed, if there are any.
+    #[must_use]
+    pub fn step_summary(&self) -> Option<String> {
+        StepSummary::new(self.skipped_steps.clone(), self.failed_steps.clone()).text()
+    }
 }
 
 /// An execution with all of its fields.

@@ -80,7 +80,7 @@ pub struct TriggerFields {
     /// `cron`, `rrule`, `interval`, `once`, `event`, `after` or `manual`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The cron expression.
+    /// The cron expression, or that of an event filter.
     pub expression: String,
     /// The recurrence rule.
     pub rule: String,

@@ -15,7 +15,7 @@ use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 
 use super::task_history::TaskHistories;
-use crate::definitions::FILTER_FIELD;
+use crate::definitions::{FILTER_EXPRESSIONS, FILTER_FIELD};
 use crate::evidence::{ClientRequest, Evidence};
 
 /// A task's recorded state at one moment.
@@ -94,8 +94,12 @@ fn expected(
     let listens = |listener: &Listener| {
         let definition = &listener.definition;
         let Trigger::Event { name: wanted, filter } = &definition.trigger else { return false };
+        let is_satisfied = definition.extension.filter.as_ref().is_none_or(|expression| {
+            FILTER_EXPRESSIONS.iter().any(|(text, sides)| *text == expression.text() && sides.contains(&side))
+        });
         let side = side.to_string();
         wanted == name
+            && is_satisfied
             && filter.iter().all(|(place, value)| place[1..] == *FILTER_FIELD.0 && *value == side)
             && !listener.paused
             && definition.start_at.is_none_or(|start| start <= at)

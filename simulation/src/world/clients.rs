@@ -28,7 +28,7 @@ use super::host::NodeRequest;
 use super::{World, first_eight, job_client, start_clients, timer_clients, workflow_clients};
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, CALENDAR, EVENT, FILTER_FIELD, POOL, draw, draw_calendar, draw_idle,
-    draw_plain, maybe_add_upstream, prolong,
+    draw_plain, maybe_add_filter_expression, maybe_add_upstream, prolong,
 };
 use crate::evidence::{
     AdmissionChange, ClientRequest, ClientResponse, EVENTS_READ, Missing, ObservedTask, Operation,
@@ -147,6 +147,10 @@ impl Client {
                             prolong(&mut definition);
                         }
                         maybe_add_upstream(&mut definition, rng, &tasks);
+                        // The older format has no expressions.
+                        if world.settings.profile != Profile::Upgrade {
+                            maybe_add_filter_expression(&mut definition);
+                        }
                         definition
                     })
                     .collect();

@@ -133,7 +133,7 @@ impl World {
             return ClientRequest::Create(vec![draw(rng, others, callable)]);
         }
         let task = rng.pick(others);
-        let request = match rng.below(48) {
+        let request = match rng.below(54) {
             0..=7 => None,
             8..=15 => Some(ClientRequest::Run(task)),
             16 | 17 => Some(ClientRequest::Update(task, Box::new(draw(rng, others, callable)))),
@@ -145,6 +145,7 @@ impl World {
             28 => self.random_ended(rng, false, false).map(ClientRequest::Retry),
             40..=43 => Some(ClientRequest::Run(fixed[FixedTask::Pipeline as usize])),
             44 => Some(ClientRequest::Run(rng.pick(callable))),
+            48..=53 => Some(ClientRequest::Run(fixed[FixedTask::Joins as usize])),
             45..=47 => self.random_open(rng, |open| open.callee().is_some()).map(ClientRequest::Cancel),
             some => {
                 let from = (some < 33).then(|| step_name(rng.index(STEPS_MAX - 2)));

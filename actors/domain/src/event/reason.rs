@@ -136,6 +136,7 @@ impl SkipReason {
                 | Self::NeedUnsuccessful { .. }
                 | Self::ValuesDiffer { .. }
                 | Self::RunOutcome { .. }
+                | Self::Extension(SkipReasonExtension::ExpressionFalse(..))
         )
     }
 
@@ -169,6 +170,7 @@ impl SkipReason {
             | Self::NoneFailed
             | Self::NeedUnsuccessful { .. }
             | Self::ValuesDiffer { .. }
+            | Self::Extension(SkipReasonExtension::ExpressionFalse(..))
             | Self::RunOutcome { .. } => "condition",
             Self::NotApproved { .. } => "not_approved",
             Self::RunStopped { .. } => "run_stopped",
@@ -195,6 +197,9 @@ impl SkipReason {
                 return format!("its condition cannot be met: `{step}` ended as {}", status.name()).into();
             }
             Self::NotApproved { step, .. } => return format!("the approval `{step}` was not granted").into(),
+            Self::Extension(SkipReasonExtension::ExpressionFalse(values, _)) => {
+                return format!("its condition is false: {values}").into();
+            }
             Self::ValuesDiffer { .. } => "its condition is not met: a value differs (if)",
             Self::RunOutcome { has_succeeded: true, .. } => "the run has succeeded (when: failed)",
             Self::RunOutcome { .. } => "the run has not succeeded (when: succeeded)",

@@ -59,8 +59,11 @@ impl Replica {
     /// Notes who gives a task a definition with calls.
     pub(super) fn note_call_author(&mut self, slot: u32, definition: &Sealed, actor: &Arc<str>) {
         let Some(task) = self.tasks.get(slot).filter(|_| self.has_start_rules()) else { return };
-        let decisive =
-            |sealed: &Sealed| sealed.open_definition().ok().map(|it| (it.trigger, it.action, it.parameters));
+        let decisive = |sealed: &Sealed| {
+            let definition = sealed.open_definition().ok()?;
+            let filter = definition.extension.filter.clone();
+            Some((definition.trigger, filter, definition.action, definition.parameters))
+        };
         if decisive(&task.definition) != decisive(definition) {
             self.call_authors.insert((task.tenant, task.id), actor.clone());
         }

@@ -339,6 +339,7 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::NoneFailed
         | SkipReason::NeedUnsuccessful { .. }
         | SkipReason::ValuesDiffer { .. }
+        | SkipReason::Extension(SkipReasonExtension::ExpressionFalse(..))
         | SkipReason::NotApproved { .. }
         | SkipReason::RunOutcome { .. }
         | SkipReason::RunStopped { .. } => true,

@@ -314,8 +314,8 @@ impl ApplyContext<'_> {
             }
             dispatched.checked += 1;
             let Some(task) = self.replica.tasks.get(*slot) else { continue };
-            let filter =
-                task.rules.listens.as_ref().map_or(0, |listens| listens.cost(publication.payload.size()));
+            let listens = task.rules.listens.as_ref();
+            let filter = listens.map_or(0, |listens| listens.cost(&payload, publication.payload.size()));
             self.charge(JSON_BYTE_COST * filter);
             let decided = self.decide_event(task, event, at, &payload);
             dispatched.met += u32::from(!decided.is_empty());

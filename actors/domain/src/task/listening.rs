@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::Definition;
 use super::trigger::Trigger;
+use crate::codec::Since;
+use crate::expression::Expression;
 use crate::json::Json;
 use crate::timestamp::Timestamp;
 
@@ -20,6 +22,9 @@ pub struct Listening {
     from: Option<Timestamp>,
     /// The latest matching event time.
     until: Option<Timestamp>,
+    /// What must hold besides the filter.
+    #[serde(with = "Since::<24>")]
+    expression: Option<Expression>,
 }
 
 impl Listening {
@@ -33,20 +38,25 @@ impl Listening {
             filter: filter.collect(),
             from: definition.start_at,
             until: definition.end_at,
+            expression: definition.extension.filter.clone(),
         })
     }
 
     /// An estimate of the bytes that matching reads. Comparing two numbers reads all their digits, but quickly.
-    pub(crate) fn cost(&self, payload_bytes: usize) -> usize {
-        self.filter.iter().map(|(pointer, value)| pointer.len() + value.len() + payload_bytes / 64).sum()
+    pub(crate) fn cost(&self, payload: &Json, payload_bytes: usize) -> usize {
+        let equalities =
+            self.filter.iter().map(|(pointer, value)| pointer.len() + value.len() + payload_bytes / 64);
+        equalities.chain(self.expression.iter().map(|it| it.event_cost(payload, payload_bytes))).sum()
     }
 
-    /// Whether an event with its name matches. A missing payload value equals nothing, not even `null`.
+    /// Whether an event with its name matches. A missing payload value equals nothing, not even `null`, and an
+    /// expression that fails is false.
     #[must_use]
     pub fn is_met_by(&self, payload: &Json, published_at: Timestamp) -> bool {
         self.from.is_none_or(|from| published_at >= from)
             && self.until.is_none_or(|until| published_at <= until)
             && has_values(payload, self.filter.iter().map(|(pointer, value)| (&**pointer, &**value)))
+            && self.expression.as_ref().is_none_or(|it| it.matches_event(&self.name, payload, published_at))
     }
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::Hosts;
 use crate::codec::Since;
+use crate::execution::state::Status;
 use crate::extension::StepExtension;
 use crate::identifier::TaskId;
 use crate::sparse_box::SparseBox;
@@ -102,6 +103,13 @@ impl Step {
             StepWork::Action(_) | StepWork::Approval(_) => None,
             StepWork::Call(call, _) => Some(call),
         }
+    }
+
+    /// Whether a retry of its run keeps it after this outcome. Repeating an allowed failure would repeat all that follow it.
+    #[must_use]
+    pub fn is_settled_by(&self, status: Status) -> bool {
+        matches!(status, Status::Succeeded | Status::Skipped)
+            || status.is_failure() && self.extension.allows_failure
     }
 
     /// Whether it runs although its run was cancelled or timed out. Nobody is asked to approve a stopped run.

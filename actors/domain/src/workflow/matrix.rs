@@ -8,17 +8,26 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Axis;
+use crate::codec::Since;
 use crate::json::{Json, quoted};
-use crate::limits::{HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX};
+use crate::limits::{
+    EXCLUSIONS_MAX, HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX,
+};
+use crate::planted::Defect;
 use crate::task::sealed::Sealed;
 use crate::template::as_text;
 
 /// Bytes of a value that an abbreviated item shows.
 const SHOWN_VALUE_BYTES_MAX: usize = 64;
 
-/// The axes of a matrix by name, with each value as JSON text.
+const _: () = assert!(EXCLUSIONS_MAX <= u64::BITS as usize);
+
+/// Values of some axes by name, as JSON text. It removes every combination that has all of them.
+pub type Exclusion = BTreeMap<String, String>;
+
+/// The axes of a matrix by name, with each value as JSON text, and the positions of the excluded combinations in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Matrix(Vec<(Arc<str>, Vec<Sealed>)>);
+pub struct Matrix(Vec<(Arc<str>, Vec<Sealed>)>, #[serde(with = "Since::<24>")] Vec<u32>);
 
 /// A matrix has no usable items. The texts are stored in events, so they cannot be reworded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +88,43 @@ impl Matrix {
             let texts = texts.into_iter().map(|text| Sealed::in_clear(text.into_bytes()));
             found.push((name.as_str().into(), texts.collect()));
         }
-        Ok(Self(found))
+        Ok(Self(found, Vec::new()))
+    }
+
+    /// This matrix without some combinations.
+    #[must_use]
+    pub fn without(self, exclusions: &[Exclusion]) -> Self {
+        if exclusions.is_empty() || Defect::IgnoredExclusion.is_planted() {
+            return self;
+        }
+
+        // For each value of each axis, a bit for each exclusion that it is compatible with. Each value is compared only once.
+        let exclusions = &exclusions[..exclusions.len().min(EXCLUSIONS_MAX)];
+        let mut masks: Vec<Vec<u64>> = Vec::new();
+        for (name, values) in &self.0 {
+            let wanted: Vec<Option<Json>> =
+                exclusions.iter().map(|it| Json::parse(it.get(&**name)?)).collect();
+            let mask = |value: &Sealed| {
+                let value = value.text().and_then(Json::parse);
+                let fits = |it: &Option<Json>| {
+                    it.as_ref().is_none_or(|it| value.as_ref().is_some_and(|value| value.equals(it)))
+                };
+                wanted.iter().enumerate().map(|(bit, it)| u64::from(fits(it)) << bit).sum()
+            };
+            masks.push(values.iter().map(mask).collect());
+        }
+
+        let is_excluded = |position: &u32| {
+            let mut rest = *position as usize;
+            let mut matching = u64::MAX;
+            for values in masks.iter().rev() {
+                matching &= values[rest % values.len()];
+                rest /= values.len();
+            }
+            matching != 0
+        };
+        let excluded = (0..self.combinations()).filter(is_excluded).collect();
+        Self(self.0, excluded)
     }
 
     /// The matrix with one axis, `host`.
@@ -95,7 +140,7 @@ impl Matrix {
             return Err(MatrixError::TooManyHosts);
         }
         let names = hosts.iter().map(|name| Sealed::in_clear(quoted(name).into_bytes()));
-        Ok(Self(vec![("host".into(), names.collect())]))
+        Ok(Self(vec![("host".into(), names.collect())], Vec::new()))
     }
 
     /// The host of an item of a matrix [of hosts](Self::of_hosts).
@@ -118,6 +163,11 @@ impl Matrix {
     /// The number of items.
     #[must_use]
     pub fn items(&self) -> u32 {
+        self.combinations().saturating_sub(u32::try_from(self.1.len()).unwrap_or(u32::MAX))
+    }
+
+    /// The number of items before any were excluded.
+    pub(crate) fn combinations(&self) -> u32 {
         let sizes = self.0.iter().map(|(_, values)| u32::try_from(values.len()).unwrap_or(u32::MAX));
         sizes.fold(1, u32::saturating_mul)
     }
@@ -140,7 +190,18 @@ impl Matrix {
     }
 
     fn values(&self, index: u32) -> Vec<(&str, &Sealed)> {
-        let mut rest = index as usize;
+        // The excluded combination at `at` comes before this item if at most `index` items precede it.
+        let mut before = 0..self.1.len();
+        while !before.is_empty() {
+            let at = before.start.midpoint(before.end);
+            if (self.1[at] as usize).saturating_sub(at) <= index as usize {
+                before.start = at + 1
+            } else {
+                before.end = at
+            }
+        }
+
+        let mut rest = index as usize + before.start;
         let mut fields = Vec::new();
         for (name, values) in self.0.iter().rev() {
             let size = values.len().max(1);

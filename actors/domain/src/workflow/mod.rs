@@ -12,7 +12,7 @@ mod plan;
 
 pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
 pub(crate) use matrix::abbreviated_item;
-pub use matrix::{Matrix, MatrixError, item_label};
+pub use matrix::{Exclusion, Matrix, MatrixError, item_label};
 pub use messages::{
     ApprovalDecision, ApprovalSubject, KeptStep, RecalledWorkflow, RetryFrom, WorkflowEvent,
     WorkflowRejection, WorkflowRequest,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Axis, Step, StepWork, When};
 use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
+use crate::expression::Expression;
 use crate::extension::DefinitionExtension;
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
@@ -53,6 +54,14 @@ pub struct PlannedStep {
     pub definition: Sealed,
 }
 
+impl PlannedStep {
+    /// Whether it is an approval that its own expression can waive.
+    #[must_use]
+    pub fn is_conditional_approval(&self) -> bool {
+        self.step.approval().is_some() && self.step.extension.expression.is_some()
+    }
+}
+
 impl Plan {
     /// Returns the plan of a definition, which has no steps unless it is a workflow or runs on each host.
     ///
@@ -84,8 +93,24 @@ impl Plan {
             let mut decision_reads =
                 among_ancestors(step.condition.keys().filter_map(|pointer| step_of(pointer)).collect());
             decision_reads.extend(&matrix_reads);
+            let paths = step.extension.expression.as_ref().map(Expression::paths).unwrap_or_default();
+            let named = paths.iter().filter(|path| path.first().is_some_and(|root| root == "steps"));
+            decision_reads
+                .extend(among_ancestors(named.filter_map(|path| Some(path.get(1)?.as_str())).collect()));
+            // It evaluates the expressions of these approvals again.
+            let approvals =
+                ancestors.iter().map(|ancestor| &steps[*ancestor]).filter(|it| it.is_conditional_approval());
+            decision_reads.extend(approvals.flat_map(|approval| &approval.decision_reads));
             action_reads.iter().chain(&decision_reads).for_each(|read| steps[*read].is_read = true);
             matrix_reads.iter().for_each(|read| steps[*read].feeds_matrix = true);
+            // An invalid value may have waived an approval, so no step after that one may overlook it.
+            let may_pass_approval =
+                !step.is_finally && ancestors.iter().any(|it| steps[*it].is_conditional_approval());
+            let unchecked_parameters = if may_pass_approval {
+                BTreeSet::new()
+            } else {
+                unchecked_parameters(definition, step, &text)
+            };
             let own = step_definition(definition, step);
             steps.push(PlannedStep {
                 step: step.clone(),
@@ -95,7 +120,7 @@ impl Plan {
                 ancestors,
                 action_reads,
                 decision_reads,
-                unchecked_parameters: unchecked_parameters(definition, step, &text),
+                unchecked_parameters,
                 is_read: false,
                 feeds_matrix: false,
                 rules: Arc::new(step_rules(&own, step)),
@@ -180,7 +205,7 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         priority: workflow.priority,
         resources: step.resources.clone(),
         author: workflow.author.clone(),
-        extension: DefinitionExtension { has_env: workflow.has_run_references() }.into(),
+        extension: DefinitionExtension { has_env: workflow.has_run_references(), filter: None }.into(),
         ..Definition::new(workflow.name.clone(), Trigger::Manual, action)
     }
 }

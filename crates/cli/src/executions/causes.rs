@@ -14,9 +14,27 @@ pub(crate) async fn causes_of(
     lines_max: usize,
     client: &Client,
 ) -> String {
+    render(&fetch(execution, client).await, execution, causes_max, lines_max)
+}
+
+/// As [`causes_of`], after an empty line and a title. `others` are the causes in the tasks that follow it.
+pub(crate) async fn causes_section(execution: &str, others: &str, client: &Client) -> String {
+    let causes = fetch(execution, client).await;
+    let text = render(&causes, execution, 10, 8) + others;
+    if text.is_empty() {
+        return text;
+    }
+
+    let are_allowed = others.is_empty() && causes.iter().all(|cause| cause.is_allowed);
+    format!("\n{}:\n{text}", if are_allowed { "allowed failures" } else { "why it failed" })
+}
+
+async fn fetch(execution: &str, client: &Client) -> Vec<FailureCause> {
     let request = Request::get(["api", "executions", execution, "causes"]);
-    let causes =
-        client.fetch::<List<FailureCause>>(&request).await.map(|list| list.items).unwrap_or_default();
+    client.fetch::<List<FailureCause>>(&request).await.map(|list| list.items).unwrap_or_default()
+}
+
+fn render(causes: &[FailureCause], execution: &str, causes_max: usize, lines_max: usize) -> String {
     let mut text = String::new();
     for cause in causes.iter().take(causes_max) {
         // The error of a plain execution has been printed already.

@@ -12,14 +12,16 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
+use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{self, Attempt, DeadLettersRetried, Execution, NotRetried};
 use escapement_service::limits::gate_input::ExecutionChange;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::causes::causes_of;
+use super::causes::causes_section;
 use super::changed_task::note_change;
+use super::clean_up::note_clean_up;
 use super::execution_ref::ExecutionRef;
 use super::holds::warn_of_older;
 use super::logs::LogsOptions;
@@ -224,13 +226,14 @@ impl ExecutionCommand {
             Self::Logs(options) => options.run(client, screen).await,
             Self::Show(execution) => {
                 let response = client.execute(&Request::get(execution.path(&[], client).await?)).await?;
-                let extension = response.parse()?;
+                let extension: ExecutionExtension = response.parse()?;
                 screen.response(&response, |execution, zone| sheet(execution, &extension, zone))?;
                 let shown: Execution = response.parse()?;
-                let has_failed = screen.output == Output::Table && shown.error.is_some();
-                let causes =
-                    if has_failed { causes_of(&shown.id, 10, 8, client).await } else { String::new() };
-                if causes.is_empty() { Ok(()) } else { screen.text(&format!("\nwhy it failed:\n{causes}")) }
+                let has_failures = shown.error.is_some() || !extension.failed_steps.is_empty();
+                if screen.output == Output::Table && has_failures {
+                    screen.text(&causes_section(&shown.id, "", client).await)?;
+                }
+                Ok(())
             }
             Self::Cancel { execution, force } => {
                 let request = Request::post(execution.path(&["cancel"], client).await?).with_fresh_key()?;
@@ -281,7 +284,8 @@ impl ListOptions {
             .query("limit", Some(self.limit))
             .query("cursor", self.cursor.as_ref());
         let response = client.execute(&request).await?;
-        screen.list(&response, table)
+        let extensions: List<ExecutionExtension> = response.parse()?;
+        screen.list(&response, |executions, zone| table(executions, &extensions.items, zone))
     }
 }
 
@@ -302,7 +306,7 @@ impl DeadLettersOptions {
             .query("limit", Some(self.limit))
             .query("cursor", self.cursor.as_ref());
         let response = client.execute(&request).await?;
-        screen.list(&response, table)
+        screen.list(&response, |executions, zone| table(executions, &[], zone))
     }
 }
 
@@ -311,6 +315,7 @@ impl RetryOptions {
         let Some(id) = &self.id else { return self.retry_all(client, screen).await };
         let found = id.find(client).await?.to_string();
         note_change(&found, client).await;
+        note_clean_up(&found, client).await;
 
         let request = Request::post(["api", "executions", &found, "retry"]).with_fresh_key()?;
         let mut request = request.query("force", self.force.then_some(true));
@@ -370,7 +375,8 @@ fn all_retried(retried: &[String], refused: &[WithJson<NotRetried>]) -> String {
     output
 }
 
-fn table(executions: &[Execution], zone: Zone) -> String {
+/// `extensions` are those of the executions, or none.
+fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
     if executions.is_empty() {
         return "no executions\n".into();
     }
@@ -385,7 +391,8 @@ fn table(executions: &[Execution], zone: Zone) -> String {
                 Narrow::NoYear("SCHEDULED"),
                 Narrow::Below("ID"),
             ]);
-    for execution in executions {
+    for (index, execution) in executions.iter().enumerate() {
+        let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
         table.row([
             execution.id.clone(),
             shortened(&task_and_step(execution)),
@@ -394,10 +401,15 @@ fn table(executions: &[Execution], zone: Zone) -> String {
             short_time(&execution.scheduled_at, zone),
             or_dash(&execution.lateness_ms),
             execution.attempt.to_string(),
-            shortened(reason(execution)),
+            shortened(summary.as_deref().unwrap_or_else(|| reason(execution))),
         ]);
     }
     table.to_string()
+}
+
+/// A status, followed by the steps that did not succeed.
+pub(crate) fn with_summary(status: &str, summary: Option<String>) -> String {
+    summary.map_or_else(|| status.to_owned(), |summary| format!("{status} ({summary})"))
 }
 
 fn task_and_step(execution: &Execution) -> String {
@@ -444,7 +456,7 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
     sheet.line("key", or_empty(&extension.key));
     sheet.line("requested by", extension.requesters.join(", "));
     sheet.line("override", or_empty(&extension.override_calendar));
-    sheet.line("status", execution.status.as_str());
+    sheet.line("status", with_summary(execution.status.as_str(), extension.step_summary()));
     sheet.line("scheduled", exact_time(&execution.scheduled_at, zone));
     sheet.line("fired", exact_time(&execution.fired_at, zone));
     if extension.delayed_until.is_some() {
@@ -533,7 +545,7 @@ mod tests {
 ID  TASK  TRIGGER   STATUS  SCHEDULED (UTC)      LATE MS  ATTEMPT  REASON
 e1  t1    schedule  failed  2026-03-01 00:00:00        4        2  HTTP 500
 ";
-        assert_eq!(table(&[execution()], Zone(Tz::UTC)), expected);
+        assert_eq!(table(&[execution()], &[], Zone(Tz::UTC)), expected);
     }
 
     #[test]

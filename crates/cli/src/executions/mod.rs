@@ -3,6 +3,7 @@
 pub(crate) mod artifact;
 pub(crate) mod causes;
 pub(crate) mod changed_task;
+pub(crate) mod clean_up;
 pub(crate) mod execution;
 pub(crate) mod execution_ref;
 pub(crate) mod holds;

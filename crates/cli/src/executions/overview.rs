@@ -13,6 +13,7 @@ use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
 use escapement_responses::List;
 use escapement_responses::cluster::Cluster;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Counts, Execution};
 use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::received::Notification;
@@ -30,6 +31,8 @@ const EXPLAINED_FAILURES: usize = 3;
 const FIRES: u32 = 500;
 /// Number of skips searched for the latest of each task and reason.
 const SKIPS: u32 = 500;
+/// Number of successes searched for runs whose steps did not all succeed.
+const SUCCESSES: u32 = 100;
 
 /// Fetches and prints the overview.
 pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -49,6 +52,10 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let skipped =
         Request::get(["api", "executions", ""]).query("status", Some("skipped")).query("limit", Some(SKIPS));
     let skipped = latest_skips(client.fetch::<List<_>>(&skipped).await?.items);
+    let succeeded = Request::get(["api", "executions", ""])
+        .query("status", Some("succeeded"))
+        .query("limit", Some(SUCCESSES));
+    let partial = partial_successes(client.fetch::<List<_>>(&succeeded).await?.items);
     let failing = fetch_failing_destinations(client).await?;
     let memory: Option<WithJson<MemoryStatus>> = match client.fetch(&Request::get(memory::PATH)).await {
         // An older node has no such route.
@@ -59,6 +66,7 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         let output = json!({
             "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
             "failing_destinations": failing, "memory": memory, "skipped": skipped,
+            "partial_successes": partial,
         });
         return screen.line(&output.to_string());
     }
@@ -71,6 +79,9 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
         causes,
         table("recent skips", &skipped, screen.zone, "AT", |execution| &execution.finished_at),
+        table("succeeded without all steps", &partial, screen.zone, "ENDED", |execution| {
+            &execution.finished_at
+        }),
         match counts.pending_timers {
             0 => String::new(),
             count => format!("pending timers: {count}; `escapement task list` shows their tasks\n"),
@@ -132,6 +143,17 @@ fn latest_skips(skips: Vec<WithJson<Execution>>) -> Vec<WithJson<Execution>> {
         .collect()
 }
 
+/// The latest success of each task, if some of its steps did not succeed.
+fn partial_successes(successes: Vec<WithJson<Execution>>) -> Vec<WithJson<Execution>> {
+    let mut tasks = BTreeSet::new();
+    let latest = successes.into_iter().filter(|run| tasks.insert(run.task_id.clone()));
+    latest.filter(|run| step_summary(run).is_some()).take(ROWS as usize).collect()
+}
+
+fn step_summary(run: &WithJson<Execution>) -> Option<String> {
+    serde_json::from_str::<ExecutionExtension>(&run.json.to_string()).ok()?.step_summary()
+}
+
 fn summary_line(cluster: &Cluster, counts: &Counts) -> String {
     let leader = match cluster.leader {
         Some(leader) => format!("node {leader} of {} is the leader", cluster.nodes.len()),
@@ -169,7 +191,7 @@ fn table(
             shortened(&execution.run_label()),
             short_time(time(execution).as_ref().unwrap_or(&execution.scheduled_at), zone),
             execution.id.clone(),
-            shortened(why.unwrap_or_default()),
+            shortened(step_summary(execution).as_deref().or(why).unwrap_or_default()),
         ]);
     }
     format!("{title}\n{table}")

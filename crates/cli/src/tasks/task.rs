@@ -30,7 +30,8 @@ use super::task_ref::TaskRef;
 use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::{
-    Names, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table, with_hold_in_state,
+    Names, add_step_summary, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table,
+    with_hold_in_state,
 };
 use super::versions::VersionCommand;
 use crate::arguments::completion::task_names;
@@ -316,11 +317,13 @@ async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> R
         }
         names = Names::look_up(&[task], client).await?;
     }
-    let task = response.parse()?;
+    let mut task = with_hold_in_state(response.parse()?, Some(screen.zone));
+    if screen.output == Output::Table {
+        add_step_summary(&mut task, client).await;
+    }
+
     let Environment { env } = response.parse()?;
-    screen.response(&response, |_: &IgnoredAny, zone| {
-        sheet(&with_hold_in_state(task, Some(zone)), &env, &names, monitor.as_ref(), zone)
-    })
+    screen.response(&response, |_: &IgnoredAny, zone| sheet(&task, &env, &names, monitor.as_ref(), zone))
 }
 
 /// Replaces a task with the file's or its current definition, with the options applied.

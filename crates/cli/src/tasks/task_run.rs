@@ -25,6 +25,7 @@ use super::task::ResolvedTask;
 use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
 use crate::executions::causes::causes_of;
+use crate::executions::execution::with_summary;
 use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
 
@@ -230,8 +231,11 @@ async fn print_outcome(
     screen: &mut Screen<'_>,
 ) -> Result<(), Failure> {
     let execution: Execution = response.parse()?;
-    screen.response(response, |execution: &Execution, _| outcome(execution))?;
-    if screen.output == Output::Table && has_ended(&execution) && execution.status != Status::Succeeded {
+    let extension: ExecutionExtension = response.parse()?;
+    screen.response(response, |execution: &Execution, _| outcome(execution, &extension))?;
+
+    let has_failures = execution.status != Status::Succeeded || !extension.failed_steps.is_empty();
+    if screen.output == Output::Table && has_ended(&execution) && has_failures {
         screen.text(&causes_of(&execution.id, 10, 8, client).await)?;
     }
     Ok(())
@@ -303,9 +307,10 @@ pub(crate) fn is_transient(failure: &Failure) -> bool {
     }
 }
 
-fn outcome(execution: &Execution) -> String {
+fn outcome(execution: &Execution, extension: &ExecutionExtension) -> String {
     let why = execution.error.as_ref().or(execution.reason.as_ref());
     let why = why.filter(|_| execution.status != Status::Succeeded).map(|why| format!(": {}", visible(why)));
     let (id, task) = (&execution.id, visible(execution.task_label()));
-    format!("execution {id} ({task}): {}{}\n", execution.status, why.unwrap_or_default())
+    let status = with_summary(execution.status.as_str(), extension.step_summary());
+    format!("execution {id} ({task}): {}{}\n", visible(&status), why.unwrap_or_default())
 }

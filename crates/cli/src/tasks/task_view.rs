@@ -9,6 +9,8 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
+use escapement_responses::OpenEnum;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::TaskWithHold;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
@@ -16,6 +18,7 @@ use escapement_responses::tasks::task::TaskLoan;
 use serde_json::{Value, json};
 
 use super::files::export_portability::steps_of;
+use crate::executions::execution::with_summary;
 
 /// Maximum number of name lookups, one request each. Further tasks are shown by id.
 const LOOKUPS_MAX: usize = 100;
@@ -92,6 +95,16 @@ pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) 
     task
 }
 
+/// Adds to the status of a workflow's last run the steps that did not succeed, if they can be read.
+pub(crate) async fn add_step_summary(task: &mut Task, client: &Client) {
+    let is_workflow = task.definition.action["type"] == "workflow";
+    let Some(last) = task.last_execution.as_mut().filter(|_| is_workflow) else { return };
+    if let Ok(run) = client.fetch::<ExecutionExtension>(&Request::get(["api", "executions", &last.id])).await
+    {
+        last.status = OpenEnum::parse(&with_summary(last.status.as_str(), run.step_summary()));
+    }
+}
+
 /// Tasks, a row each.
 pub(crate) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
     if tasks.is_empty() {
@@ -139,7 +152,11 @@ fn trigger(trigger: &TriggerFields, names: &Names) -> String {
         }
         "interval" => format!("every {}", trigger.every),
         "once" => format!("once at {}", trigger.at),
-        "event" => format!("event {}", trigger.name),
+        "event" if trigger.expression.is_empty() => format!("event {}", trigger.name),
+        "event" => {
+            let lines = Vec::from_iter(trigger.expression.trim().lines().map(str::trim));
+            format!("event {} if {}", trigger.name, lines.join(" "))
+        }
         "after" => {
             let named = trigger.tasks.iter().map(|id| names.0.get(id).unwrap_or(id).as_str());
             format!("after {} ({})", named.collect::<Vec<_>>().join(", "), trigger.condition)

@@ -14,12 +14,14 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
+use escapement_service::workflows::step_summary::StepSummary;
 use serde_json::{Value, json};
 
 use crate::arguments::completion::task_names;
-use crate::executions::causes::causes_of;
+use crate::executions::causes::{causes_of, causes_section};
 use crate::executions::changed_task::note_changes_of_run;
-use crate::executions::execution::Status;
+use crate::executions::clean_up::{clean_up_note, note_clean_up};
+use crate::executions::execution::{Status, with_summary};
 use crate::executions::execution_ref::ExecutionRef;
 use crate::executions::logs::LogsOptions;
 use crate::tasks::task::ResolvedTask;
@@ -179,15 +181,18 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     }
     let run: Run = response.parse()?;
     let first: Option<Execution> = client.fetch(&Request::get(["api", "executions", id])).await.ok();
-    let mut causes = causes_of(id, 10, 8, client).await;
+    let mut others = String::new();
     for step in run.steps.iter().filter(|step| step.name.is_none() && step.error.is_some()) {
         if let Some(execution) = step.execution_id.as_ref().filter(|execution| *execution != id) {
             let heading = format!("{}: {}", or_empty(&step.task_name), or_empty(&step.error));
-            causes += &format!("  {}\n{}", visible(&heading), causes_of(execution, 10, 8, client).await);
+            others += &format!("  {}\n{}", visible(&heading), causes_of(execution, 10, 8, client).await);
         }
     }
+    let causes = causes_section(id, &others, client).await;
+
     let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
-    screen.formatted(&sheet(&run, first.as_ref(), &defined, &causes, screen.zone))
+    let advice = clean_up_note(id, &response.parse()?).map(|note| format!("\n{note}\n")).unwrap_or_default();
+    screen.formatted(&(sheet(&run, first.as_ref(), &defined, &causes, screen.zone) + &advice))
 }
 
 /// The steps of the definition that a workflow's run started with, unless that version was pruned.
@@ -204,6 +209,13 @@ impl RunCommand {
             Self::Show(options) => options.run(client, screen).await,
             Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
             Self::Retry { run, from, failed_cases, override_calendar, wait, follow } => {
+                let id = run.id.find(client).await?.to_string();
+                // The notes come first, because they also help if the retry is refused.
+                note_changes_of_run(&id, client).await;
+                if from.is_none() {
+                    note_clean_up(&id, client).await;
+                }
+
                 let mut body = match from {
                     from if failed_cases => Some(json!({ "from": from, "failed_cases": true })),
                     from => from.map(|step| json!({ "from": step })),
@@ -211,8 +223,6 @@ impl RunCommand {
                 if let Some(reason) = override_calendar {
                     body.get_or_insert_default()["override_calendar"] = reason.into();
                 }
-                // The note comes first, because it also helps if the retry is refused.
-                note_changes_of_run(&run.id.find(client).await?.to_string(), client).await;
                 if wait || follow {
                     return run.retry_and_wait(body, follow, client, screen).await;
                 }
@@ -230,14 +240,11 @@ fn sheet(run: &Run, first: Option<&Execution>, defined: &Value, causes: &str, zo
     }
     sheet.line("id", &run.id);
     sheet.line("task", &run.task_id);
-    sheet.line("status", run.status.as_str());
+    sheet.line("status", with_summary(run.status.as_str(), step_summary(run)));
     sheet.line("started", exact_time(&run.started_at, zone));
     sheet.line("finished", exact_time(&run.finished_at, zone));
     let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
-    let mut text = sheet.to_string();
-    if !causes.is_empty() {
-        text = format!("{text}\nwhy it failed:\n{causes}");
-    }
+    let mut text = format!("{sheet}{causes}");
     if !of_workflow.is_empty() {
         text = format!("{text}\n{}", workflow_steps(of_workflow, defined, zone));
     }
@@ -253,6 +260,19 @@ fn sheet(run: &Run, first: Option<&Execution>, defined: &Value, causes: &str, zo
         text = format!("{text}\n{}", steps(of_chain, zone));
     }
     text
+}
+
+/// Names the steps of a successful workflow or chain that did not succeed.
+fn step_summary(run: &Run) -> Option<String> {
+    let named = |statuses: &[&str]| {
+        let has_status =
+            |step: &&Step| step.status.as_ref().is_some_and(|it| statuses.contains(&it.as_str()));
+        let name =
+            |step: &Step| step.name.as_ref().or(step.task_name.as_ref()).unwrap_or(&step.task_id).clone();
+        run.steps.iter().filter(has_status).map(name).collect()
+    };
+    let summary = StepSummary::new(named(&["skipped"]), named(&["failed", "timed_out", "lost"]));
+    summary.text().filter(|_| run.status.as_str() == "succeeded")
 }
 
 fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
@@ -279,14 +299,25 @@ fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
             step.status.as_ref().map_or_else(|| "not reached".into(), ToString::to_string),
             short_time(&step.finished_at, zone),
             or_dash(&step.execution_id),
-            shortened(&detail.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default()),
+            step_detail(step, detail),
             shortened(description(step).unwrap_or_default()),
         ]);
     }
     table.to_string()
 }
 
-pub(crate) fn item_counts(matrix: &MatrixProgress) -> String {
+/// A step's cell with a text, or else with the counts of its items. The reason for a skip is not cut, because it ends with the
+/// values that decided it.
+pub(crate) fn step_detail(step: &Step, text: Option<String>) -> String {
+    let text = text.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default();
+    if step.status.as_ref().is_some_and(|status| status.as_str() == "skipped") {
+        text
+    } else {
+        shortened(&text)
+    }
+}
+
+fn item_counts(matrix: &MatrixProgress) -> String {
     let mut counts: Vec<String> =
         matrix.counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
     if matrix.not_started > 0 {

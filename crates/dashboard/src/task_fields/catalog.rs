@@ -33,6 +33,7 @@ impl Field {
         let name = match self.path {
             "action.shell" => "work",
             "action.junit" if self.kinds == "http" => "action.has_report",
+            "trigger.expression" if self.kinds == "event" => "trigger.filter_expression",
             "trigger.expression" => "when",
             "trigger.timezone" => "timezone",
             "retry.max_attempts" => "attempts",
@@ -235,6 +236,8 @@ const TRIGGER: &[Field] = &[
     .of("schedules"),
     field("trigger.name", Text, "Event name", "Such as `order.paid`").of("event"),
     field("trigger.filter", Yaml, "Payload filter", "YAML, such as `/branch: main`").of("event"),
+    field("trigger.expression", Script, "Filter expression", "Such as `event.payload.ref.startsWith('v')`")
+        .of("event"),
     field("trigger.tasks", Lines, "Preceding tasks", "One name or id per line").of("after"),
     field("trigger.condition", Choice("all_succeeded all_done any_failed"), "Required outcome", "")
         .of("after"),
@@ -348,13 +351,21 @@ const ORGANIZATION: &[Field] = &[
 
 const STEP_ORDER: &[Field] = &[
     field("needs", Words, "Needs", "The steps that must end first, separated by commas"),
-    field("when", Choice("succeeded failed always"), "Runs on their outcome", ""),
+    field("when", Choice("succeeded none_failed failed always"), "Runs on their outcome", ""),
     field("finally", Flag, "Runs last, on the outcome of the run", ""),
 ];
 
 const STEP_OPTIONS: &[Field] = &[
-    field("if", Yaml, "Conditions", "YAML, such as `/parameters/target: production`"),
+    field("expression", Text, "Condition", "An expression, such as `parameters.target == 'production'`"),
+    field(
+        "if",
+        Yaml,
+        "Values that must match",
+        "In place of a condition. YAML, such as `/parameters/target: production`",
+    ),
+    field("allow_failure", Flag, "Its failure does not fail the run", ""),
     field("matrix", Yaml, "Matrix", "YAML, such as `browser: [firefox, chromium]`"),
+    field("exclude", Yaml, "Excluded combinations", "YAML, such as `- {os: mac, browser: edge}`"),
     field("max_parallel", Number, "Parallel matrix items", "Default: 1000"),
     field("timeout", Text, "Step timeout", "Default: that of the task"),
     field("resources", Yaml, "Shares of pools", "One `pool: 1` per line"),

@@ -165,7 +165,7 @@ impl Layout {
                 }
             } else if pointer == NAME_POINTER {
                 placed = PlacedError { target: pointer, label: "Step name".into(), ..placed };
-            } else if let Some(control) = layout.control_at(&pointer) {
+            } else if let Some(control) = layout.control_at(&draft.edited_pointer(&pointer)) {
                 if control.field.path == "action.shell" && control.text.is_empty() {
                     placed.detail = "a command is required".into();
                 }

@@ -3,13 +3,24 @@
 //! Invariant: both directions keep the meaning of a document, and leave anything invalid for validation to report.
 
 use escapement_documents::tasks::SCRIPT_FIELDS;
+use escapement_domain::limits::WORKFLOW_STEPS_MAX;
 use serde_json::{Map, Value, json};
 
 type Object = Map<String, Value>;
 
-/// Writes out `script`, `retry: 3`, `needs: one` and an `interpreter` of one line.
+/// Writes out a list of steps, `script`, `retry: 3`, `needs: one`, an expression in `if` and an `interpreter` of one line.
 pub(super) fn expand(document: &mut Value) {
+    let list = document["steps"].as_array().filter(|list| list.len() <= WORKFLOW_STEPS_MAX);
+    if let Some(steps) = list.and_then(|list| steps_by_name(list)) {
+        document["steps"] = steps.into();
+    }
+
+    if let Some(trigger) = document.get_mut("trigger").and_then(Value::as_object_mut) {
+        move_text(trigger, "filter", "expression");
+    }
+
     for_task_and_steps(document, |fields| {
+        move_text(fields, "if", "expression");
         if let Some(attempts) = fields.get("retry").and_then(Value::as_u64).filter(|count| *count != 1) {
             fields.insert("retry".into(), json!({ "max_attempts": attempts.max(1) }));
         }
@@ -33,9 +44,46 @@ pub(super) fn expand(document: &mut Value) {
     });
 }
 
-/// The document with each script in place of its `action`.
+/// The steps of a list, with the `needs` and `when` that their order implies. `None` if the list is invalid.
+fn steps_by_name(list: &[Value]) -> Option<Object> {
+    let mut steps = Object::new();
+    for (position, written) in list.iter().enumerate() {
+        let name = written["name"].as_str().filter(|_| written["needs"].is_null())?;
+        let is_finally = written["finally"] == true;
+        let mut step = written.clone();
+        step.as_object_mut()?.remove("name");
+
+        let mut earlier = list[..position].iter().filter(|other| (other["finally"] == true) == is_finally);
+        if let Some(previous) = earlier.next_back() {
+            let watches_all = written["when"] == "failed" && !is_finally;
+            let watched = earlier
+                .filter(|other| watches_all && other["approval"].is_null() && other["allow_failure"] != true);
+            step["needs"] = watched.chain([previous]).map(|other| other["name"].clone()).collect();
+            if written["when"].is_null() && !is_finally {
+                step["when"] = "none_failed".into();
+            }
+        }
+        if steps.insert(name.to_owned(), step).is_some() {
+            return None;
+        }
+    }
+    Some(steps)
+}
+
+/// Renames a field that has text, unless the new name is taken.
+fn move_text(fields: &mut Object, old: &str, new: &str) {
+    if fields.get(old).is_some_and(Value::is_string)
+        && fields.get(new).is_none_or(|other| other.is_null() || *other == json!({}))
+        && let Some(text) = fields.remove(old)
+    {
+        fields.insert(new.into(), text);
+    }
+}
+
+/// The document with each script in place of its `action`, and each expression in `if`.
 pub(super) fn with_short_scripts(mut document: Value) -> Value {
     for_task_and_steps(&mut document, |fields| {
+        move_text(fields, "expression", "if");
         let Some(mut action) = fields.get("action").and_then(Value::as_object).cloned() else { return };
         let fits = action.remove("type").is_some_and(|kind| kind == action_type(&action))
             && action.contains_key("script")

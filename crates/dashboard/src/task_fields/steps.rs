@@ -33,6 +33,12 @@ impl Draft {
         format!("/steps/{}", escaped(self.step_name()))
     }
 
+    /// The field that an error is about. Those of an expression point to `if`, where people write it.
+    pub(super) fn edited_pointer(&self, pointer: &str) -> String {
+        let expression = pointer.strip_suffix("/if").map(|step| format!("{step}/expression"));
+        expression.filter(|it| self.document.pointer(it).is_some()).unwrap_or_else(|| pointer.to_owned())
+    }
+
     pub(super) fn step_scope(&self) -> Option<Scope<'_>> {
         Some(Scope { base: &self.base["steps"][self.step.as_ref()?], prefix: "step.", ..self.scope() })
     }

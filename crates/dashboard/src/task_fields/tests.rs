@@ -21,6 +21,15 @@ fn edit(draft: Draft, edits: &[(&str, &str)]) -> Draft {
 }
 
 #[test]
+fn a_filter_expression_is_not_mistaken_for_a_cron_expression() {
+    let task = json!({ "name": "a", "trigger": { "type": "cron", "expression": "0 2 * * *" } });
+    let edits = [("trigger", "event"), ("trigger.name", "push"), ("trigger.filter_expression", "true")];
+    let edited = edit(draft(task), &edits);
+    assert!(edited.errors.is_empty(), "{:?}", edited.errors);
+    assert_eq!(edited.document["trigger"], json!({ "type": "event", "name": "push", "expression": "true" }));
+}
+
+#[test]
 fn every_documented_field_and_choice_has_a_control() {
     let reference = include_str!("../../../../docs/reference/task-fields.md");
     let mut count = 0;
@@ -142,6 +151,42 @@ fn a_script_is_edited_in_its_long_form_and_shown_as_yaml_in_its_short_one() {
         as_yaml(edit(page(), &edits)),
         json!({ "env": { "B": "007", "C": "" }, "steps": { "a": step } })
     );
+}
+
+#[test]
+fn a_list_of_steps_keeps_its_meaning_in_the_controls() {
+    let text = "
+name: a
+parameters: {target: {type: string, default: staging}}
+steps:
+- {name: lint, script: make, allow_failure: true, matrix: {os: [a, b]}, exclude: [{os: a}]}
+- {name: approve, if: parameters.target == 'production', approval: {}}
+- {name: deploy, script: make}
+- {name: undo, script: make, when: failed}
+- {name: unlock, script: make, finally: true}
+- {name: clean, script: make, finally: true}
+";
+    let definition = |document: &Value| {
+        let text = document.to_string();
+        let task = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
+        let names = escapement_documents::tasks::TaskNames::new();
+        escapement_documents::tasks::validate_without_cluster(task, &names, Timestamp(0))
+            .expect("valid")
+            .definition
+    };
+    let typed = |text: &str| draft(json!({})).with_yaml(text.into());
+    let expected = definition(&typed(text).document);
+    for step in ["open:lint", "open:approve", "open:deploy"] {
+        assert_eq!(definition(&edit(typed(text).navigate(step), &[]).document), expected);
+    }
+
+    let edited =
+        edit(typed(text).navigate("open:approve"), &[("step.expression", "parameters.target != 'a'")]);
+    let written = yaml::read(&edited.navigate("view:yaml").yaml.expect("YAML")).expect("valid");
+    assert_eq!(written["steps"]["approve"]["if"], "parameters.target != 'a'");
+
+    let nameless = typed("steps: [{script: make}]").navigate("view:form");
+    assert!(nameless.yaml.is_some() && nameless.errors.len() == 1);
 }
 
 #[test]

@@ -40,8 +40,10 @@ pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
 fn numeric_variables<'a>(value: &'a Value, found: &mut HashSet<&'a Number>) {
     found.extend(value["env"].as_object().into_iter().flat_map(Map::values).filter_map(Value::as_number));
 
-    let steps = ["steps", "finally"].into_iter().filter_map(|list| value[list].as_object());
-    for part in steps.flat_map(Map::values).chain(value.get("action")) {
+    let groups = [&value["steps"], &value["finally"]];
+    let named = groups.into_iter().filter_map(Value::as_object).flat_map(Map::values);
+    let listed = groups.into_iter().filter_map(Value::as_array).flatten();
+    for part in named.chain(listed).chain(value.get("action")) {
         numeric_variables(part, found);
     }
 }

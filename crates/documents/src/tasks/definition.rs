@@ -30,8 +30,8 @@ use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::rates::{self, PerKey};
 use super::trigger::{self, Trigger};
 use super::{
-    Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, http_call, inputs,
-    names, no_occurrence_error, program, task_env,
+    Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, expression, http_call,
+    inputs, names, no_occurrence_error, program, task_env,
 };
 
 request_body! {
@@ -156,10 +156,10 @@ impl TaskDefinition {
     pub fn of(definition: Definition, state: Phase) -> Self {
         Self {
             env: task_env::of(&definition),
+            trigger: expression::trigger_with_filter(&definition),
             name: definition.name,
             description: definition.description,
             kind: definition.kind,
-            trigger: definition.trigger,
             parameters: definition.parameters,
             title: definition.title,
             action: definition.action,
@@ -266,6 +266,7 @@ pub(super) fn read(
     };
     let env = body.env.take();
     let mut definition = body.into_definition();
+    expression::store_filter(&mut definition);
     if let Some(env) = env {
         task_env::inherit(&mut definition, &env, &context.rules.env_deny, field, errors);
     }

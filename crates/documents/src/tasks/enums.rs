@@ -64,8 +64,6 @@ in_documents! {
     pub(crate) IfPast(trigger::IfPast);
     /// The required outcome of the preceding tasks.
     pub(crate) AfterCondition(trigger::AfterCondition);
-    /// Which outcomes of the steps that it needs make a step run.
-    pub(crate) StepWhen(escapement_domain::workflow::When);
     /// On how many of the matching hosts an action runs.
     pub(crate) RunOn(escapement_domain::agent::RunOn);
     /// What happens to an execution whose host is offline, drained or unknown.

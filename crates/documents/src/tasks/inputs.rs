@@ -22,8 +22,8 @@ fn event_name(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<
 /// Reads a trigger of type `event`.
 pub(super) fn event(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Trigger> {
     let name = event_name(fields, errors);
-    let filter = fields.read("filter", errors, filter);
-    Some(Trigger::Event { name: name?, filter: filter.unwrap_or_default() })
+    let filter = super::expression::read_filter(fields, errors);
+    Some(Trigger::Event { name: name?, filter })
 }
 
 /// Reads a map from JSON Pointers to the values that they must lead to.

@@ -34,6 +34,12 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     if let Some(trigger) = fields.get_mut("trigger") {
         trigger.get_mut("schedules").and_then(Value::as_array_mut).into_iter().flatten().for_each(shorten);
         shorten(trigger);
+        if trigger["type"] == "event"
+            && trigger["filter"].is_null()
+            && let Some(expression) = trigger.as_object_mut().and_then(|fields| fields.remove("expression"))
+        {
+            trigger["filter"] = expression;
+        }
     }
     shorten_action(&mut fields);
     if let Some(mut steps) =
@@ -94,6 +100,9 @@ fn shorten_step(step: &mut Value) {
     let when = if fields.contains_key("finally") { "always" } else { "succeeded" };
     let default_values = json!({ "needs": [], "when": when, "if": {}, "matrix": {}, "resources": {} });
     fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
+    if let Some(expression) = fields.remove("expression") {
+        fields.insert("if".into(), expression);
+    }
     shorten_action(fields);
     fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
     if let Some(call) = fields.get_mut("call").and_then(Value::as_object_mut) {

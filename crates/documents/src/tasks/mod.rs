@@ -8,14 +8,17 @@
 
 mod action;
 mod call;
+mod condition_warnings;
 mod container;
 mod definition;
 mod enums;
+mod expression;
 mod hosts;
 mod http_call;
 mod inputs;
 mod kubernetes;
 mod manual_start;
+mod matrix;
 mod minimal;
 mod names;
 mod offline;
@@ -30,6 +33,7 @@ mod program_limits;
 mod rates;
 mod script;
 mod short_forms;
+mod step_lists;
 mod step_order;
 mod step_references;
 mod steps;

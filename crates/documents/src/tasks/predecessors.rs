@@ -39,8 +39,12 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     let steps =
         [task.field("steps"), task.field("finally"), task.field("action").and_then(|it| it.field("steps"))];
     let steps = steps.into_iter().flatten().filter(|steps| steps.text().len() <= 2 * DEFINITION_BYTES_MAX);
-    let steps = steps.filter_map(Node::entries).flatten().take(WORKFLOW_STEPS_MAX);
-    let called = steps.filter_map(|(_, step)| step.field("call")?.field("task")?.string());
+    let steps = steps.flat_map(|steps| {
+        let mapped = steps.entries().into_iter().flatten().map(|(_, step)| step);
+        mapped.chain(steps.elements().into_iter().flatten())
+    });
+    let called =
+        steps.take(WORKFLOW_STEPS_MAX).filter_map(|step| step.field("call")?.field("task")?.string());
     texts.chain(sources).chain(called).filter(|text| text.parse::<TaskId>().is_err()).collect()
 }
 

@@ -23,7 +23,8 @@ pub const SCRIPT_FIELDS: &[&str] = &[
 ];
 
 fn field<'a>(owner: Node<'a>, name: &str) -> Option<Node<'a>> {
-    owner.field(name).filter(|node| node.shape() != Shape::Null)
+    let element = || owner.elements()?.get(name.parse::<usize>().ok()?).copied();
+    owner.field(name).or_else(element).filter(|node| node.shape() != Shape::Null)
 }
 
 /// Maps a JSON Pointer into a task as responses have it to one into `task`.

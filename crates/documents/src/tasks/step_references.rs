@@ -8,6 +8,7 @@ use std::mem::take;
 
 use escapement_domain::execution::state::Status;
 use escapement_domain::json::{self, quoted};
+use escapement_domain::limits::CONDITIONAL_APPROVALS_MAX;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
@@ -44,6 +45,7 @@ pub(super) fn check(
     }
     let ancestors = step_order::ancestors(steps);
     let mut conditions = Vec::with_capacity(steps.len());
+    let mut approvals = 0;
     for (place, step) in placed_steps(task, steps) {
         let scope = StepScope {
             parameters: &definition.parameters,
@@ -53,6 +55,16 @@ pub(super) fn check(
             ancestors: &ancestors[step.name.as_str()],
         };
         conditions.push(scope.condition(step, &place, errors));
+        if let Err(detail) = scope.check_expression(step) {
+            errors.add(format!("{place}/if"), detail);
+        }
+        approvals += usize::from(step.approval().is_some() && step.extension.expression.is_some());
+        if approvals == CONDITIONAL_APPROVALS_MAX + 1 && step.approval().is_some() {
+            errors.add(
+                format!("{place}/if"),
+                format!("at most {CONDITIONAL_APPROVALS_MAX} approvals may have an expression"),
+            );
+        }
         for (name, axis) in &step.matrix {
             if let Axis::From(pointer) = axis
                 && let Err(detail) = scope.check_axis(pointer)
@@ -94,6 +106,68 @@ impl StepScope<'_> {
             errors.add(format!("{place}/if/{}", escaped(pointer)), detail);
         }
         condition
+    }
+
+    fn check_expression(&self, step: &Step) -> Result<(), String> {
+        let Some(expression) = &step.extension.expression else { return Ok(()) };
+        for (path, value) in expression.comparisons() {
+            if let [root, name, field] = &path[..]
+                && root == "steps"
+                && field == "status"
+            {
+                self.resolve(&format!("/steps/{}/status", escaped(name)), &value.to_string())?;
+            }
+        }
+
+        let paths = expression.paths();
+        let reads =
+            |name: &str, field: &str| paths.iter().any(|path| path.iter().take(3).eq(["steps", name, field]));
+        let mut tolerated =
+            self.steps.iter().filter(|other| other.extension.allows_failure && step.approval().is_some());
+        if let Some(Step { name, .. }) =
+            tolerated.find(|it| reads(&it.name, "result") && !reads(&it.name, "status"))
+        {
+            return Err(format!(
+                "`{name}` may fail without a result, which must not waive the approval; begin with \
+                 `steps['{name}'].status != 'succeeded' ||`"
+            ));
+        }
+
+        for path in &paths {
+            let path: Vec<&str> = path.iter().map(String::as_str).collect();
+            match (&path[..], self.trigger) {
+                (["parameters", name, ..], _) => self.check_parameter(name)?,
+                (["steps", name, "status"] | ["steps", name, "result", ..], _) => {
+                    self.check_ancestor(name)?
+                }
+                (["steps", ..], _) => {
+                    return Err("expected `steps.NAME.status` or `steps.NAME.result`".into());
+                }
+                // Nothing validates a payload, so a misspelt value in it would waive the approval.
+                (["event", ..], _) if step.approval().is_some() => {
+                    return Err("an approval depends only on validated values; declare a parameter with `from: /event/payload/…` \
+                                and an `enum`"
+                        .into());
+                }
+                (["event", "name" | "payload" | "at", ..], Trigger::Event { .. }) => {}
+                (["event", ..], Trigger::Event { .. }) => {
+                    return Err("an event has only `name`, `payload` and `at`; try `event.payload.…`".into());
+                }
+                (["event", ..], _) => return Err("`event` requires a trigger of type `event`".into()),
+                (["matrix", ..], _) => {
+                    return Err(
+                        "`if` is decided once for the whole step; to leave out items, use `exclude`".into()
+                    );
+                }
+                _ => {
+                    let path = shown(&path.join("."));
+                    return Err(format!(
+                        "`{path}` has no value; expected `parameters.NAME`, `steps.NAME.…` or `event.…`, or text in quotes"
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks one comparison, and returns its pointer as it is stored.

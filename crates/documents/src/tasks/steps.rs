@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::expression::Expression;
 use escapement_domain::extension::StepExtension;
-use escapement_domain::json::{self, Json};
 use escapement_domain::limits::{
-    MATRIX_PARALLEL_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, SPAN_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX,
+    MATRIX_PARALLEL_MAX, NAME_BYTES_MAX, SPAN_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX,
 };
 use escapement_domain::task::action::Action as DomainAction;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::{self as domain, Axis, Matrix, StepWork, When};
+use escapement_domain::workflow::{self as domain, StepWork, When};
 use escapement_formats::json::{
-    Field, Fields, Node, Shape, ValidationErrors, escaped, raw, read, request_body, shown,
+    Field, Fields, Node, Shape, ValidationErrors, raw, read, request_body, shown, string_enum,
 };
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -24,18 +24,12 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::call::{self, StepCall};
-use super::enums::StepWhen;
 use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
-use super::{TaskNames, ValidationContext, inputs, names, step_order};
+use super::{TaskNames, ValidationContext, expression, inputs, matrix, names, step_lists, step_order};
 
 /// Maximum length of the name of a step or of an axis, in bytes.
 const STEP_NAME_BYTES_MAX: usize = 64;
-/// Maximum number of axes of one matrix.
-const AXES_MAX: usize = 16;
-const AXIS_EXPECTED: &str =
-    "expected a list, or a reference to one such as `{{steps.plan.result.shards}}` or `{{parameters.hosts}}`";
-
 /// One step of a workflow. It has one of `action`, `approval` and `call`. A request may have `script` instead, as for a task.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct WorkflowStep {
@@ -53,6 +47,16 @@ pub(crate) struct WorkflowStep {
     #[serde(rename = "if", default)]
     #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     condition: BTreeMap<String, Option<Box<RawValue>>>,
+    /// It runs only if this CEL expression is true. A request may have it as `if`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expression: Option<String>,
+    /// Whether its failure counts as a success, except for steps with `when: failed`. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    allow_failure: bool,
+    /// Combinations that its matrix leaves out, each with values for some of the axes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<BTreeMap<String, serde_json::Value>>, max_items = 64)]
+    exclude: Vec<BTreeMap<String, Option<Box<RawValue>>>>,
     /// It runs once for each combination of the values of these axes. An axis is a list, or a reference to one
     /// such as `{{steps.plan.result.shards}}`.
     #[serde(default)]
@@ -82,6 +86,17 @@ pub(crate) struct WorkflowStep {
     /// Whether it runs last, after every outcome. Its `when` then refers to the run, and is `always` by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     finally: bool,
+}
+
+string_enum! {
+    /// Which outcomes of the steps that it needs make a step run.
+    #[derive(Debug, Serialize, ToSchema)]
+    pub(crate) enum StepWhen {
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Always = "always",
+        NoneFailed = "none_failed",
+    }
 }
 
 request_body! {
@@ -123,13 +138,30 @@ impl From<domain::Step> for WorkflowStep {
         Self {
             description: step.extension.description.clone(),
             needs: step.needs,
-            when: StepWhen(step.when),
+            when: match step.when {
+                _ if step.extension.is_join => StepWhen::NoneFailed,
+                When::Succeeded => StepWhen::Succeeded,
+                When::Failed => StepWhen::Failed,
+                When::Always => StepWhen::Always,
+            },
+            expression: step.extension.expression.as_ref().map(|expression| expression.text().to_owned()),
+            allow_failure: step.extension.allows_failure,
+            exclude: step
+                .extension
+                .exclude
+                .iter()
+                .map(|values| values.iter().map(|(axis, value)| (axis.clone(), raw(value))).collect_tree())
+                .collect(),
             condition: step
                 .condition
                 .into_iter()
                 .map(|(pointer, value)| (pointer, raw(&value)))
                 .collect_tree(),
-            matrix: step.matrix.into_iter().map(|(name, axis)| (name, written_axis(&axis))).collect_tree(),
+            matrix: step
+                .matrix
+                .into_iter()
+                .map(|(name, axis)| (name, matrix::written_axis(&axis)))
+                .collect_tree(),
             max_parallel: step.max_parallel,
             timeout: step.timeout.map(|timeout| timeout.to_string()),
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
@@ -139,16 +171,6 @@ impl From<domain::Step> for WorkflowStep {
             approval,
             call,
             finally: step.is_finally,
-        }
-    }
-}
-
-fn written_axis(axis: &Axis) -> Option<Box<RawValue>> {
-    match axis {
-        Axis::Values(list) => raw(list),
-        Axis::From(pointer) => {
-            let path = json::steps(pointer)?.join(".");
-            serde_json::value::to_raw_value(&format!("{{{{{path}}}}}")).ok()
         }
     }
 }
@@ -163,8 +185,19 @@ pub fn steps_pointer(task: Node<'_>) -> &'static str {
 /// Where a task's document has the step with this name.
 #[must_use]
 pub fn step_pointer(task: Node<'_>, name: &str) -> String {
-    let is_last = task.field("finally").is_some_and(|steps| steps.field(name).is_some());
-    format!("{}/{name}", if is_last { "/finally" } else { steps_pointer(task) })
+    step_pointers(task).remove(name).unwrap_or_else(|| format!("{}/{name}", steps_pointer(task)))
+}
+
+/// Where a task's document has each of its steps.
+fn step_pointers(task: Node<'_>) -> BTreeMap<String, String> {
+    let mut pointers = BTreeMap::new();
+    for group in [steps_pointer(task), "/finally"] {
+        let steps = group.split('/').skip(1).try_fold(task, Node::field);
+        for (key, name) in steps.map(step_lists::keys_and_names).unwrap_or_default() {
+            pointers.insert(name, format!("{group}/{key}"));
+        }
+    }
+    pointers
 }
 
 /// The steps of a task, each with its JSON Pointer. Unlike [`step_pointer`], it parses the document once for all.
@@ -175,12 +208,8 @@ pub(super) fn placed_steps<'a>(
     if steps.is_empty() {
         return Vec::new();
     }
-    let usual = steps_pointer(task.node);
-    let finally = task.node.field("finally").and_then(Node::entries).unwrap_or_default();
-    let place = |name: &str| {
-        let group = if finally.iter().any(|(key, _)| key == name) { "/finally" } else { usual };
-        format!("{}{group}/{name}", task.pointer)
-    };
+    let pointers = step_pointers(task.node);
+    let place = |name: &str| format!("{}{}", task.pointer, pointers.get(name).map_or("", String::as_str));
     steps.iter().map(|step| (place(&step.name), step)).collect()
 }
 
@@ -193,7 +222,7 @@ pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &D
     own.map(|own| ("/action".to_owned(), own)).into_iter().chain(steps)
 }
 
-/// Reads a map of steps, and the task's `finally`. Returns `None` if any step is invalid.
+/// Reads a map or a list of steps, and the task's `finally`. Returns `None` if any step is invalid.
 pub(super) fn read(
     field: &Field<'_>,
     finally: Option<&Field<'_>>,
@@ -201,23 +230,33 @@ pub(super) fn read(
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<DomainAction> {
-    let entries = field.entries_up_to(WORKFLOW_STEPS_MAX, "steps", errors)?;
+    let entries = step_lists::named_steps(field, WORKFLOW_STEPS_MAX, "steps", errors)?;
     if entries.is_empty() {
         errors.add(&field.pointer, "a workflow needs at least one step");
         return None;
     }
     let before = errors.len();
     let room = WORKFLOW_STEPS_MAX - entries.len();
-    let last =
-        finally.and_then(|field| field.entries_up_to(room, "further steps", errors)).unwrap_or_default();
+    let last = finally
+        .and_then(|field| step_lists::named_steps(field, room, "further steps", errors))
+        .unwrap_or_default();
     let known: Vec<&str> = entries.iter().chain(&last).map(|(name, _)| name.as_str()).collect();
+    let are_lists =
+        [Some(field), finally].map(|group| group.is_some_and(|it| it.node.shape() == Shape::List));
     let mut steps = Vec::new();
     for (position, (name, field)) in entries.iter().chain(&last).enumerate() {
         if known[..position].contains(&name.as_str()) {
             errors.add(&field.pointer, format!("`{}` is already the name of a step", shown(name)));
         }
-        let scope = StepContext { known: &known, is_finally: position >= entries.len(), context, names };
-        steps.extend(step(name, field, &scope, errors));
+        let is_finally = position >= entries.len();
+        let is_listed = are_lists[usize::from(is_finally)];
+        let scope = StepContext { known: &known, is_finally, is_listed, context, names };
+        let Some(mut step) = step(name, field, &scope, errors) else { continue };
+        // After an invalid step, the order is unknown.
+        if is_listed && steps.len() == position {
+            step_lists::follow(&mut step, &steps, field, errors);
+        }
+        steps.push(step);
     }
     for (step, (_, field)) in
         steps.iter().zip(entries.iter().chain(&last)).filter(|_| steps.len() == known.len())
@@ -254,6 +293,8 @@ struct StepContext<'a> {
     known: &'a [&'a str],
     /// Whether it is listed under `finally`.
     is_finally: bool,
+    /// Whether it is an element of a list.
+    is_listed: bool,
     context: &'a ValidationContext<'a>,
     names: &'a TaskNames,
 }
@@ -267,22 +308,27 @@ fn step(
     let StepContext { known, context, names, .. } = *scope;
     check_name("a step", name, field, errors);
     let mut fields = field.object(errors)?;
+    if scope.is_listed {
+        fields.take("name");
+    }
     let before = errors.len();
     let needs = fields.read("needs", errors, |field, errors| needs(field, known, errors)).unwrap_or_default();
-    let has_no_needs = needs.is_empty() && errors.len() == before;
+    let has_no_needs = needs.is_empty() && errors.len() == before && !scope.is_listed;
     let is_finally = scope.is_finally || fields.read("finally", errors, Field::boolean).unwrap_or(false);
-    let when = fields.read("when", errors, Field::word).unwrap_or(if is_finally {
-        When::Always
-    } else {
-        When::Succeeded
-    });
+    let written_when = fields.read("when", errors, Field::word);
+    let when = match written_when {
+        Some(StepWhen::Failed) => When::Failed,
+        Some(StepWhen::Always) => When::Always,
+        None if is_finally => When::Always,
+        Some(StepWhen::Succeeded | StepWhen::NoneFailed) | None => When::Succeeded,
+    };
     if when == When::Failed && has_no_needs && !is_finally {
         let detail = "with `when: failed` and no `needs`, the step would never run; list the steps to watch in `needs`";
         errors.add(field.pointer_to("when"), detail);
     }
-    let condition = fields.read("if", errors, inputs::filter).unwrap_or_default();
+    let (condition, expression) = read_condition(&mut fields, errors);
     let before = errors.len();
-    let matrix = fields.read("matrix", errors, matrix).unwrap_or_default();
+    let matrix = fields.read("matrix", errors, matrix::read).unwrap_or_default();
     let has_no_matrix = matrix.is_empty() && errors.len() == before;
     let max_parallel = fields.read("max_parallel", errors, read::integer(1..=MATRIX_PARALLEL_MAX));
     if max_parallel.is_some() && has_no_matrix {
@@ -294,6 +340,13 @@ fn step(
     let hosts = fields.read("hosts", errors, hosts::read);
     let mut extension = StepExtension::default();
     extension.description = fields.read("description", errors, super::description).unwrap_or_default();
+    extension.is_join = written_when == Some(StepWhen::NoneFailed);
+    extension.allows_failure = fields.read("allow_failure", errors, Field::boolean).unwrap_or(false);
+    extension.expression = expression;
+    // An invalid matrix has been reported.
+    let exclude = fields.take("exclude").filter(|_| has_no_matrix || !matrix.is_empty());
+    extension.exclude =
+        exclude.and_then(|field| matrix::exclusions(&field, &matrix, errors)).unwrap_or_default();
     let work = work(&mut fields, &hosts::context_of(field, context), names, errors);
     fields.finish("a step", errors);
     let step = domain::Step {
@@ -317,12 +370,33 @@ fn step(
     Some(step)
 }
 
+/// Reads `if`, which has pointers or is an expression. Responses have the latter in a field of its own.
+fn read_condition(
+    fields: &mut Fields<'_>,
+    errors: &mut ValidationErrors,
+) -> (BTreeMap<String, String>, Option<Expression>) {
+    let written = fields.take("if").filter(|field| field.node.compact() != "{}");
+    match (written, fields.take("expression")) {
+        (Some(_), Some(text)) => {
+            errors
+                .add(&text.pointer, "a step has either `if` or `expression`; join the conditions with `&&`");
+            (BTreeMap::new(), None)
+        }
+        (Some(pointers), None) if pointers.node.shape() != Shape::Text => {
+            (inputs::filter(&pointers, errors).unwrap_or_default(), None)
+        }
+        (written, text) => {
+            (BTreeMap::new(), written.or(text).and_then(|text| expression::read(&text, errors)))
+        }
+    }
+}
+
 /// Sorts the keys, so that a definition does not depend on the client that sent it.
 fn canonical(text: String) -> String {
     escapement_formats::json::parse(text.as_bytes()).map(Node::canonical).unwrap_or(text)
 }
 
-fn check_name(what: &str, name: &str, field: &Field<'_>, errors: &mut ValidationErrors) {
+pub(super) fn check_name(what: &str, name: &str, field: &Field<'_>, errors: &mut ValidationErrors) {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if !(1..=STEP_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
         let allowed = format!("1 to {STEP_NAME_BYTES_MAX} ASCII letters, digits, `-` or `_`");
@@ -395,6 +469,12 @@ fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut 
             "a `finally` step must run after every outcome, so it cannot be an approval",
         );
     }
+    if step.is_finally && step.extension.is_join {
+        errors.add(
+            field.pointer_to("when"),
+            "the `when` of a `finally` step refers to the run; write `succeeded`",
+        );
+    }
     let of_attempts = [
         ("timeout", step.timeout.is_some()),
         ("retry", step.retry.is_some()),
@@ -407,6 +487,7 @@ fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut 
         ("matrix", !step.matrix.is_empty(), "leave it out"),
         ("timeout", step.timeout.is_some(), "use `approval.expires`"),
         ("retry", step.retry.is_some(), "leave it out"),
+        ("allow_failure", step.extension.allows_failure, "to make it optional, give it an `if`"),
         ("resources", !step.resources.is_empty(), "put them on the workflow to hold them while it waits"),
     ];
     for (name, is_set, advice) in fields {
@@ -414,40 +495,4 @@ fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut 
             errors.add(field.pointer_to(name), format!("an approval cannot have `{name}`; {advice}"));
         }
     }
-}
-
-fn matrix(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, Axis>> {
-    let mut axes = BTreeMap::new();
-    for (name, values) in field.entries_up_to(AXES_MAX, "axes", errors)? {
-        check_name("an axis", &name, &values, errors);
-        axes.extend(axis(&values, errors).map(|axis| (name, axis)));
-    }
-    let mut listed = axes.clone();
-    listed.retain(|_, axis| matches!(axis, Axis::Values(_)));
-    if let Err(error) = Matrix::of(&listed, &Json::null()) {
-        errors.add(&field.pointer, error.to_string());
-    }
-    Some(axes)
-}
-
-fn axis(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Axis> {
-    if field.element_count() > 0 {
-        return Some(Axis::Values(field.node.canonical()));
-    }
-    let pointer = field.node.string().as_deref().and_then(pointer_of_reference);
-    if pointer.is_none() {
-        let is_empty = field.node.shape() == Shape::List;
-        errors.add(&field.pointer, if is_empty { "an axis needs at least one value" } else { AXIS_EXPECTED });
-    }
-    pointer.map(Axis::From)
-}
-
-/// Turns `{{steps.plan.result}}` into `/steps/plan/result`.
-fn pointer_of_reference(text: &str) -> Option<String> {
-    let path = text.strip_prefix("{{")?.strip_suffix("}}")?.trim();
-    let is_plain = |char: char| !char.is_whitespace() && !char.is_control() && !matches!(char, '{' | '}');
-    let is_valid = path.len() < POINTER_BYTES_MAX
-        && (path.starts_with("steps.") || path.starts_with("parameters."))
-        && path.split('.').all(|part| !part.is_empty() && part.chars().all(is_plain));
-    is_valid.then(|| path.split('.').flat_map(|part| ["/".to_owned(), escaped(part)]).collect())
 }

@@ -8,6 +8,7 @@ mod parameters;
 mod programs;
 mod rates;
 mod scripts;
+mod step_order;
 mod workflows;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;

@@ -15,6 +15,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
+use super::expression::FILTER_KEY;
 use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors};
 
 const AVAILABLE: [&str; 9] =
@@ -64,10 +65,15 @@ pub(crate) enum Trigger {
         #[schema(max_length = 256, example = "build.finished")]
         name: String,
         /// JSON Pointers into the payload, with the values that they must all equal. Default: every event
-        /// with this name matches.
+        /// with this name matches. A request may have an expression here, which is short for `expression`.
         #[serde(default)]
         #[schema(value_type = BTreeMap<String, serde_json::Value>, example = json!({ "/branch": "main" }))]
         filter: BTreeMap<String, Box<RawValue>>,
+        /// A CEL expression on `event.name`, `event.payload` and `event.at` that must be true. If a value is
+        /// missing or has the wrong type, the event does not match.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(max_length = 2048, example = "event.payload.ref.startsWith('refs/tags/v')")]
+        expression: Option<String>,
     },
     /// When other tasks end.
     After {
@@ -136,9 +142,10 @@ impl From<domain::Trigger> for Trigger {
             domain::Trigger::Once { at, if_past } => {
                 Self::Once { at: at.to_string(), if_past: IfPast(if_past) }
             }
-            domain::Trigger::Event { name, filter } => {
+            domain::Trigger::Event { name, mut filter } => {
+                let expression = filter.remove(FILTER_KEY);
                 let filter = filter.into_iter().filter_map(|(at, value)| Some((at, json::raw(&value)?)));
-                Self::Event { name, filter: filter.collect() }
+                Self::Event { name, filter: filter.collect(), expression }
             }
             domain::Trigger::After { tasks, condition } => Self::After {
                 tasks: tasks.iter().map(ToString::to_string).collect(),

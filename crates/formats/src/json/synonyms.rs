@@ -2,7 +2,7 @@
 //! misspellings.
 
 /// Names to suggest, the best first, and the words that stand for them: in lower case, without `_` and `-`.
-const SYNONYMS: [(&[&str], &[&str]); 33] = [
+const SYNONYMS: [(&[&str], &[&str]); 34] = [
     (
         &["script"],
         &["run", "command", "commands", "cmd", "exec", "bashcommand", "code", "sh", "bash", "shell"],
@@ -34,6 +34,19 @@ const SYNONYMS: [(&[&str], &[&str]); 33] = [
     (&["labels"], &["tags"]),
     (&["if"], &["condition", "precondition", "preconditions", "runif"]),
     (&["when"], &["triggerrule"]),
+    (
+        &["allow_failure"],
+        &[
+            "allowfailure",
+            "allowfailures",
+            "allowfailed",
+            "continueonerror",
+            "continueon",
+            "ignoreerrors",
+            "ignoreerror",
+            "softfail",
+        ],
+    ),
     (&["matrix"], &["strategy", "foreach", "parallel"]),
     (&["finally"], &["handleron", "errors", "errorhandler", "onfailure", "post"]),
     (&["notify", "notifications"], &["notification", "notifications", "mailon", "emailonfailure"]),

@@ -148,6 +148,19 @@ async fn tasks_read_any_part_of_a_large_body_and_only_those_parts_are_kept() {
 }
 
 #[actix_web::test]
+async fn an_expression_decides_on_a_reduced_body_as_on_the_whole() {
+    let api = start();
+    let path = gitlab(&api, json!({})).await;
+    listen(&api, json!("event.payload.ref.startsWith('refs/tags/v')"), json!({})).await;
+    listen(&api, json!("!has(event.payload.text.length)"), json!({})).await;
+
+    let body = json!({ "ref": "refs/tags/v1", "text": "x".repeat(100_000) });
+    let delivered = deliver(&api, &path, "1", &body).await.expect(202);
+    assert_eq!(delivered["kept"], json!(["/ref", "/text/length"]));
+    assert_eq!(delivered["event"]["matched"], 1);
+}
+
+#[actix_web::test]
 async fn a_referenced_secret_is_read_for_each_delivery() {
     let api = start();
     let path = gitlab(&api, json!({ "secret": "{{secrets.gitlab}}" })).await;

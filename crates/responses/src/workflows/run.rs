@@ -1,6 +1,7 @@
 //! A run of a workflow or chain with its steps.
 
 use escapement_formats::string_enum;
+use escapement_service::workflows::clean_up::CleanUp;
 use escapement_service::workflows::runs::{self, RunView, StepView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -32,6 +33,39 @@ pub struct Run {
     /// The steps of its workflow, then the tasks of its chain, each in dependency order and including those
     /// that were not reached.
     pub steps: Vec<Step>,
+}
+
+/// The fields that a [`Run`] has gained since release 0.3.0. A client reads both from the same JSON object.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RunExtension {
+    /// For an unsuccessful run: a `finally` step that has run, and may have removed what a retry needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cleaned_up_by: Option<String>,
+    /// With `cleaned_up_by`: the `from` of a retry that also repeats the steps that succeeded before the failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_from: Option<String>,
+}
+
+/// A run with all of its fields.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct ExtendedRun {
+    /// Those of release 0.3.0.
+    #[serde(flatten)]
+    pub run: Run,
+    /// The later ones.
+    #[serde(flatten)]
+    pub extension: RunExtension,
+}
+
+impl Run {
+    /// Adds the later fields.
+    #[must_use]
+    pub fn extended(self, clean_up: Option<CleanUp>) -> ExtendedRun {
+        let (cleaned_up_by, retry_from) = clean_up.map(|it| (it.step, it.retry_from)).unzip();
+        ExtendedRun { run: self, extension: RunExtension { cleaned_up_by, retry_from } }
+    }
 }
 
 /// One step of a workflow, or one task of a chain.

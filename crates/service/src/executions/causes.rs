@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use escapement_boxed::boxed;
 use escapement_domain::execution::progress;
+use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::template::first_line;
-use escapement_domain::workflow::item_label;
+use escapement_domain::workflow::{Plan, item_label};
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::ExecutionService;
@@ -46,6 +47,8 @@ pub struct FailureCause {
     pub error: String,
     /// The last lines of the first. Empty if there are none, or if they were not read.
     pub output: Vec<String>,
+    /// Whether the step, or one that called it, has `allow_failure`. It is then not why the run failed.
+    pub is_allowed: bool,
 }
 
 /// One failed execution, and where it is in its run.
@@ -53,13 +56,14 @@ struct Failure {
     step: String,
     place: String,
     row: Arc<ExecutionRow>,
+    is_allowed: bool,
 }
 
 impl Failure {
     /// `outer` is the place of the step that called it.
-    fn within(step: &str, outer: &str, row: &Arc<ExecutionRow>) -> Self {
+    fn within(step: &str, outer: &str, row: &Arc<ExecutionRow>, is_allowed: bool) -> Self {
         let place = format!("{outer} {}", place_of(row).unwrap_or_default()).trim().to_owned();
-        Self { step: step.to_owned(), place, row: row.clone() }
+        Self { step: step.to_owned(), place, row: row.clone(), is_allowed }
     }
 }
 
@@ -69,6 +73,13 @@ fn place_of(row: &ExecutionRow) -> Option<String> {
         (None, Some(item)) => Some(item_label(item)),
         _ => row.host().map(str::to_owned),
     }
+}
+
+/// Whether an execution belongs to a step with `allow_failure`. `plan` is that of its run.
+#[must_use]
+pub fn allows_failure(plan: Option<&Plan>, row: &ExecutionRow) -> bool {
+    let Occurrence::Step { step, .. } = row.occurrence else { return false };
+    plan.and_then(|plan| plan.steps.get(usize::from(step))).is_some_and(|it| it.step.extension.allows_failure)
 }
 
 /// What went wrong with an execution, or why it did not run.
@@ -103,7 +114,8 @@ impl FailureCause {
         if self.places.len() > NAMES_SHOWN {
             places += &format!(" and {} more", self.places.len() - NAMES_SHOWN);
         }
-        let error = first_line(&self.error, LINE_BYTES_MAX);
+        let allowed = if self.is_allowed { " (allow_failure)" } else { "" };
+        let error = first_line(&self.error, LINE_BYTES_MAX) + allowed;
         match (&*self.step, &*places) {
             ("", "") => error,
             ("", _) => format!("{places}: {error}"),
@@ -119,7 +131,8 @@ impl FailureCause {
 }
 
 impl<'a> ExecutionService<'a> {
-    /// The causes of an execution's failure, from the first. A run that is still open has those so far.
+    /// The causes of an execution's failure, from the first, and then the failures that it allows. A run that is still open has
+    /// those so far.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -147,13 +160,14 @@ impl<'a> ExecutionService<'a> {
         let rows: Vec<_> = failures.iter().take(OUTPUTS_MAX).map(|failure| failure.row.clone()).collect();
         let mut outputs = self.last_lines_of(caller, &rows).await.into_iter();
         let mut causes: Vec<FailureCause> = Vec::new();
-        for Failure { step, place, row } in failures {
+        for Failure { step, place, row, is_allowed } in failures {
             let cause = FailureCause {
                 step,
                 error: error_of(&row),
                 output: outputs.next().unwrap_or_default(),
                 rows: vec![row],
                 places: Some(place).into_iter().filter(|place| !place.is_empty()).collect(),
+                is_allowed,
             };
             match causes.iter().position(|known| known.is_like(&cause)) {
                 Some(known) => {
@@ -174,13 +188,13 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         row: Arc<ExecutionRow>,
     ) -> Result<Vec<Failure>, ServiceError> {
-        let first = Failure::within(row.step_name().unwrap_or_default(), "", &row);
+        let first = Failure::within(row.step_name().unwrap_or_default(), "", &row, false);
         let (mut pending, mut failures, mut calls) = (VecDeque::from([first]), Vec::new(), 0);
-        while let Some(Failure { step: path, place, row }) = pending.pop_front() {
+        while let Some(Failure { step: path, place, row, is_allowed }) = pending.pop_front() {
             let callee = row.callee().filter(|_| calls < CALLS_MAX && row.status.is_failure());
             if let Some(Ok(callee)) = callee.map(|callee| self.find_readable_execution(caller, callee)) {
                 calls += 1;
-                pending.push_back(Failure::within(&path, &place, &callee));
+                pending.push_back(Failure::within(&path, &place, &callee, is_allowed));
                 continue;
             }
             let mut steps = match row.workflow {
@@ -191,16 +205,26 @@ impl<'a> ExecutionService<'a> {
             let is_named =
                 steps.iter().any(|step| step.step_name() != Some("hosts") || step.bound_host().is_none());
             steps.retain(|step| step.status.is_failure());
-            if steps.is_empty() && row.status.is_failure() {
-                failures.push(Failure { step: path, place, row });
-                continue;
+            let plan = if steps.is_empty() { None } else { self.workflow_service().plan_of(&row).await? };
+            // The definition may have been pruned.
+            let allows = |step: &ExecutionRow| {
+                row.status == Status::Succeeded || allows_failure(plan.as_deref(), step)
+            };
+
+            for step in &steps {
+                let names = [&*path, step.step_name().filter(|_| is_named).unwrap_or_default()].join("/");
+                pending.push_back(Failure::within(
+                    names.trim_matches('/'),
+                    &place,
+                    step,
+                    is_allowed || allows(step),
+                ));
             }
-            for step in steps {
-                let names = [&*path, step.step_name().filter(|_| is_named).unwrap_or_default()];
-                pending.push_back(Failure::within(names.join("/").trim_matches('/'), &place, &step));
+            if row.status.is_failure() && steps.iter().all(|step| allows(step)) {
+                failures.push(Failure { step: path, place, row, is_allowed });
             }
         }
-        failures.sort_by_key(|failure| failure.row.finished_at);
+        failures.sort_by_key(|failure| (failure.is_allowed, failure.row.finished_at));
         Ok(failures)
     }
 

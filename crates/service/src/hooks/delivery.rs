@@ -286,9 +286,9 @@ impl<'a> HookService<'a> {
         let mut pointers = BTreeSet::new();
         for (rules, definition) in listeners {
             let definition = definition.open_definition()?;
-            pointers.extend(filter_pointers(&definition).into_iter().map(str::to_owned));
+            pointers.extend(filter_pointers(&definition));
             if rules.listens.as_ref().is_some_and(|listening| listening.is_met_by(body, now)) {
-                pointers.extend(execution_pointers(&definition).into_iter().map(str::to_owned));
+                pointers.extend(execution_pointers(&definition));
             }
         }
         Ok(pointers)

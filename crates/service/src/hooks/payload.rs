@@ -5,21 +5,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::expression::Expression;
 use escapement_domain::json::{Json, steps};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::Axis;
+use escapement_formats::json::escaped;
 
 /// The pointers into the payload that a task's filter compares.
-pub(super) fn filter_pointers(definition: &Definition) -> Vec<&str> {
-    match &definition.trigger {
-        Trigger::Event { filter, .. } => filter.keys().map(String::as_str).collect(),
-        _ => Vec::new(),
-    }
+pub(super) fn filter_pointers(definition: &Definition) -> Vec<String> {
+    let Trigger::Event { filter, .. } = &definition.trigger else { return Vec::new() };
+    let mut pointers = Vec::from_iter(filter.keys().cloned());
+    pointers.extend(definition.extension.filter.iter().flat_map(expression_pointers));
+    pointers
 }
 
 /// The pointers into the payload that a task's executions read.
-pub(super) fn execution_pointers(definition: &Definition) -> Vec<&str> {
+pub(super) fn execution_pointers(definition: &Definition) -> Vec<String> {
     let parameters = definition.parameters.values().filter_map(|parameter| parameter.from.as_ref());
     let mut into_cause: Vec<&String> = definition.inputs.values().chain(parameters).collect();
     for step in definition.action.steps() {
@@ -29,7 +31,19 @@ pub(super) fn execution_pointers(definition: &Definition) -> Vec<&str> {
             Axis::Values(_) => None,
         }));
     }
-    into_cause.into_iter().filter_map(|pointer| within_payload(pointer)).collect()
+
+    let expressions = definition.action.steps().iter().filter_map(|step| step.extension.expression.as_ref());
+    let pointers = into_cause.into_iter().filter_map(|pointer| within_payload(pointer)).map(str::to_owned);
+    pointers.chain(expressions.flat_map(expression_pointers)).collect()
+}
+
+/// The pointers into the payload that an expression reads.
+fn expression_pointers(expression: &Expression) -> Vec<String> {
+    let pointer = |path: &Vec<String>| {
+        let into_cause = Vec::from_iter(path.iter().map(|name| escaped(name))).join("/");
+        within_payload(&format!("/{into_cause}")).map(str::to_owned)
+    };
+    expression.paths().iter().filter_map(pointer).collect()
 }
 
 /// The part of the payload that a pointer into the cause covers.
@@ -73,7 +87,9 @@ fn select(value: &Json, paths: &[&[String]]) -> Json {
             }
             Json::List(kept)
         }
-        Json::Text(_) | Json::Plain(_) => Json::null(),
+        // `has` is false for a field of `null`, but fails for one of another scalar.
+        Json::Text(_) => Json::Text(String::new()),
+        Json::Plain(_) => value.clone(),
     }
 }
 
@@ -107,11 +123,13 @@ mod tests {
         let mut step = Step::new("a", StepWork::Approval(Approval::default()));
         step.condition = ["/event/payload/if", "/steps/b/status"].map(|at| (at.into(), "1".into())).into();
         step.matrix.insert("x".into(), Axis::From("/event/payload/axis".into()));
+        let expression = Expression::parse("has(event.payload['a/b'][0].c) && event.name == ''", &["event"]);
+        step.extension.change(|extension| extension.expression = expression.ok());
         let mut definition =
             Definition::new("t", Trigger::Manual, Action::Workflow { steps: vec![step], since: Since });
         definition.inputs = [("/a".into(), "/event".into()), ("/b".into(), "/event/name".into())].into();
         let from = Some("/event/payload/from".into());
         definition.parameters.insert("p".into(), Parameter { schema: "{}".into(), default: None, from });
-        assert_eq!(execution_pointers(&definition), ["", "/from", "/if", "/axis"]);
+        assert_eq!(execution_pointers(&definition), ["", "/from", "/if", "/axis", "/a~1b/0/c"]);
     }
 }

@@ -198,6 +198,14 @@ impl NotificationService<'_> {
             subject.attempts = row.attempt;
             let new_failures =
                 if with_output { self.test_result_service().new_failures(caller, &row).await } else { None };
+            let remark = match row.id.is_step() {
+                true => self.title_of_run(caller, &row),
+                false => self.workflow_service().step_summary_text(caller, &row).await,
+            };
+            if let Some(remark) = remark {
+                subject.reason += if subject.reason.is_empty() { "" } else { "; " };
+                subject.reason += &remark;
+            }
             if row.workflow.is_some() {
                 self.add_causes(caller, subject, row, with_output).await;
             } else if with_output {
@@ -205,6 +213,18 @@ impl NotificationService<'_> {
             }
             if let Some(new_failures) = new_failures {
                 subject.reason = format!("{new_failures}; {}", subject.reason);
+            }
+        }
+    }
+
+    /// Names the run of a step by its title, or else by that of the nearest run that has called it.
+    fn title_of_run(self, caller: &Caller, step: &ExecutionRow) -> Option<String> {
+        let mut id = step.run();
+        loop {
+            let run = self.execution_service().find_readable_execution(caller, id).ok()?;
+            match run.title() {
+                Some(title) => return Some(format!("run: {title}")),
+                None => id = run.calling_run()?,
             }
         }
     }
@@ -229,7 +249,8 @@ impl NotificationService<'_> {
         if !run.status.is_failure() {
             return;
         }
-        let causes = self.execution_service().read_causes(caller, run).await.unwrap_or_default();
+        let mut causes = self.execution_service().read_causes(caller, run).await.unwrap_or_default();
+        causes.retain(|cause| !cause.is_allowed);
         let Some(first) = causes.first().filter(|first| first.rows[0].workflow.is_none()) else { return };
         // From format 23, the error of the run has it already.
         if !subject.reason.contains(&first_line(&first.error, 40).replace('…', "")) {

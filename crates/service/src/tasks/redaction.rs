@@ -224,6 +224,11 @@ fn visit(action: &mut Action, place: &str, visitor: Visitor<'_>) {
                     Axis::From(_) => None,
                 });
                 visit_named(&within("matrix"), axes, Content::Json, &mut field);
+                step.extension.change(|extension| {
+                    for (index, values) in extension.exclude.iter_mut().enumerate() {
+                        visit_named(&within(&format!("exclude/{index}")), values, Content::Json, &mut field);
+                    }
+                });
                 match &mut step.work {
                     StepWork::Action(action) => visit(action, &within("action"), &mut field),
                     StepWork::Call(call, _) => visit_named(

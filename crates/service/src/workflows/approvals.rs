@@ -19,7 +19,7 @@ use escapement_domain::response::Rejection;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{
-    Approval, ApprovalDecision, ApprovalSubject, Plan, WorkflowRejection, WorkflowRequest,
+    Approval, ApprovalDecision, ApprovalSubject, Plan, When, WorkflowRejection, WorkflowRequest,
 };
 use escapement_formats::json::shown;
 use escapement_security::{Permission, Role};
@@ -176,10 +176,11 @@ impl WaitingApproval {
         std::iter::once((self.run, self.task)).chain(self.callers.iter().copied())
     }
 
-    /// The names of the steps that run only if it is granted.
+    /// The names of the steps that run only if it is granted. A `finally` step is one only if it needs the run to succeed.
     pub fn later_steps(&self) -> impl Iterator<Item = &str> {
         let position = usize::from(self.position);
-        self.plan.steps.iter().filter(move |step| step.ancestors.contains(&position)).map(|step| &*step.name)
+        let later = self.plan.steps.iter().filter(move |planned| planned.ancestors.contains(&position));
+        later.filter(|it| !it.step.is_finally || it.step.when == When::Succeeded).map(|it| &*it.name)
     }
 
     /// Requires the right to reject it or, if `is_granted`, to grant it.

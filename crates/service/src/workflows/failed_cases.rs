@@ -14,6 +14,7 @@ use super::step_retries::check_size;
 use super::steps::WholeRun;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::executions::causes::allows_failure;
 use crate::read_models::ExecutionRow;
 
 fn refusal(cause: &str) -> ServiceError {
@@ -32,7 +33,9 @@ impl<'a> WorkflowService<'a> {
     #[boxed('a)]
     pub async fn knows_failed_cases(self, run: &ExecutionRow) -> Result<bool, ServiceError> {
         let steps = self.read_step_rows(run.tenant, run.id).await?;
-        Ok(has_failed_cases(run) || steps.iter().any(|row| has_failed_cases(row)))
+        let plan = self.plan_of(run).await?;
+        let is_repeated = |row: &ExecutionRow| has_failed_cases(row) && !allows_failure(plan.as_deref(), row);
+        Ok(has_failed_cases(run) || steps.iter().any(|row| is_repeated(row)))
     }
 
     /// As [`Self::retry_whole_run`], but executions whose failed test cases are known repeat only those.
@@ -73,7 +76,7 @@ impl<'a> WorkflowService<'a> {
             _ => {}
         }
         let mut request = self.workflow_reopening(caller, run, None, as_of).await?;
-        if !self.narrow(caller, &mut request).await? {
+        if !self.narrow(caller, &mut request, from.is_some()).await? {
             return Err(refusal(
                 "no failed step has a list of them. A list needs a complete report, and at most 16 KiB of names; \
                  `escapement logs` says why there is none. Retry the whole run",
@@ -104,22 +107,30 @@ impl<'a> WorkflowService<'a> {
         Ok(request)
     }
 
-    /// Passes the retry items of a run's failed steps to their next executions. Returns whether there are any.
+    /// Passes the retry items of a run's failed steps to their next executions. Returns whether there are any. Only a retry
+    /// from a step repeats allowed failures.
     #[boxed('a)]
-    async fn narrow(self, caller: &Caller, request: &mut Reopening) -> Result<bool, ServiceError> {
+    async fn narrow(
+        self,
+        caller: &Caller,
+        request: &mut Reopening,
+        has_from: bool,
+    ) -> Result<bool, ServiceError> {
         // An execution without steps keeps its items in any retry.
         let Some(workflow) = &mut request.workflow else { return Ok(request.retry_items.is_some()) };
         let run = self.execution_service().find_execution(caller, request.execution)?;
         let (steps, mut has_items) = (self.steps_of(caller, &run, None).await?, false);
+        let plan = if has_from { None } else { self.plan_of(&run).await? };
         for kept in workflow.steps.iter_mut().filter(|kept| kept.status != Some(Status::Succeeded)) {
             let step = steps.iter().filter(|step| step.position == kept.step);
             let rows = step.flat_map(|step| step.row.iter().map(|row| (&0, row)).chain(&step.items));
-            let failed = rows.filter(|(_, row)| has_failed_cases(row));
+            let failed =
+                rows.filter(|(_, row)| has_failed_cases(row) && !allows_failure(plan.as_deref(), row));
             kept.retry_items =
                 failed.filter_map(|(item, row)| Some((*item, row.retry_items.clone()?))).collect();
             has_items |= !kept.retry_items.is_empty();
             for (_, call) in &mut kept.calls {
-                has_items |= self.narrow(caller, call).await?;
+                has_items |= self.narrow(caller, call, false).await?;
             }
         }
         Ok(has_items)

@@ -2,11 +2,13 @@
 
 pub mod approval_input;
 pub mod approvals;
+pub mod clean_up;
 mod failed_cases;
 pub mod publication_input;
 pub(crate) mod publications;
 pub mod runs;
 pub mod step_retries;
+pub mod step_summary;
 pub mod steps;
 
 crate::feature::feature_service! {

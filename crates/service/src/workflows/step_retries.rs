@@ -118,7 +118,12 @@ impl<'a> WorkflowService<'a> {
         // Repeating a matrix from its start would also repeat the items that succeeded. A step that a
         // cancellation or a missing approval skipped needs the steps before it.
         let is_skipped = row.status == Status::Skipped;
-        let continues = item.is_some() || is_skipped && !is_forced;
+        // Continuing would keep an allowed failure.
+        let plan = self.plan_of(run).await?;
+        let planned = plan.as_ref().and_then(|plan| plan.steps.get(usize::from(position)));
+        let is_allowed =
+            row.status.is_failure() && planned.is_some_and(|it| it.step.extension.allows_failure);
+        let continues = item.is_some() && !is_allowed || is_skipped && !is_forced;
         Ok((!continues).then_some(RetryFrom { step: position, is_forced: is_skipped }))
     }
 
@@ -348,8 +353,7 @@ fn ended_steps(
         let starts_over = from.is_some_and(|from| from.step == step.position)
             || planned.needs.iter().any(|need| repeated.contains(need));
         let status = recalled_status(step, hosts.contains_key(&step.position)).filter(|_| !starts_over);
-        let is_kept = status
-            .is_some_and(|status| from.is_some() || matches!(status, Status::Succeeded | Status::Skipped));
+        let is_kept = status.is_some_and(|status| from.is_some() || planned.step.is_settled_by(status));
         if !is_kept {
             repeated.insert(position);
             read.extend(planned.action_reads.iter().chain(&planned.decision_reads));

@@ -21,12 +21,14 @@ AgentInputs = TypedDict("AgentInputs", {"items": "list[AgentInput]", "links": di
     "next_cursor": str | None})
 AgentJoin = TypedDict("AgentJoin", {"key_digest": str, "name": str, "token": str})
 AgentResult = TypedDict("AgentResult", {"execution_id": str, "finished_at": str, "status": "Status", "task_id": str})
-Alert = TypedDict("Alert", {"at_least": int, "figure": str, "limit": Any, "name": str, "over": str, "queue": str | None,
-    "raised": "list[RaisedAlert]", "spreads": int, "tasks": "TaskScope", "updated_at": str, "updated_by": str,
-    "version": int})
-AlertDefinition = TypedDict("AlertDefinition", {"at_least": NotRequired[int | None], "figure": str,
-    "limit": NotRequired[Any], "over": NotRequired[str | None], "queue": NotRequired[str | None],
-    "spreads": NotRequired[int | None], "tasks": NotRequired["TaskScope | None"]})
+Alert = TypedDict("Alert", {"above": NotRequired[float | None], "at_least": int, "below": NotRequired[float | None],
+    "figure": str, "limit": Any, "name": str, "over": str, "pointer": NotRequired[str | None], "queue": str | None,
+    "raised": "list[RaisedAlert]", "since": NotRequired[str | None], "spreads": int, "step": NotRequired[str | None],
+    "tasks": "TaskScope", "updated_at": str, "updated_by": str, "version": int})
+AlertDefinition = TypedDict("AlertDefinition", {"above": NotRequired[float | None], "at_least": NotRequired[int | None],
+    "below": NotRequired[float | None], "figure": str, "limit": NotRequired[Any], "over": NotRequired[str | None],
+    "pointer": NotRequired[str | None], "queue": NotRequired[str | None], "since": NotRequired[str | None],
+    "spreads": NotRequired[int | None], "step": NotRequired[str | None], "tasks": NotRequired["TaskScope | None"]})
 AlertTrial = TypedDict("AlertTrial", {"from": str, "items": "list[PastAlert]", "to": str})
 ApiKey = TypedDict("ApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
@@ -133,7 +135,8 @@ Escalation = TypedDict("Escalation", {"after": str, "channel": "Channel"})
 Event = TypedDict("Event", {"actor": str, "at": str, "clock_ahead_ms": NotRequired[int | None], "correlation_id": str,
     "data": Any, "hash": str, "log_index": int, "previous_hash": str, "seq": int, "tenant": str, "type": str})
 EventChannel = TypedDict("EventChannel", {"event": str, "type": Literal['event']})
-EventTrigger = TypedDict("EventTrigger", {"filter": NotRequired[dict[str, Any]], "name": str, "type": Literal['event']})
+EventTrigger = TypedDict("EventTrigger", {"expression": NotRequired[str | None], "filter": NotRequired[dict[str, Any]],
+    "name": str, "type": Literal['event']})
 ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],
     "reports": NotRequired["list[AttemptReport] | None"], "wait": NotRequired[str | None],
     "with_execution": NotRequired[bool | None], "worker": str})
@@ -141,16 +144,16 @@ ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[LeasedJob]", "r
 Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
     "clock_ahead_ms": int | None, "correlation_id": str, "delayed_until": NotRequired[str | None],
-    "duration_ms": NotRequired[int | None], "error": str | None, "finished_at": str | None, "fired_at": str | None,
-    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
-    "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
-    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
+    "duration_ms": NotRequired[int | None], "error": str | None, "failed_steps": NotRequired[list[str]],
+    "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
+    "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
+    "matrix": dict[str, Any] | None, "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
     "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
     "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None, "round": int | None,
-    "run_id": str, "scheduled_at": str, "start_delay_ms": NotRequired[int | None], "started_at": str | None,
-    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None})
+    "run_id": str, "scheduled_at": str, "skipped_steps": NotRequired[list[str]],
+    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
+    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
+    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 ExecutionRetry = TypedDict("ExecutionRetry", {"override_calendar": NotRequired[str | None]})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
@@ -158,8 +161,8 @@ Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "li
 FailingTask = TypedDict("FailingTask", {"acknowledged_by": str | None, "acknowledged_until": str | None,
     "failures": int, "since": str, "task_id": str, "task_name": str | None})
 Failure = TypedDict("Failure", {"class": str, "code": int | None})
-FailureCause = TypedDict("FailureCause", {"count": int, "error": str, "execution_id": str, "output": list[str],
-    "places": list[str], "step": str | None, "summary": str})
+FailureCause = TypedDict("FailureCause", {"count": int, "error": str, "execution_id": str,
+    "is_allowed": NotRequired[bool], "output": list[str], "places": list[str], "step": str | None, "summary": str})
 FieldError = TypedDict("FieldError", {"detail": str, "pointer": str})
 Figures = TypedDict("Figures", {"counts": dict[str, int], "cpu_seconds": float | None, "duration_ms": "Spread | None",
     "executions": int, "lateness_ms": "Spread | None", "peak_memory_bytes": int | None, "retries": int,
@@ -215,17 +218,17 @@ LeaseRequest = TypedDict("LeaseRequest", {"lease": NotRequired[str | None], "max
 Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
     "clock_ahead_ms": int | None, "correlation_id": str, "delayed_until": NotRequired[str | None],
-    "duration_ms": NotRequired[int | None], "error": str | None, "finished_at": str | None, "fired_at": str | None,
-    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
-    "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
-    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
+    "duration_ms": NotRequired[int | None], "error": str | None, "failed_steps": NotRequired[list[str]],
+    "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
+    "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
+    "matrix": dict[str, Any] | None, "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
     "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
     "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None, "round": int | None,
-    "run_id": str, "scheduled_at": str, "start_delay_ms": NotRequired[int | None], "started_at": str | None,
-    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None, "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
-    "traceparent": str})
+    "run_id": str, "scheduled_at": str, "skipped_steps": NotRequired[list[str]],
+    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
+    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
+    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int,
+    "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
     "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
@@ -404,8 +407,9 @@ RevokedToken = TypedDict("RevokedToken", {"expires_at": str | None, "jti": str, 
 Rollback = TypedDict("Rollback", {"version": int})
 RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "rule": str, "start": NotRequired[str | None],
     "timezone": NotRequired[str], "type": Literal['rrule']})
-Run = TypedDict("Run", {"finished_at": str | None, "id": str, "started_at": str | None, "status": "RunStanding",
-    "steps": "list[Step]", "task_id": str})
+Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at": str | None, "id": str,
+    "retry_from": NotRequired[str | None], "started_at": str | None, "status": "RunStanding", "steps": "list[Step]",
+    "task_id": str})
 RunRequest = TypedDict("RunRequest", {"delay": NotRequired[str | None], "key": NotRequired[str | None],
     "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
     "priority": NotRequired[int | None]})
@@ -542,11 +546,12 @@ Worker = TypedDict("Worker", {"holds": "list[Held]", "id": str, "incarnation": s
     "offers": "Offers | None", "running": int, "slots": int | None, "state": str})
 WorkflowAction = TypedDict("WorkflowAction", {"steps": "dict[str, WorkflowStep]", "type": Literal['workflow']})
 WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | None"],
-    "approval": NotRequired["StepApproval | None"], "call": NotRequired["StepCall | None"],
-    "description": NotRequired[str], "finally": NotRequired[bool], "hosts": NotRequired["TaskHosts | None"],
-    "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]], "max_parallel": NotRequired[int | None],
-    "needs": NotRequired[list[str]], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"],
-    "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"]})
+    "allow_failure": NotRequired[bool], "approval": NotRequired["StepApproval | None"],
+    "call": NotRequired["StepCall | None"], "description": NotRequired[str],
+    "exclude": NotRequired[list[dict[str, Any]]], "expression": NotRequired[str | None], "finally": NotRequired[bool],
+    "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]],
+    "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "resources": NotRequired[dict[str, int]],
+    "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
@@ -554,7 +559,7 @@ ImagePull: TypeAlias = Literal['missing', 'always', 'never']
 StepAction: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | ContainerAction)
 IfOffline: TypeAlias = Literal['wait', 'skip', 'fail']
 RunOn: TypeAlias = Literal['one', 'each']
-StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always']
+StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always', 'none_failed']
 Action: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | WorkflowAction | ContainerAction)
 AfterCondition: TypeAlias = Literal['all_succeeded', 'all_done', 'any_failed']
 AgentCondition: TypeAlias = Literal['online', 'offline', 'drained', 'revoked']

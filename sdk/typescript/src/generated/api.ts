@@ -3596,27 +3596,43 @@ export interface components {
         /** @description An alert rule. */
         Alert: {
             /**
+             * Format: double
+             * @description For `result`: a larger number raises the alert. Without `above` and `below`, an unusual one does.
+             */
+            above?: number | null;
+            /**
              * Format: int32
              * @description The minimum number of executions for the rule to apply.
              */
             at_least: number;
+            /**
+             * Format: double
+             * @description For `result`: a smaller number raises the alert.
+             */
+            below?: number | null;
             /** @description The monitored metric. */
             figure: string;
             /** @description The threshold; null if the rule alerts on unusual values. */
             limit: unknown;
             /** @description The name. */
             name: string;
-            /** @description The evaluation window. */
+            /** @description The evaluation window; `0s` for `result`. */
             over: string;
+            /** @description For `result`, where it is required: a JSON Pointer to the number, such as `/bytes`. */
+            pointer?: string | null;
             /** @description The monitored queue, if any. */
             queue: string | null;
             /** @description The active alerts. */
             raised: components["schemas"]["RaisedAlert"][];
+            /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
+            since?: string | null;
             /**
              * Format: int32
              * @description The multiple of the usual spread that counts as unusual.
              */
             spreads: number;
+            /** @description For `result`: the step of a workflow that returns the number. */
+            step?: string | null;
             tasks: components["schemas"]["TaskScope"];
             /** @description Time of the last change. */
             updated_at: string;
@@ -3631,35 +3647,52 @@ export interface components {
         /** @description The definition of an alert rule. */
         AlertDefinition: {
             /**
+             * Format: double
+             * @description For `result`: a larger number raises the alert. Without `above` and `below`, an unusual one does.
+             */
+            above?: number | null;
+            /**
              * Format: int32
-             * @description The minimum number of executions in the window for the rule to apply. Default: 10.
+             * @description The minimum number of executions in the window for the rule to apply. Default: 10. For `result`, the
+             *     minimum number of earlier results, by default 1.
              */
             at_least?: number | null;
             /**
+             * Format: double
+             * @description For `result`: a smaller number raises the alert.
+             */
+            below?: number | null;
+            /**
              * @description `failure_rate`, `lateness`, `start_delay`, `duration`, `queue_time`, `running_time`, `disk_free`,
-             *     `disk_full_in`, `queue_length` or `queue_age`.
+             *     `disk_full_in`, `queue_length`, `queue_age`, or `result` for a number in the results of `tasks`.
              * @example failure_rate
              */
             figure: string;
             /**
              * @description The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for `disk_free`, a
              *     count for `queue_length`, and a duration such as `5m` for the others. If omitted, the rule alerts
-             *     on values that are unusual for the hour; `disk_full_in` defaults to `1d`.
+             *     on values that are unusual for the hour; `disk_full_in` defaults to `1d`. `result` takes `above` and `below` instead.
              */
             limit?: unknown;
             /**
-             * @description The evaluation window, ending now. Default: `1h`.
+             * @description The evaluation window, ending now. Default: `1h`. `result` has none.
              * @example 1h
              */
             over?: string | null;
+            /** @description For `result`, where it is required: a JSON Pointer to the number, such as `/bytes`. */
+            pointer?: string | null;
             /** @description For `queue_length` and `queue_age`: only consider this queue of external workers. */
             queue?: string | null;
+            /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
+            since?: string | null;
             /**
              * Format: int32
              * @description How far a value must be from the usual level to count as unusual, in multiples of the usual
              *     spread. Default: 5.
              */
             spreads?: number | null;
+            /** @description For `result`: the step of a workflow that returns the number. */
+            step?: string | null;
             tasks?: components["schemas"]["TaskScope"] | null;
         };
         /** @description The alerts that a rule would have raised. */
@@ -4757,8 +4790,14 @@ export interface components {
         /** @description When an event with this name is published and its payload matches the filter. */
         EventTrigger: {
             /**
+             * @description A CEL expression on `event.name`, `event.payload` and `event.at` that must be true. If a value is
+             *     missing or has the wrong type, the event does not match.
+             * @example event.payload.ref.startsWith('refs/tags/v')
+             */
+            expression?: string | null;
+            /**
              * @description JSON Pointers into the payload, with the values that they must all equal. Default: every event
-             *     with this name matches.
+             *     with this name matches. A request may have an expression here, which is short for `expression`.
              * @example {
              *       "/branch": "main"
              *     }
@@ -4835,6 +4874,8 @@ export interface components {
             duration_ms?: number | null;
             /** @description Why its last attempt failed. */
             error: string | null;
+            /** @description For a successful run of a workflow: its steps that failed with `allow_failure`. */
+            failed_steps?: string[];
             /** @description The end time. */
             finished_at: string | null;
             /**
@@ -4904,6 +4945,8 @@ export interface components {
             run_id: string;
             /** @description The scheduled time. */
             scheduled_at: string;
+            /** @description For a successful run of a workflow: its steps that were skipped. */
+            skipped_steps?: string[];
             /**
              * Format: int64
              * @description Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
@@ -5015,6 +5058,8 @@ export interface components {
              * @description The first of them.
              */
             execution_id: string;
+            /** @description Present and true if the step, or one that called it, has `allow_failure`. Such failures are listed last. */
+            is_allowed?: boolean;
             /** @description The last lines of the first. Only the output of a run's first 100 failures is read. */
             output: string[];
             /** @description Their hosts or matrix items, up to 100. */
@@ -5784,27 +5829,43 @@ export interface components {
             /** @description The items on this page. */
             items: {
                 /**
+                 * Format: double
+                 * @description For `result`: a larger number raises the alert. Without `above` and `below`, an unusual one does.
+                 */
+                above?: number | null;
+                /**
                  * Format: int32
                  * @description The minimum number of executions for the rule to apply.
                  */
                 at_least: number;
+                /**
+                 * Format: double
+                 * @description For `result`: a smaller number raises the alert.
+                 */
+                below?: number | null;
                 /** @description The monitored metric. */
                 figure: string;
                 /** @description The threshold; null if the rule alerts on unusual values. */
                 limit: unknown;
                 /** @description The name. */
                 name: string;
-                /** @description The evaluation window. */
+                /** @description The evaluation window; `0s` for `result`. */
                 over: string;
+                /** @description For `result`, where it is required: a JSON Pointer to the number, such as `/bytes`. */
+                pointer?: string | null;
                 /** @description The monitored queue, if any. */
                 queue: string | null;
                 /** @description The active alerts. */
                 raised: components["schemas"]["RaisedAlert"][];
+                /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
+                since?: string | null;
                 /**
                  * Format: int32
                  * @description The multiple of the usual spread that counts as unusual.
                  */
                 spreads: number;
+                /** @description For `result`: the step of a workflow that returns the number. */
+                step?: string | null;
                 tasks: components["schemas"]["TaskScope"];
                 /** @description Time of the last change. */
                 updated_at: string;
@@ -6154,6 +6215,8 @@ export interface components {
                 duration_ms?: number | null;
                 /** @description Why its last attempt failed. */
                 error: string | null;
+                /** @description For a successful run of a workflow: its steps that failed with `allow_failure`. */
+                failed_steps?: string[];
                 /** @description The end time. */
                 finished_at: string | null;
                 /**
@@ -6223,6 +6286,8 @@ export interface components {
                 run_id: string;
                 /** @description The scheduled time. */
                 scheduled_at: string;
+                /** @description For a successful run of a workflow: its steps that were skipped. */
+                skipped_steps?: string[];
                 /**
                  * Format: int64
                  * @description Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
@@ -6273,6 +6338,8 @@ export interface components {
                  * @description The first of them.
                  */
                 execution_id: string;
+                /** @description Present and true if the step, or one that called it, has `allow_failure`. Such failures are listed last. */
+                is_allowed?: boolean;
                 /** @description The last lines of the first. Only the output of a run's first 100 failures is read. */
                 output: string[];
                 /** @description Their hosts or matrix items, up to 100. */
@@ -8106,6 +8173,8 @@ export interface components {
         };
         /** @description A run of a workflow or chain: a root execution and all executions that follow from it. */
         Run: {
+            /** @description For an unsuccessful run: a `finally` step that has run, and may have removed what a retry needs. */
+            cleaned_up_by?: string | null;
             /** @description When its last execution ended; null while it runs. */
             finished_at: string | null;
             /**
@@ -8113,6 +8182,8 @@ export interface components {
              * @description The run's id: the `run_id` of all its executions, and the id of the first.
              */
             id: string;
+            /** @description With `cleaned_up_by`: the `from` of a retry that also repeats the steps that succeeded before the failure. */
+            retry_from?: string | null;
             /** @description When its first execution was queued. */
             started_at: string | null;
             /**
@@ -8362,7 +8433,7 @@ export interface components {
          * @description Which outcomes of the steps that it needs make a step run.
          * @enum {string}
          */
-        StepWhen: "succeeded" | "failed" | "always";
+        StepWhen: "succeeded" | "failed" | "always" | "none_failed";
         /** @description The response to a worker's output. */
         StoredOutput: {
             /**
@@ -9490,10 +9561,18 @@ export interface components {
         /** @description One step of a workflow. It has one of `action`, `approval` and `call`. A request may have `script` instead, as for a task. */
         WorkflowStep: {
             action?: components["schemas"]["StepAction"] | null;
+            /** @description Whether its failure counts as a success, except for steps with `when: failed`. Default: false. */
+            allow_failure?: boolean;
             approval?: components["schemas"]["StepApproval"] | null;
             call?: components["schemas"]["StepCall"] | null;
             /** @description A human-readable description. */
             description?: string;
+            /** @description Combinations that its matrix leaves out, each with values for some of the axes. */
+            exclude?: {
+                [key: string]: unknown;
+            }[];
+            /** @description It runs only if this CEL expression is true. A request may have it as `if`. */
+            expression?: string | null;
             /** @description Whether it runs last, after every outcome. Its `when` then refers to the run, and is `always` by default. */
             finally?: boolean;
             hosts?: components["schemas"]["TaskHosts"] | null;

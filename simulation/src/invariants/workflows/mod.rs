@@ -218,7 +218,12 @@ impl Checker {
                 "step-order",
                 || format!("step {step} of run {id} has {open} open items"),
             )?;
-            return check_start(expected, step, id);
+            let is_held = matches!(record.event, Event::TaskScheduled { held: true, .. });
+            return if expected == Expected::IfFails && is_held {
+                Ok(())
+            } else {
+                check_start(expected, step, id)
+            };
         };
         let invariant = if run.cleans_up(step) { "clean-up" } else { "step-order" };
         ensure(expected.allows(reason), invariant, || {
@@ -249,7 +254,7 @@ impl Checker {
             });
         }
         let Some(run) = self.runs.get_mut(&execution).filter(|run| run.is_running) else { return Ok(()) };
-        let steps: Option<Vec<Status>> = (0..run.steps.len()).map(|step| run.status(step)).collect();
+        let steps: Option<Vec<Status>> = (0..run.steps.len()).map(|step| run.outcome(step)).collect();
         let expected = steps.as_ref().map(|steps| match run.stopped {
             Some(CancelCause::OutOfTime) => Status::TimedOut,
             Some(_) => Status::Cancelled,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::{CancelCause, Status};
+use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::json::Json;
 use escapement_domain::task::definition::Definition;
@@ -57,6 +58,8 @@ pub(super) enum Expected {
     WhenUnmet,
     OutcomeDiffers,
     IfUnmet,
+    /// Its expression has no value, so it fails without an attempt.
+    IfFails,
 }
 
 impl Expected {
@@ -68,6 +71,7 @@ impl Expected {
                 | (Self::WhenUnmet, SkipReason::NeedUnsuccessful { .. } | SkipReason::NoneFailed)
                 | (Self::OutcomeDiffers, SkipReason::RunOutcome { .. })
                 | (Self::IfUnmet, SkipReason::ValuesDiffer { .. })
+                | (Self::IfUnmet, SkipReason::Extension(SkipReasonExtension::ExpressionFalse(..)))
         )
     }
 }
@@ -120,11 +124,11 @@ impl RunModel {
         for step in 0..self.steps.len() {
             let starts_over =
                 chosen == Some(step) || self.needs(step).any(|need| self.steps[need].settled.is_none());
+            let has_ended = matches!(self.outcome(step), Some(Status::Succeeded | Status::Skipped));
             let model = &mut self.steps[step];
             if starts_over {
                 *model = StepModel::default();
-            } else if chosen.is_none() && !matches!(model.settled, Some(Status::Succeeded | Status::Skipped))
-            {
+            } else if chosen.is_none() && (model.settled.is_none() || !has_ended) {
                 let mut executions = std::mem::take(&mut model.executions);
                 executions.retain(|item, status| item.is_some() && *status == Some(Status::Succeeded));
                 *model = StepModel { executions, ..StepModel::default() };
@@ -151,7 +155,7 @@ impl RunModel {
     fn has_succeeded(&self) -> bool {
         let mut steps = (0..self.steps.len()).filter(|step| !self.step(*step).is_finally);
         self.stopped.is_none()
-            && steps.all(|step| matches!(self.status(step), Some(Status::Succeeded | Status::Skipped)))
+            && steps.all(|step| matches!(self.outcome(step), Some(Status::Succeeded | Status::Skipped)))
     }
 
     /// How a step ended, if it did.
@@ -173,12 +177,36 @@ impl RunModel {
         })
     }
 
-    fn lacks_approval(&self, step: usize) -> bool {
+    /// Its status, with an allowed failure as a success.
+    pub(super) fn outcome(&self, step: usize) -> Option<Status> {
+        let is_allowed = |status: Status| status.is_failure() && self.step(step).extension.allows_failure;
+        self.status(step).map(|status| if is_allowed(status) { Status::Succeeded } else { status })
+    }
+
+    /// `is_joined` says that a join lies on the path that has led here.
+    fn lacks_approval(&self, step: usize, is_joined: bool) -> bool {
+        let is_joined = is_joined || self.step(step).extension.is_join;
         self.needs(step).any(|need| {
             let is_ungranted =
                 self.step(need).approval().is_some() && self.status(need) != Some(Status::Succeeded);
-            is_ungranted || self.lacks_approval(need)
+            let is_waived =
+                self.status(need) == Some(Status::Skipped) && self.expression(need) == Some(false);
+            is_ungranted && !(is_joined && is_waived) || self.lacks_approval(need, is_joined)
         })
+    }
+
+    fn follows_failure(&self, step: usize) -> bool {
+        self.needs(step).any(|need| {
+            !matches!(self.outcome(need), Some(Status::Succeeded | Status::Skipped))
+                || self.follows_failure(need)
+        })
+    }
+
+    /// The value of a step's expression, which is always `PATH == 1`; `None` if the path leads nowhere.
+    fn expression(&self, step: usize) -> Option<bool> {
+        let Some(expression) = &self.step(step).extension.expression else { return Some(true) };
+        let path = expression.text().strip_suffix(" == 1")?;
+        Some(self.value(&format!("/{}", path.replace('.', "/")))?.to_string() == "1")
     }
 
     pub(super) fn expected(&self, step: usize) -> Expected {
@@ -189,21 +217,24 @@ impl RunModel {
         let when_holds = match self.step(step).when {
             When::Succeeded if is_finally => self.has_succeeded(),
             When::Failed if is_finally => !self.has_succeeded(),
-            When::Succeeded => needs.iter().all(|status| *status == Status::Succeeded),
+            When::Succeeded if self.step(step).extension.is_join => !self.follows_failure(step),
+            When::Succeeded => self.needs(step).all(|need| self.outcome(need) == Some(Status::Succeeded)),
             When::Failed => needs.iter().any(|status| status.is_failure()),
             When::Always => true,
         };
         let differs = |(pointer, value): (&String, &String)| self.value(pointer) != Json::parse(value);
         if self.stops(step) {
             Expected::RunStopped
-        } else if !is_finally && self.lacks_approval(step) {
+        } else if !is_finally && self.lacks_approval(step, false) {
             Expected::NotApproved
         } else if self.forced == Some(step) {
             Expected::Start
         } else if !when_holds {
             if is_finally { Expected::OutcomeDiffers } else { Expected::WhenUnmet }
-        } else if self.step(step).condition.iter().any(differs) {
+        } else if self.step(step).condition.iter().any(differs) || self.expression(step) == Some(false) {
             Expected::IfUnmet
+        } else if self.expression(step).is_none() {
+            Expected::IfFails
         } else {
             Expected::Start
         }
@@ -216,7 +247,11 @@ impl RunModel {
                 Axis::Values(text) => Json::parse(text),
                 Axis::From(pointer) => self.value(pointer),
             };
-            if let Json::List(values) = values? { u32::try_from(values.len()).ok() } else { None }
+            // A step with exclusions has one axis.
+            let Json::List(mut values) = values? else { return None };
+            let excluded = || self.step(step).extension.exclude.iter().flat_map(BTreeMap::values);
+            values.retain(|value| excluded().all(|other| *other != value.to_string()));
+            u32::try_from(values.len()).ok()
         };
         self.step(step).matrix.values().map(length).product()
     }

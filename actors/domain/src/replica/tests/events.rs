@@ -56,6 +56,49 @@ fn through_a_snapshot(world: &mut World) {
     world.replica = restored;
 }
 
+fn listener_if(text: &str) -> Definition {
+    let expression = crate::expression::Expression::parse(text, &["event"]).expect("valid");
+    let mut definition = listener(&[]);
+    definition.extension.change(|extension| extension.filter = Some(expression));
+    definition
+}
+
+#[test]
+fn an_event_fires_a_task_only_if_its_expression_is_true() {
+    let mut world = World::new();
+    let definitions = [
+        "event.payload.ref.startsWith('v') && event.name == 'build.finished' && event.at > '1970'",
+        "event.payload.ref.startsWith('w')",
+        "event.payload.missing != 'v1'",
+        "event.payload.ref != 1",
+        "has(event.payload) && !has(event.payload.missing)",
+    ]
+    .map(listener_if);
+    let tasks = definitions.iter().zip(1..).map(|(definition, id)| new_task(id, definition, None)).collect();
+    world.client(Request::CreateTasks(tasks)).expect("created");
+    through_a_snapshot(&mut world);
+
+    let (event, ..) = publish(&mut world, r#"{"ref":"v1"}"#);
+    assert_eq!(fired(&world, event), [1, 5]);
+    assert_eq!(crate::codec::encode(&crate::task::rules::Rules::of(&definitions[0]))[0], 24);
+}
+
+#[test]
+fn expressions_are_metered_by_the_values_that_they_read() {
+    let payload = format!(r#"{{"short":"a","long":"{}"}}"#, "a".repeat(16_000));
+    for (field, fits_into_one_entry) in [("short", true), ("long", false)] {
+        let mut world = World::new();
+        let definition = listener_if(&format!("event.payload.{field}.contains('a')"));
+        let tasks = (1..=40).map(|id| new_task(id, &definition, None)).collect();
+        world.client(Request::CreateTasks(tasks)).expect("created");
+
+        let (event, _, complete) = publish(&mut world, &payload);
+        assert_eq!(complete, fits_into_one_entry, "{field}");
+        continue_all(&mut world);
+        assert_eq!(fired(&world, event), Vec::from_iter(1..=40));
+    }
+}
+
 #[test]
 fn an_event_fires_the_tasks_whose_filter_matches() {
     let mut world = World::new();

@@ -1,5 +1,7 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
+mod joins;
+
 use std::collections::BTreeMap;
 
 use super::*;

@@ -81,7 +81,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
         (None, None) => service.executions(&caller, &query).await?,
     };
     Ok(HttpResponse::Ok().json(List {
-        items: page.items.iter().map(|row| execution_response(&call, &caller, row)).collect::<Vec<_>>(),
+        items: summarized_responses(&call, &caller, &page.items).await?,
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
     }))
 }
@@ -167,7 +167,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     parameters.finish()?;
     let row = call.service.execution_service().execution(&caller, call.execution()?).await?;
     let row = await_end(&call, &caller, row, wait).await;
-    Ok(HttpResponse::Ok().json(execution_response(&call, &caller, &row)))
+    Ok(HttpResponse::Ok().json(summarized_response(&call, &caller, &row).await?))
 }
 
 pub(crate) fn read_wait(parameters: &mut Parameters) -> Span {
@@ -222,6 +222,32 @@ pub(crate) async fn change(call: Call, body: Content) -> HandlerResult {
 pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> ExtendedExecution {
     let (task_name, open) = live_details(call, caller, row);
     Execution::of(row, caller.tenant(), task_name, open).extended(row)
+}
+
+/// As [`execution_response`], with the steps of successful runs that did not succeed.
+async fn summarized_responses(
+    call: &Call,
+    caller: &Caller,
+    rows: &[Arc<ExecutionRow>],
+) -> Result<Vec<ExtendedExecution>, Problem> {
+    let summaries = call.service.workflow_service().step_summaries(caller, rows).await?;
+    let mut responses = Vec::with_capacity(rows.len());
+    for (row, summary) in rows.iter().zip(summaries) {
+        let mut response = execution_response(call, caller, row);
+        response.extension.skipped_steps = summary.skipped;
+        response.extension.failed_steps = summary.failed;
+        responses.push(response);
+    }
+    Ok(responses)
+}
+
+/// As [`summarized_responses`], for one execution.
+pub(crate) async fn summarized_response(
+    call: &Call,
+    caller: &Caller,
+    row: &Arc<ExecutionRow>,
+) -> Result<ExtendedExecution, Problem> {
+    Ok(summarized_responses(call, caller, std::slice::from_ref(row)).await?.swap_remove(0))
 }
 
 /// The task's name and the execution's queue state, from the replicated state.
@@ -343,7 +369,7 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))
-        .json(execution_response(&call, &caller, &row)))
+        .json(summarized_response(&call, &caller, &row).await?))
 }
 
 /// Lets a waiting execution, and the tasks that it calls, run despite enforced calendars. It does not lift a hold.

@@ -26,7 +26,7 @@ use escapement_service::schedules::occurrence_input::{PauseBody, pause_request};
 use escapement_service::tasks::redaction::conceal_definition_json;
 use escapement_service::{TaskFilter, TaskState, TaskView};
 
-use super::executions::execution_response;
+use super::executions::summarized_response;
 use crate::cursor::Listing;
 use crate::handlers::executions::{await_end, read_wait};
 use crate::openapi::parameters::WaitForEnd;
@@ -257,7 +257,7 @@ pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
     let started = call.service.task_service().start_job(&caller, task, node).await?;
     let row = await_end(&call, &caller, started.first, wait).await;
     let location = format!("/api/executions/{}", row.id);
-    let mut response = execution_response(&call, &caller, &row);
+    let mut response = summarized_response(&call, &caller, &row).await?;
     response.extension.joined = started.joined.first().copied();
     Ok(HttpResponse::Accepted().insert_header((LOCATION, location)).json(response))
 }

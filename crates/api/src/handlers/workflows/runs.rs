@@ -33,8 +33,15 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
-    let run = call.service.workflow_service().whole_run(&caller, call.run()?).await?;
-    Ok(HttpResponse::Ok().json(response(&caller, run)))
+
+    let workflows = call.service.workflow_service();
+    let run = workflows.whole_run(&caller, call.run()?).await?;
+    // A called run is retried with its caller.
+    let clean_up = match run.workflow.as_ref().filter(|workflow| workflow.row.calling_run().is_none()) {
+        Some(workflow) => workflows.clean_up_of(&caller, workflow).await,
+        None => None,
+    };
+    Ok(HttpResponse::Ok().json(response(&caller, run).extended(clean_up)))
 }
 
 /// Lists the started items of a step's matrix, in the order of the matrix.

@@ -37,6 +37,8 @@ pub(super) fn step_pointers(task: &Value) -> Vec<String> {
         for (name, _) in task.pointer(list).and_then(Value::as_object).into_iter().flatten() {
             pointers.push(format!("{list}/{}", escaped(name)));
         }
+        let count = task.pointer(list).and_then(Value::as_array).map_or(0, Vec::len);
+        pointers.extend((0..count).map(|index| format!("{list}/{index}")));
     }
     pointers
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::apply::{Change, PlannedChange};
 use super::apply_order::step_pointers;
-use super::export_portability::{STEP_LISTS, steps_of};
+use super::export_portability::{change_steps, steps_of};
 use super::manifest::{Definitions, Manifest};
 use super::origin::{located_failure, refusal};
 use super::setting::{Setting, SettingId, SettingKind};
@@ -190,13 +190,7 @@ impl SettingsPlan {
             }
         };
         remove_pools(&mut task);
-        for place in STEP_LISTS {
-            task.pointer_mut(place)
-                .and_then(Value::as_object_mut)
-                .into_iter()
-                .flatten()
-                .for_each(|(_, step)| remove_pools(step));
-        }
+        change_steps(&mut task, &remove_pools);
         task
     }
 

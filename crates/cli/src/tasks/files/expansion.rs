@@ -44,7 +44,7 @@ const TEXT_FIELDS: [&str; 24] = [
     "file",
 ];
 /// Fields that hold the user's own JSON, whose keys mean nothing here.
-const JSON_FIELDS: [&str; 6] = ["body", "payload", "parameters", "filter", "if", "matrix"];
+const JSON_FIELDS: [&str; 7] = ["body", "payload", "parameters", "filter", "if", "matrix", "exclude"];
 
 /// Expands one task or setting.
 pub(super) struct Expansion<'a> {

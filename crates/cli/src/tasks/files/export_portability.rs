@@ -8,12 +8,32 @@ use serde_json::{Value, json};
 const SCHEDULE_FIELDS: [&str; 7] =
     ["start_at", "end_at", "max_runs", "calendars", "jitter", "deadline", "inputs"];
 
-/// Where a document can have steps.
+/// Where a document can have steps, as a map by name or as a list.
 pub(crate) const STEP_LISTS: [&str; 3] = ["/steps", "/finally", "/action/steps"];
 
 /// The steps of a document, by name.
 pub(crate) fn steps_of(task: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    STEP_LISTS.into_iter().filter_map(|place| task.pointer(place)?.as_object()).flatten()
+    let mut named = Vec::new();
+    for steps in STEP_LISTS.into_iter().filter_map(|place| task.pointer(place)) {
+        named.extend(steps.as_object().into_iter().flatten());
+        for step in steps.as_array().into_iter().flatten() {
+            if let Value::String(name) = &step["name"] {
+                named.push((name, step));
+            }
+        }
+    }
+    named.into_iter()
+}
+
+/// Changes each step of a document.
+pub(crate) fn change_steps(task: &mut Value, change: &dyn Fn(&mut Value)) {
+    for place in STEP_LISTS {
+        match task.pointer_mut(place) {
+            Some(Value::Object(steps)) => steps.values_mut().for_each(change),
+            Some(Value::Array(steps)) => steps.iter_mut().for_each(change),
+            _ => {}
+        }
+    }
 }
 
 /// A task's predecessors and the tasks that it calls, as they are written.
@@ -51,19 +71,17 @@ pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
             *from = renamed.into();
         }
     }
-    for place in STEP_LISTS {
-        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
-        for called in steps.filter_map(|(_, step)| step.pointer_mut("/call/task")) {
-            if let Some(renamed) = called.as_str().and_then(&rename) {
-                *called = renamed.into();
-            }
+    change_steps(task, &|step| {
+        if let Some(called) = step.pointer_mut("/call/task")
+            && let Some(renamed) = called.as_str().and_then(&rename)
+        {
+            *called = renamed.into();
         }
-        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
-        for condition in steps.filter_map(|(_, step)| step.get_mut("if")?.as_object_mut()) {
+        if let Some(Value::Object(condition)) = step.get_mut("if") {
             let entries = std::mem::take(condition).into_iter();
             condition.extend(entries.map(|(pointer, value)| (renamed(&pointer).unwrap_or(pointer), value)));
         }
-    }
+    });
 }
 
 /// A substitute for a task that refers to tasks that do not exist yet, so that the rest of it can be validated.
@@ -73,14 +91,13 @@ pub(crate) fn without_other_tasks(task: &Value) -> Value {
         task["trigger"] = json!({ "type": "manual" });
         task.as_object_mut().map(|fields| fields.remove("inputs"));
     }
-    for place in STEP_LISTS {
-        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
-        for fields in steps.filter_map(|(_, step)| step.as_object_mut()) {
-            if fields.remove("call").is_some() {
-                fields.entry("action").or_insert(json!({ "type": "builtin", "operation": "noop" }));
-            }
+    change_steps(&mut task, &|step| {
+        if let Some(fields) = step.as_object_mut()
+            && fields.remove("call").is_some()
+        {
+            fields.entry("action").or_insert(json!({ "type": "builtin", "operation": "noop" }));
         }
-    }
+    });
     task
 }
 
@@ -157,7 +174,8 @@ pub(crate) fn fit_to_cluster(definition: &mut Value, stored: Option<&Value>) -> 
 /// How a stored task would behave differently in another cluster.
 pub(crate) fn caveats(stored: &Value) -> impl Iterator<Item = &'static str> {
     let fields = stored["trigger"]["expression"].as_str().unwrap_or_default().split([' ', ',']);
-    let is_spread = fields.into_iter().any(|field| field.starts_with('H'));
+    let is_spread =
+        stored["trigger"]["type"] != "event" && fields.into_iter().any(|field| field.starts_with('H'));
     let is_counting = !stored["max_runs"].is_null() && stored["state"] != "finished";
     [
         (is_spread, "`H` depends on the task's id, so it selects other times in another cluster"),

@@ -18,9 +18,6 @@ pub(super) fn hint(task: &Value, pointer: &str) -> Option<String> {
             "write `trigger: {type: cron, expression: \"0 2 * * *\"}`, or leave it out to start the task manually"
         }
         (["action"] | [], Value::String(_)) => "a command line goes into `script`",
-        (["steps" | "finally"], Value::Array(_)) => {
-            "steps are a mapping by name: `steps: {build: {script: make}}`"
-        }
         (["env"], Value::Array(_)) => "`env` is a mapping: `env: {NAME: value}`",
         (["script"], Value::Array(_)) => "write `script: |`, and the commands on the lines below it",
         (["args" | "command" | "labels" | "headers", _], Value::Number(_) | Value::Bool(_)) => {

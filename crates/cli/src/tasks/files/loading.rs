@@ -272,7 +272,7 @@ fn unnamed(origin: &Origin, task: &Value) -> String {
             || nearest(key, &["name"]).is_some() && value.is_string()
         {
             "did you mean `name`?".to_owned()
-        } else if value[0].is_object() && !matches!(key.as_str(), "trigger" | "steps") {
+        } else if value[0].is_object() && !matches!(key.as_str(), "trigger" | "steps" | "finally") {
             format!(
                 "if `{}` is meant as a top-level list, {}",
                 shown(key),

@@ -111,6 +111,18 @@ steps:
 }
 
 #[test]
+fn variables_are_filled_into_a_list_of_steps_and_an_exclusion_has_the_types_of_its_matrix() {
+    let text = r#"
+vars: {n: 1}
+name: a
+steps:
+- {name: '{{vars.n}}', if: "parameters.n == {{vars.n}}", matrix: {env: ['{{vars.n}}']}, exclude: [{env: '{{vars.n}}'}]}
+"#;
+    let step = json!({ "name": "1", "if": "parameters.n == 1", "matrix": { "env": [1] }, "exclude": [{ "env": 1 }] });
+    assert_eq!(tasks("f", text, &[])[0]["steps"], json!([step]));
+}
+
+#[test]
 fn a_number_in_env_keeps_its_spelling() {
     let expected = json!({ "A": "1.10", "B": 1, "C": true });
     for (name, text) in [

@@ -14,6 +14,7 @@ use escapement_documents::tasks::{
     TaskNames, definition_json, predecessor_names, validate_without_cluster, warnings_without_cluster,
     written_pointer,
 };
+use escapement_domain::expression::Expression;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::json;
@@ -81,6 +82,12 @@ impl TrialTask {
     pub(super) fn steps(&self) -> Vec<(Option<&String>, &Value)> {
         let steps: Vec<_> = steps_of(&self.document).map(|(name, step)| (Some(name), step)).collect();
         if steps.is_empty() { vec![(None, &self.document)] } else { steps }
+    }
+
+    fn has_expression_on_event(&self, step: &str) -> bool {
+        let step = self.definition.action.steps().iter().find(|other| other.name == step);
+        let paths = step.and_then(|step| step.extension.expression.as_ref()).map(Expression::paths);
+        paths.unwrap_or_default().iter().any(|path| path.first().is_some_and(|root| root == "event"))
     }
 
     /// An error with its place in the file. `pointer` leads into the long form.
@@ -190,6 +197,7 @@ impl<'a> Adaptation<'a> {
 
             let mut conditions = step["if"].as_object().into_iter().flat_map(|condition| condition.keys());
             let reads_cause = conditions.any(|it| it.starts_with("/event") || it.starts_with("/tasks"))
+                || name.is_some_and(|name| task.has_expression_on_event(name))
                 || !task.definition.inputs.is_empty();
             let differences = [
                 (action["user"].is_string(), "runs as you, not as its `user`"),

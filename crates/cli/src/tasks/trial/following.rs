@@ -11,8 +11,9 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::{ApiResponse, WithJson};
 use escapement_client::screen::{Screen, note, or_empty};
-use escapement_client::table::{Narrow, Table, shortened, visible};
+use escapement_client::table::{Narrow, Table, visible};
 use escapement_domain::identifier::ExecutionId;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use escapement_responses::workflows::approval::Approval;
 use escapement_responses::workflows::run::{Run, Step};
@@ -20,10 +21,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 use super::node::{NodeEvent, TemporaryNode, stopped};
+use crate::executions::execution::with_summary;
 use crate::executions::logs::Printer;
 use crate::executions::step_logs::label;
 use crate::tasks::task_run::has_ended;
-use crate::workflows::run::item_counts;
+use crate::workflows::run::step_detail;
 
 /// The exit status after SIGINT, as a shell reports it.
 pub(super) const INTERRUPTED: u8 = 130;
@@ -312,7 +314,11 @@ impl<'a, 'out> Follower<'a, 'out> {
         if let Some(result) = result_of(&self.run).filter(|_| outcome.is_ok()) {
             text += &format!("result: {}\n", visible(result));
         }
-        text.extend(outcome.as_ref().ok().map(|subject| format!("{subject} succeeded\n")));
+        // Stand-ins are no steps of the user's.
+        let summary =
+            response.parse::<ExecutionExtension>()?.step_summary().filter(|_| self.only_step.is_none());
+        let status = with_summary("succeeded", summary);
+        text.extend(outcome.as_ref().ok().map(|subject| format!("{subject} {status}\n")));
         let printed = self.printer.finish().and_then(|screen| match screen.output {
             Output::Json => screen.line(response.body.trim_end()),
             Output::Table => screen.formatted(&text),
@@ -366,11 +372,10 @@ fn table(steps: &[Step], executions: &[Execution]) -> String {
     for step in steps {
         let own = executions.iter().find(|execution| step.execution_id.as_ref() == Some(&execution.id));
         let detail = step.error.as_deref().or(step.reason.as_deref()).or(own.and_then(result_of));
-        let detail = detail.map(str::to_owned).or_else(|| step.matrix.as_ref().map(item_counts));
         table.row([
             or_empty(&step.name),
             step.status.as_ref().map_or_else(|| "not reached".into(), ToString::to_string),
-            shortened(&detail.unwrap_or_default()),
+            step_detail(step, detail.map(str::to_owned)),
         ]);
     }
     table.to_string()

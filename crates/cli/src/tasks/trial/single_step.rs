@@ -10,6 +10,7 @@ use std::path::Path;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
+use escapement_domain::expression::Expression;
 use escapement_domain::workflow::Plan;
 use escapement_formats::json::suggestion;
 use escapement_responses::executions::Status;
@@ -60,7 +61,13 @@ impl SingleStep {
             None => BTreeMap::new(),
         };
         let unknown: Vec<&str> = ancestors.iter().copied().filter(|it| !recorded.contains_key(*it)).collect();
-        if let Some(read) = unknown.iter().find(|ancestor| reads_result(&step, ancestor)) {
+        let expression = plan.steps[position].step.extension.expression.as_ref();
+        let paths = expression.map(Expression::paths).unwrap_or_default();
+        let is_read = |ancestor: &str| {
+            let result = ["steps", ancestor, "result"].map(str::to_owned);
+            reads_result(&step, ancestor) || paths.iter().any(|path| path.starts_with(&result))
+        };
+        if let Some(read) = unknown.iter().find(|ancestor| is_read(ancestor)) {
             return Err(Failure::stopped(format!("nothing was run: `{name}` needs the result of `{read}`"))
                 .advise("take it from a run that has it with --like TASK#NUMBER, or leave out --step"));
         }
@@ -104,6 +111,10 @@ impl SingleStep {
                 }
                 Some((step, run)) => {
                     stand_in["action"] = replay(step, run, &directory.join("recorded").join(name)).await?;
+                    // A cancellation is replayed as a failure, but is never allowed.
+                    if step.executions.iter().all(|execution| execution.status != Status::Cancelled) {
+                        stand_in["allow_failure"] = original["allow_failure"].clone();
+                    }
                     if step.is_matrix {
                         stand_in["matrix"] = json!({ "item": Vec::from_iter(0..step.executions.len()) });
                     }
@@ -133,6 +144,7 @@ fn move_environment(task: &mut Value, action: &mut Value, has_script: bool) {
 fn reads_result(step: &Value, ancestor: &str) -> bool {
     let mut step = step.clone();
     remove(&mut step, "description");
+    remove(&mut step, "expression");
     remove(&mut step["action"], "script");
     let text = step.to_string();
     text.contains(&format!("steps.{ancestor}.result")) || text.contains(&format!("/steps/{ancestor}/result"))

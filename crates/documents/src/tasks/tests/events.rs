@@ -26,6 +26,48 @@ fn a_task_listens_to_a_name_and_to_values_of_the_payload() {
 }
 
 #[test]
+fn a_filter_can_be_an_expression_which_responses_have_beside_it() {
+    let text = "event.payload.ref.startsWith('refs/tags/v')";
+    let definition = accepted(&listening(json!(text)));
+    assert_eq!(definition.trigger, Trigger::Event { name: "build.finished".into(), filter: [].into() });
+    assert_eq!(definition.extension.filter.as_ref().map(|filter| filter.text()), Some(text));
+
+    let mut returned = definition_json(&definition);
+    let expected = json!({ "type": "event", "name": "build.finished", "filter": {}, "expression": text });
+    assert_eq!(returned["trigger"], expected);
+    assert_eq!(accepted(&returned), definition);
+    assert_eq!(minimal_fields(&returned, &defaults())["trigger"], listening(json!(text))["trigger"]);
+
+    returned["trigger"]["filter"] = json!({ "/repository": "shop" });
+    assert_eq!(definition_json(&accepted(&returned)), returned);
+    assert_eq!(minimal_fields(&returned, &defaults())["trigger"], returned["trigger"]);
+    returned["trigger"]["filter"] = json!("true");
+    refused(&returned, "/trigger/filter", "join the two with `&&`");
+}
+
+#[test]
+fn a_filter_reads_only_its_event() {
+    refused(&listening(json!("event.payload.ref = 'a'")), "/trigger/filter", "column 19: write `==`");
+    refused(&listening(json!("parameters.ref == 'a'")), "/trigger/filter", "a path begins with `event`");
+    refused(&listening(json!("event.ref == 'a'")), "/trigger/filter", "`event.ref` has no value");
+    refused(&listening(json!({ "expression": "true" })), "/trigger/filter/expression", "a JSON Pointer");
+}
+
+#[test]
+fn a_pattern_in_a_filter_gets_a_warning_with_its_expression() {
+    let warning = |filter: Value| expression::pattern_warning(&accepted(&listening(filter)));
+    for (filter, advice) in [
+        (json!({ "/ref": "refs/tags/v*" }), "`event.payload.ref.startsWith('refs/tags/v')`"),
+        (json!({ "/files/0": "**.csv" }), "`event.payload.files[0].endsWith('.csv')`"),
+        (json!("event.payload.ref in ['main', '*fix*']"), "`event.payload.ref.contains('fix')`"),
+    ] {
+        let found = warning(filter).expect(advice);
+        assert!(found.ends_with(advice), "{found}");
+    }
+    assert_eq!(warning(json!({ "/ref": "main", "/scope": "*" })), None);
+}
+
+#[test]
 fn invalid_filters_are_reported() {
     refused(&listening(json!({ "branch": "main" })), "/trigger/filter/branch", "a JSON Pointer such as");
     refused(&listening(json!({ "/a~2": 1 })), "/trigger/filter/~1a~02", "followed by `0` or `1`");

@@ -26,6 +26,9 @@ pub fn schedule(
         }
         trigger => describe(trigger),
     };
+    if let Some(expression) = &definition.extension.filter {
+        sentence += &format!(", if `{}`", expression.one_line());
+    }
     for name in &definition.calendars {
         sentence += match mode(name) {
             Some(CalendarMode::Exclude) => "; not on ",

@@ -98,7 +98,13 @@ impl ApplyContext<'_> {
             let ended = ended_without_worker(open.fired_at, self.at, None);
             (Event::TaskCompleted { task, execution, ended, result }, Status::Succeeded)
         } else {
-            let failure = (FailureClass::Other, format!("rejected by {approver}"));
+            let error = match &decision.comment {
+                Some(comment) if self.replica.supports(Capability::RejectionComments) => {
+                    format!("rejected by {approver}: {comment}")
+                }
+                _ => format!("rejected by {approver}"),
+            };
+            let failure = (FailureClass::Other, error);
             let ended = ended_without_worker(open.fired_at, self.at, Some(failure));
             let cause = GiveUpCause::Rejected { since: Since };
             (Event::TaskFailed { task, execution, ended, result, cause }, Status::Failed)

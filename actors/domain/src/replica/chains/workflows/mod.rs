@@ -7,6 +7,7 @@
 
 mod approvals;
 mod calls;
+mod conditions;
 mod deadlock;
 mod host_overlap;
 mod lead;

@@ -12,18 +12,15 @@ use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Stage,
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
-use crate::planted::{self, Bug};
+use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
-use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::definition::Overlap;
-use crate::task::listening::has_values;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
-use crate::task::trigger::AfterCondition;
 use crate::timestamp::Timestamp;
-use crate::workflow::{Axis, Matrix, Plan, PlannedStep, When, WorkflowEvent};
+use crate::workflow::{Axis, Matrix, Plan, PlannedStep, WorkflowEvent};
 
 impl ApplyContext<'_> {
     /// Starts the workflows whose resources are free, up to the bound.
@@ -172,19 +169,13 @@ impl Decider<'_, '_> {
 
     fn decide(&self, step: usize) -> Vec<Event> {
         let planned = &self.run.plan.steps[step];
-        let reads_values = !planned.step.condition.is_empty() || !planned.step.matrix.is_empty();
-        let values = if reads_values {
-            let (values, bytes) = self.replica.decision_values(self.whole, self.run, planned);
-            let expected: usize =
-                planned.step.condition.iter().map(|(pointer, value)| pointer.len() + value.len()).sum();
-            self.context.charge(JSON_BYTE_COST * (bytes + expected));
-            values
-        } else {
-            Json::null()
-        };
-        if let Some(reason) = self.reason_to_skip(step, &values) {
-            return vec![self.skipped(step, None, reason)];
+        let values = self.values(planned);
+        match self.run.reason_to_skip(step, &values) {
+            Ok(None) => {}
+            Ok(Some(reason)) => return vec![self.skipped(step, None, reason)],
+            Err(error) => return self.failed(step, error),
         }
+
         let (task, run, name) = (self.whole.task, self.whole.id, planned.name.clone());
         let execution = self.identify(step, None).0;
         if planned.step.approval().is_some() {
@@ -210,7 +201,15 @@ impl Decider<'_, '_> {
                 let written = |axis: &Axis| if let Axis::Values(text) = axis { text.len() } else { 0 };
                 self.context
                     .charge(2 * JSON_BYTE_COST * planned.step.matrix.values().map(written).sum::<usize>());
-                Matrix::of(&planned.step.matrix, &values)
+                Matrix::of(&planned.step.matrix, &values).map(|matrix| {
+                    let exclusions = &planned.step.extension.exclude;
+                    if !exclusions.is_empty() {
+                        let bytes: usize = matrix.all_values().map(Sealed::size).sum();
+                        let visits = planned.step.matrix.len() * matrix.combinations() as usize;
+                        self.context.charge((JSON_BYTE_COST + exclusions.len()) * bytes + visits);
+                    }
+                    matrix.without(exclusions)
+                })
             }
         };
         match matrix {
@@ -218,64 +217,42 @@ impl Decider<'_, '_> {
                 let (step, matrix) = (position(step), Arc::new(matrix));
                 vec![Event::Workflow(WorkflowEvent::MatrixExpanded { task, run, step, name, matrix }, Since)]
             }
-            Err(error) => {
-                let ended =
-                    ended_without_worker(self.now, self.now, Some((FailureClass::Inputs, error.to_string())));
-                let failed = Event::TaskFailed {
-                    task,
-                    execution,
-                    ended,
-                    result: None,
-                    cause: GiveUpCause::NotRetried,
-                };
-                vec![self.scheduled(step, None, true), failed]
-            }
+            Err(error) => self.failed(step, error.to_string()),
         }
     }
 
-    fn reason_to_skip(&self, step: usize, values: &Json) -> Option<SkipReason> {
-        let (plan, since) = (&self.run.plan, Since);
-        let planned = &plan.steps[step];
-        let status = |step: usize| self.run.steps[step].status;
-        if self.run.stops(planned) {
-            return Some(SkipReason::RunStopped { since });
+    /// The values that a step's decision reads, after charging for all that it does with them.
+    fn values(&self, planned: &PlannedStep) -> Json {
+        let steps = &self.run.plan.steps;
+        let approvals =
+            planned.ancestors.iter().map(|it| &steps[*it]).filter(|it| it.is_conditional_approval());
+        let expressions: Vec<_> =
+            approvals.chain([planned]).filter_map(|it| it.step.extension.expression.as_ref()).collect();
+        if planned.step.condition.is_empty() && planned.step.matrix.is_empty() && expressions.is_empty() {
+            return Json::null();
         }
-        let is_ungranted = |ancestor: &&usize| {
-            plan.steps[**ancestor].step.approval().is_some() && status(**ancestor) != Some(Status::Succeeded)
+
+        let (values, bytes) = self.replica.decision_values(self.whole, self.run, planned);
+        let expected: usize =
+            planned.step.condition.iter().map(|(pointer, value)| pointer.len() + value.len()).sum();
+        self.context.charge(JSON_BYTE_COST * (bytes + expected));
+        if !expressions.is_empty() {
+            let edges: usize = steps.iter().map(|step| step.needs.len()).sum();
+            self.context.charge(expressions.iter().map(|expression| expression.cost(bytes) + edges).sum());
+        }
+        values
+    }
+
+    /// The events of a step that fails before it has an attempt.
+    fn failed(&self, step: usize, error: String) -> Vec<Event> {
+        let failed = Event::TaskFailed {
+            task: self.whole.task,
+            execution: self.identify(step, None).0,
+            ended: ended_without_worker(self.now, self.now, Some((FailureClass::Inputs, error))),
+            result: None,
+            cause: GiveUpCause::NotRetried,
         };
-        if let Some(approval) = planned.ancestors.iter().find(is_ungranted)
-            && !planted::has(Bug::BypassedApproval)
-            && (!planned.step.is_finally || planted::has(Bug::SkippedFinally))
-        {
-            return Some(SkipReason::NotApproved { step: plan.steps[*approval].name.clone(), since });
-        }
-        if self.run.forced == Some(position(step)) {
-            return None;
-        }
-        if planned.step.is_finally {
-            let mut others = (0..plan.steps.len()).filter(|other| !plan.steps[*other].step.is_finally);
-            let has_succeeded = self.run.stopped.is_none()
-                && others.all(|other| matches!(status(other), Some(Status::Succeeded | Status::Skipped)));
-            if planned.step.when == if has_succeeded { When::Failed } else { When::Succeeded } {
-                return Some(SkipReason::RunOutcome { has_succeeded, since: Since });
-            }
-        }
-        let condition = match planned.step.when {
-            _ if planned.step.is_finally => AfterCondition::AllDone,
-            When::Succeeded => AfterCondition::AllSucceeded,
-            When::Failed => AfterCondition::AnyFailed,
-            When::Always => AfterCondition::AllDone,
-        };
-        match verdict(condition, planned.needs.iter().map(|need| (*need, status(*need)))).flatten() {
-            Some(Unmet::Unsuccessful(need, status)) => {
-                Some(SkipReason::NeedUnsuccessful { step: plan.steps[need].name.clone(), status, since })
-            }
-            Some(Unmet::NoneFailed) => Some(SkipReason::NoneFailed),
-            None => {
-                let expected = planned.step.condition.iter().map(|(pointer, value)| (&**pointer, &**value));
-                (!has_values(values, expected)).then_some(SkipReason::ValuesDiffer { since })
-            }
-        }
+        vec![self.scheduled(step, None, true), failed]
     }
 
     fn lacks_host(&self, rules: &Rules) -> bool {
@@ -378,8 +355,12 @@ impl Decider<'_, '_> {
     fn finished(&self) -> Event {
         let (task, execution) = (self.whole.task, self.whole.id);
         let named = |is: fn(Status) -> bool| -> Vec<String> {
-            let steps = self.run.steps.iter().zip(&self.run.plan.steps);
-            let found = steps.filter(|(state, _)| state.status.is_some_and(is));
+            let outcome = |step: usize| match Defect::CountedAllowedFailure.is_planted() {
+                true => self.run.steps[step].status,
+                false => self.run.outcome(step),
+            };
+            let found =
+                self.run.plan.steps.iter().enumerate().filter(|(step, _)| outcome(*step).is_some_and(is));
             found.map(|(_, planned)| format!("`{}`", planned.name)).collect()
         };
         let ended = |failure| ended_without_worker(self.whole.queued_at, self.now, failure);

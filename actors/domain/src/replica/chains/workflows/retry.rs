@@ -65,7 +65,7 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
             continue;
         };
         let has_ended =
-            recalled.from.is_some() || matches!(before.status, Some(Status::Succeeded | Status::Skipped));
+            recalled.from.is_some() || before.status.is_some_and(|status| planned.step.is_settled_by(status));
         if has_ended && !starts_over {
             kept.push(KeptStep {
                 succeeded: Vec::new(),

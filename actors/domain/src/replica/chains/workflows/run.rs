@@ -339,7 +339,9 @@ impl WorkflowRun {
     }
 
     pub(super) fn note_failure(&mut self, step: usize, open: &Execution, error: &str) {
-        if self.first_failure.is_some() {
+        if self.first_failure.is_some()
+            || self.plan.steps.get(step).is_some_and(|it| it.step.extension.allows_failure)
+        {
             return;
         }
         let item = open

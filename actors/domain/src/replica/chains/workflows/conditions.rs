@@ -1,0 +1,129 @@
+//! Decides whether a step runs: by its run, the approvals and outcomes before it, and its `if`.
+//!
+//! Invariant: a step passes an approval only if that was granted, or if the approval's own expression is false and a join
+//! lies on every path between the two.
+
+use std::collections::BTreeSet;
+
+use super::moves::position;
+use super::run::WorkflowRun;
+use crate::codec::Since;
+use crate::event::SkipReason;
+use crate::execution::state::Status;
+use crate::extension::SkipReasonExtension;
+use crate::json::Json;
+use crate::planted::{self, Bug, Defect};
+use crate::replica::chains::condition::{Unmet, verdict};
+use crate::task::listening::has_values;
+use crate::task::trigger::AfterCondition;
+use crate::workflow::When;
+
+impl WorkflowRun {
+    /// How a step has ended for the run and for later steps: an allowed failure is a success.
+    pub(super) fn outcome(&self, step: usize) -> Option<Status> {
+        let status = self.steps[step].status?;
+        let is_allowed = status.is_failure() && self.plan.steps[step].step.extension.allows_failure;
+        Some(if is_allowed { Status::Succeeded } else { status })
+    }
+
+    /// Why a step whose needs have ended does not run.
+    ///
+    /// # Errors
+    /// The reason why its expression has no value. The step then fails.
+    pub(super) fn reason_to_skip(&self, step: usize, values: &Json) -> Result<Option<SkipReason>, String> {
+        let planned = &self.plan.steps[step];
+        if self.stops(planned) {
+            return Ok(Some(SkipReason::RunStopped { since: Since }));
+        }
+        if let Some(approval) = self.missing_approval(step, values)
+            && !planted::has(Bug::BypassedApproval)
+            && (!planned.step.is_finally || planted::has(Bug::SkippedFinally))
+        {
+            return Ok(Some(SkipReason::NotApproved {
+                step: self.plan.steps[approval].name.clone(),
+                since: Since,
+            }));
+        }
+        if self.forced == Some(position(step)) {
+            return Ok(None);
+        }
+        if let Some(reason) = self.unmet_when(step) {
+            return Ok(Some(reason));
+        }
+
+        if let Some(expression) = &planned.step.extension.expression {
+            let holds = expression.evaluate(values).map_err(|error| format!("if: {error}"))?;
+            let reason = || SkipReasonExtension::ExpressionFalse(expression.explain(values).into(), Since);
+            return Ok((!holds).then(|| SkipReason::Extension(reason())));
+        }
+        let expected = planned.step.condition.iter().map(|(pointer, value)| (&**pointer, &**value));
+        Ok((!has_values(values, expected)).then_some(SkipReason::ValuesDiffer { since: Since }))
+    }
+
+    /// The first approval that keeps a step from running.
+    fn missing_approval(&self, step: usize, values: &Json) -> Option<usize> {
+        let steps = &self.plan.steps;
+        let is_ungranted = |ancestor: &usize| {
+            steps[*ancestor].step.approval().is_some()
+                && self.steps[*ancestor].status != Some(Status::Succeeded)
+        };
+        steps[step].ancestors.iter().copied().filter(is_ungranted).find(|approval| {
+            !self.is_waived(*approval, values) || self.is_reached_without_join(*approval, step)
+        })
+    }
+
+    /// The expression is evaluated again, so that a retry needs no record of why the approval was skipped.
+    fn is_waived(&self, approval: usize, values: &Json) -> bool {
+        let expression = self.plan.steps[approval].step.extension.expression.as_ref();
+        Defect::WaivedApproval.is_planted()
+            || self.steps[approval].status == Some(Status::Skipped)
+                && expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))
+    }
+
+    fn is_reached_without_join(&self, approval: usize, step: usize) -> bool {
+        let mut reached = BTreeSet::from([approval]);
+        for (later, planned) in self.plan.steps.iter().enumerate().take(step + 1).skip(approval + 1) {
+            if !planned.step.extension.is_join && planned.needs.iter().any(|need| reached.contains(need)) {
+                reached.insert(later);
+            }
+        }
+        reached.contains(&step)
+    }
+
+    fn unmet_when(&self, step: usize) -> Option<SkipReason> {
+        let planned = &self.plan.steps[step];
+        let is_harmless =
+            |other: usize| matches!(self.outcome(other), Some(Status::Succeeded | Status::Skipped));
+        let unsuccessful = |other: usize, status| SkipReason::NeedUnsuccessful {
+            step: self.plan.steps[other].name.clone(),
+            status,
+            since: Since,
+        };
+
+        if planned.step.is_finally {
+            let mut others = (0..self.steps.len()).filter(|other| !self.plan.steps[*other].step.is_finally);
+            let has_succeeded = self.stopped.is_none() && others.all(is_harmless);
+            let differs = planned.step.when == if has_succeeded { When::Failed } else { When::Succeeded };
+            return differs.then_some(SkipReason::RunOutcome { has_succeeded, since: Since });
+        }
+        if planned.step.extension.is_join {
+            // A failure further back shows in the needs only as a skip.
+            let counts = |other: &usize| !Defect::ShallowJoin.is_planted() || planned.needs.contains(other);
+            let failed =
+                planned.ancestors.iter().copied().filter(counts).find(|other| !is_harmless(*other))?;
+            return Some(unsuccessful(failed, self.steps[failed].status?));
+        }
+
+        let (condition, sees_allowed_failures) = match planned.step.when {
+            When::Succeeded => (AfterCondition::AllSucceeded, false),
+            When::Failed => (AfterCondition::AnyFailed, true),
+            When::Always => (AfterCondition::AllDone, true),
+        };
+        let status =
+            |need: usize| if sees_allowed_failures { self.steps[need].status } else { self.outcome(need) };
+        Some(match verdict(condition, planned.needs.iter().map(|need| (*need, status(*need)))).flatten()? {
+            Unmet::Unsuccessful(need, status) => unsuccessful(need, status),
+            Unmet::NoneFailed => SkipReason::NoneFailed,
+        })
+    }
+}

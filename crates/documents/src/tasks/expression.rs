@@ -1,0 +1,113 @@
+//! Reads expressions: the `if` of a step, and the filter of an event trigger.
+//!
+//! A definition has its filter's expression in its extension, but a document has it in its trigger. The released
+//! type of `TaskDefinition::trigger` has no field for it, so there it is an entry of the filter under [`FILTER_KEY`].
+//! Invariant: no definition that leaves this crate has that entry.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::expression::Expression;
+use escapement_domain::json::{Json, steps};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::Trigger;
+use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, shown};
+
+use super::inputs;
+
+/// It is not a JSON Pointer, so no client can use it.
+pub(super) const FILTER_KEY: &str = "expression";
+const FILTER_ROOTS: [&str; 1] = ["event"];
+
+/// Reads the expression of a step. `step_references` checks its paths against the task.
+pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Expression> {
+    let text = field.string(errors)?;
+    // That check has a better message for `matrix`.
+    let parsed = Expression::parse(&text, &["parameters", "steps", "event"]).or_else(|error| {
+        Expression::parse(&text, &["parameters", "steps", "event", "matrix"]).map_err(|_| error)
+    });
+    parsed.inspect_err(|error| errors.add(&field.pointer, error.to_string())).ok()
+}
+
+/// Reads `filter` and `expression` of an event trigger.
+pub(super) fn read_filter(
+    fields: &mut Fields<'_>,
+    errors: &mut ValidationErrors,
+) -> BTreeMap<String, String> {
+    let mut filter = BTreeMap::new();
+    let written = fields.take("filter");
+    let mut source = fields.take("expression");
+    match written {
+        Some(field) if field.node.shape() != Shape::Text => {
+            filter = inputs::filter(&field, errors).unwrap_or_default();
+        }
+        Some(field) if source.is_some() => {
+            errors.add(&field.pointer, "this trigger also has `expression`; join the two with `&&`");
+        }
+        Some(field) => source = Some(field),
+        None => {}
+    }
+
+    if let Some(field) = source
+        && let Some(text) = field.string(errors)
+    {
+        match check_filter(&text) {
+            Ok(()) => drop(filter.insert(FILTER_KEY.into(), text)),
+            Err(detail) => errors.add(&field.pointer, detail),
+        }
+    }
+    filter
+}
+
+fn check_filter(text: &str) -> Result<(), String> {
+    let expression = Expression::parse(text, &FILTER_ROOTS).map_err(|error| error.to_string())?;
+    for path in expression.paths() {
+        let path = Vec::from_iter(path.iter().map(String::as_str));
+        if !matches!(path[..], [_, "name" | "at"] | [_, "payload", ..]) {
+            let path = shown(&path.join("."));
+            return Err(format!(
+                "`{path}` has no value; a filter can read `event.name`, `event.at` and `event.payload.…`"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Moves the expression from a trigger that was just read into its definition.
+pub(super) fn store_filter(definition: &mut Definition) {
+    if let Trigger::Event { filter, .. } = &mut definition.trigger
+        && let Some(text) = filter.remove(FILTER_KEY)
+    {
+        let expression = Expression::parse(&text, &FILTER_ROOTS).ok();
+        definition.extension.change(|extension| extension.filter = expression);
+    }
+}
+
+/// The trigger for the document of a definition.
+pub(super) fn trigger_with_filter(definition: &Definition) -> Trigger {
+    let mut trigger = definition.trigger.clone();
+    if let Trigger::Event { filter, .. } = &mut trigger
+        && let Some(expression) = &definition.extension.filter
+    {
+        filter.insert(FILTER_KEY.into(), expression.text().into());
+    }
+    trigger
+}
+
+/// Warns of a filter that compares a value with a pattern such as `refs/tags/v*`.
+pub(super) fn pattern_warning(definition: &Definition) -> Option<String> {
+    let Trigger::Event { filter, .. } = &definition.trigger else { return None };
+    let equalities = filter
+        .iter()
+        .filter_map(|(pointer, value)| steps(&format!("/event/payload{pointer}")).zip(Json::parse(value)));
+
+    let mut comparisons =
+        equalities.chain(definition.extension.filter.iter().flat_map(Expression::comparisons));
+    comparisons.find_map(|(path, value)| {
+        let Json::Text(pattern) = value else { return None };
+        let advice = Expression::text_for_pattern(&path, &pattern)?;
+        let pattern = shown(&pattern);
+        Some(format!(
+            "/trigger/filter: `*` is not a wildcard, so `{pattern}` matches only itself; use the expression `{advice}`"
+        ))
+    })
+}

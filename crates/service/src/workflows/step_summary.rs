@@ -1,0 +1,163 @@
+//! The steps of a successful run that did not succeed themselves: they were skipped, or failed with `allow_failure`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_boxed::boxed;
+use escapement_domain::codec::Since;
+use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::identifier::ExecutionId;
+
+use super::WorkflowService;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
+
+/// The steps and matrix items that are read for one list of runs. Its further runs get no summary.
+const ROWS_READ_MAX: usize = 20_000;
+/// The rows that reading a definition counts as.
+const DEFINITION_ROWS: usize = 50;
+/// The steps of each kind that a sentence names.
+const NAMES_SHOWN: usize = 5;
+
+/// See the [module](self). It is empty for any other execution.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepSummary {
+    /// The steps that were skipped, in dependency order.
+    pub skipped: Vec<String>,
+    /// The steps that failed, in dependency order.
+    pub failed: Vec<String>,
+}
+
+impl StepSummary {
+    /// A summary with the names of these steps.
+    #[must_use]
+    pub fn new(skipped: Vec<String>, failed: Vec<String>) -> Self {
+        Self { skipped, failed }
+    }
+
+    /// Such as `skipped steps: approve, deploy; allowed failure: lint`, or `None` if all steps succeeded.
+    #[must_use]
+    pub fn text(&self) -> Option<String> {
+        let mut parts = Vec::new();
+        for (label, names) in [("skipped step", &self.skipped), ("allowed failure", &self.failed)] {
+            match names.len() {
+                0 => {}
+                1 => parts.push(format!("{label}: {}", names[0])),
+                2..=NAMES_SHOWN => parts.push(format!("{label}s: {}", names.join(", "))),
+                count => {
+                    let shown = names[..NAMES_SHOWN].join(", ");
+                    parts.push(format!("{label}s: {shown} and {} more", count - NAMES_SHOWN));
+                }
+            }
+        }
+        (!parts.is_empty()).then(|| parts.join("; "))
+    }
+
+    /// The items of a matrix must be added one after the other.
+    fn add(&mut self, row: &ExecutionRow) {
+        let names = match row.occurrence {
+            _ if row.status.is_failure() => &mut self.failed,
+            Occurrence::Step { item: None, .. } if row.status == Status::Skipped => &mut self.skipped,
+            _ => return,
+        };
+        let name = row.step_name().unwrap_or_default();
+        if names.last().is_none_or(|last| last != name) {
+            names.push(name.to_owned());
+        }
+    }
+}
+
+impl<'a> WorkflowService<'a> {
+    /// The summary of each of these executions, which the caller has read.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn step_summaries(
+        self,
+        caller: &Caller,
+        rows: &[Arc<ExecutionRow>],
+    ) -> Result<Vec<StepSummary>, ServiceError> {
+        let mut summaries = vec![StepSummary::default(); rows.len()];
+        let mut step_counts = BTreeMap::new();
+        let mut rows_read = 0;
+        for (summary, run) in summaries.iter_mut().zip(rows) {
+            if run.status != Status::Succeeded || run.workflow.is_none() || rows_read >= ROWS_READ_MAX {
+                continue;
+            }
+
+            let version = (run.task, run.task_version);
+            let steps = match step_counts.get(&version) {
+                Some(known) => *known,
+                None => {
+                    rows_read += DEFINITION_ROWS;
+                    let steps = self.steps_to_look_up(run).await;
+                    step_counts.insert(version, steps);
+                    steps
+                }
+            };
+
+            let run = run.clone();
+            let read =
+                self.offload(caller.tenant(), move |it| it.workflow_service().decided_rows(&run, steps));
+            let decided = read.await?;
+            rows_read += decided.len();
+            decided.iter().for_each(|row| summary.add(row));
+        }
+        Ok(summaries)
+    }
+
+    /// [`StepSummary::text`] for one execution. It is also `None` if the steps cannot be read.
+    #[boxed('a)]
+    pub async fn step_summary_text(self, caller: &Caller, row: &Arc<ExecutionRow>) -> Option<String> {
+        self.step_summaries(caller, std::slice::from_ref(row)).await.ok()?.first()?.text()
+    }
+
+    /// The number of a run's steps, unless its definition is gone or an item of a matrix may have failed.
+    async fn steps_to_look_up(self, run: &ExecutionRow) -> Option<u16> {
+        let definition = self.definition_of_run(run).await.ok()??.open_definition().ok()?;
+        let steps = definition.action.steps();
+        let needs_items = steps.iter().any(|step| {
+            let may_have_items =
+                !step.matrix.is_empty() || step.hosts.is_some() || definition.hosts.is_some();
+            may_have_items && step.extension.allows_failure
+        });
+        u16::try_from(steps.len()).ok().filter(|_| !needs_items)
+    }
+
+    /// The executions of a run's steps. If their number is given, the many items of matrices are not read.
+    fn decided_rows(
+        self,
+        run: &ExecutionRow,
+        steps: Option<u16>,
+    ) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
+        let Some((steps, workflow)) = steps.zip(run.workflow.as_ref()) else {
+            return self.step_rows(run.tenant, run.id);
+        };
+
+        let mut rows = Vec::new();
+        for step in 0..steps {
+            let round = workflow.step(step).last;
+            let occurrence = Occurrence::Step { run: run.id, round, step, item: None, since: Since };
+            let id = ExecutionId::of(run.task, occurrence, run.scheduled_at);
+            rows.extend(self.deps.read_models.execution(run.tenant, id)?);
+        }
+        Ok(rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_names_the_first_steps_of_each_kind() {
+        let names = |names: &str| names.split_whitespace().map(str::to_owned).collect();
+        let text = |skipped, failed| StepSummary::new(names(skipped), names(failed)).text();
+        assert_eq!(text("", ""), None);
+        assert_eq!(text("a b", "c").as_deref(), Some("skipped steps: a, b; allowed failure: c"));
+        assert_eq!(text("", "a b c d e f g").as_deref(), Some("allowed failures: a, b, c, d, e and 2 more"));
+    }
+}
