@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -126,7 +127,13 @@ async fn perform(world: &Rc<World>, request: ClientRequest) -> OperationOutcome 
 impl World {
     fn random_workflow_request(&self, rng: &mut SimRng, tasks: &[TaskId]) -> ClientRequest {
         let Some((fixed, others)) = tasks.split_at_checked(FixedTask::ALL.len()) else {
-            return ClientRequest::Create(vec![FixedTask::ALL[tasks.len()].definition(tasks)]);
+            // Before an upgrade the cluster refuses joins, and no run would ever start.
+            let knows_joins = self.ledger.borrow().state().supports(Capability::Scripts);
+            let next = match FixedTask::ALL[tasks.len()] {
+                FixedTask::Joins if !knows_joins => FixedTask::Release,
+                next => next,
+            };
+            return ClientRequest::Create(vec![next.definition(tasks)]);
         };
         let callable = &fixed[..=FixedTask::Procedure as usize];
         if others.len() < RANDOM_TASKS {
