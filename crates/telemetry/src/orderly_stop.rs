@@ -15,7 +15,10 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 /// The target, and a part of the message, of each error that only says that a channel is closed.
-const CLOSED_CHANNEL_ERRORS: [(&str, &str); 8] = [
+const CLOSED_CHANNEL_ERRORS: [(&str, &str); 10] = [
+    // The supervisor's periodic probe of the core was in flight.
+    ("openraft::raft", "with_raft_state: to-Raft tx send error"),
+    ("openraft::raft", "with_raft_state: rx recv error"),
     ("openraft::raft::raft_inner", "error: raft stopped"),
     ("openraft::raft::raft_inner", "failed to receive from RaftCore"),
     ("openraft::raft::raft_inner", "response dropped without a reply"),
