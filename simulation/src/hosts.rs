@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use escapement_domain::agent::{BatchSize, HostSelector, Hosts, IfOffline, Labels, RunOn};
+use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
+use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::definition::{Definition, Delivery, Overlap, Retry};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
+use escapement_domain::workflow::{Step, StepWork, When, Workspace};
 
 use crate::definitions::{Behaviour, call, retry};
 use crate::rng::SimRng;
@@ -61,7 +64,8 @@ pub(crate) fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Ho
 }
 
 /// The tasks that short simulations rely on: long jobs that outlast a partition, bound and unbound, a rollout
-/// that often reaches its failure limit, a frequent job on each host, a rollout that stalls, and a job that always outlasts its timeout.
+/// that often reaches its failure limit, a frequent job on each host, a rollout that stalls, a job that always outlasts its timeout,
+/// and, as the last, steps in a workspace.
 pub(crate) fn fixed() -> Vec<Definition> {
     let each = Hosts { run: RunOn::Each, wait: Some(Span::seconds(10)), ..Hosts::default() };
     let rollout = Hosts {
@@ -85,7 +89,35 @@ pub(crate) fn fixed() -> Vec<Definition> {
             Hosts { batch: vec![BatchSize::Hosts(2)], wait: Some(Span::seconds(30)), ..each },
         ),
         Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, Hosts::default()) },
+        in_workspace(),
     ]
+}
+
+fn in_workspace() -> Definition {
+    let step = |name: &str, needs: &[&str], is_shared, fails_per_mille| {
+        let mut workspace = Workspace::default();
+        workspace.git = Some("https://git.example/shop.git".into());
+        workspace.is_shared = is_shared;
+
+        let stdin = Behaviour { takes_ms: 600, fails_per_mille }.text();
+        let mut action = Action::Process(ProcessAction { stdin, ..ProcessAction::new("/bin/make") });
+        action.change_extension(|extension| extension.workspace = Some(workspace));
+        Step {
+            needs: needs.iter().map(ToString::to_string).collect(),
+            ..Step::new(name, StepWork::Action(action))
+        }
+    };
+    let steps = vec![
+        step("build", &[], true, 400),
+        step("lint", &[], false, 0),
+        step("publish", &["build"], true, 300),
+        Step { is_finally: true, when: When::Always, ..step("clean-up", &[], true, 0) },
+    ];
+    Definition {
+        action: Action::Workflow { steps, since: Since },
+        overlap: Overlap::Allow,
+        ..task(5_000, 0, 0, Hosts { selector: web(), ..Hosts::default() })
+    }
 }
 
 /// Generates a task that runs on hosts.

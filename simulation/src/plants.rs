@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 72] = [
+    pub const ALL: [(&str, Self); 74] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -95,6 +95,8 @@ impl Plant {
         ("forgotten-starts", Self::Program(Bug::ForgottenStarts)),
         ("freed-key", Self::Program(Bug::FreedKey)),
         ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
+        ("scattered-workspace", Self::Defect(Defect::ScatteredWorkspace)),
+        ("forgotten-commit", Self::Defect(Defect::ForgottenCommit)),
         ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),
         ("overlapping-call", Self::Defect(Defect::OverlappingCall)),

@@ -1,4 +1,4 @@
-//! The node as a host: an agent inside the node, for tasks that select it or set `lost_after`.
+//! The node as a host: an agent inside the node, for tasks that select it, set `lost_after` or have a workspace.
 //!
 //! It starts only when it is needed, so that other clusters get no events and no thread from it. It has its own
 //! thread, because it syncs its journal. Its files are below `host`, which the node's clean-up of `work` and of
@@ -13,6 +13,7 @@ use escapement_actors::agent::AgentDependencies;
 use escapement_actors::machine::Machine;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory,
+    sweeping_workspaces,
 };
 use escapement_domain::agent::{AgentId, Labels, node_host};
 use escapement_domain::capability::Capability;
@@ -67,7 +68,7 @@ impl NodeHost {
         };
         let task = tokio::spawn(async move {
             if let Err(error) = host.run_when_needed().await {
-                tracing::error!(%error, "this node cannot run tasks with `hosts` or `lost_after` until it is restarted");
+                tracing::error!(%error, "this node cannot run tasks with `hosts`, `lost_after` or `workspace` until it is restarted");
             }
         });
         Self { settings, stop, task }
@@ -150,7 +151,10 @@ impl Host {
             }
         });
         let dependencies = AgentDependencies {
-            cluster: Arc::new(LocalCluster::new(self.service.clone(), self.id())),
+            cluster: sweeping_workspaces(
+                Arc::new(LocalCluster::new(self.service.clone(), self.id())),
+                &self.directory,
+            ),
             supervisors: Arc::new(supervisors),
             ledger: Arc::new(DiskLedger::open(&self.directory)?),
             clock: Arc::new(SystemClock),

@@ -84,7 +84,8 @@ fn start(at: Option<Timestamp>) -> Result<TemporaryNode, RunError> {
     let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
     let listener = escapement_http::listen(loopback).map_err(listen_error(loopback))?;
     let address = listener.local_addr().map_err(listen_error(loopback))?;
-    let config = Config::dev(address, unused_by_dev(address), &directory, variables())?;
+    let mut config = Config::dev(address, unused_by_dev(address), &directory, variables())?;
+    config.execution.programs.files.workspaces = Some(directory.join("workspaces"));
 
     let shifted = at.map(|at| Arc::new(ShiftedClock { at, resumed: OnceLock::new() }));
     let clock = shifted.clone().map_or(Arc::new(SystemClock) as Arc<dyn Clock>, |clock| clock);

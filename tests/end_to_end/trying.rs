@@ -273,3 +273,12 @@ steps:
     assert_has(&tried.err, &["masked as *** in the result of `extract`"]);
     assert!(!tried.out.contains("[extract"), "{}", tried.out);
 }
+
+#[test]
+fn steps_share_a_workspace_in_place_of_the_current_directory() {
+    let steps = "[{name: one, script: echo shared-text > file}, {name: two, script: cat file}]";
+    let project = Project::new(&format!("{{name: job, workspace: true, steps: {steps}}}"));
+    assert_has(&project.run("").expect(0).out, &["shared-text"]);
+    assert!(!project.path("file").exists());
+    project.run("--step two").expect(1);
+}

@@ -17,6 +17,7 @@ use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
 use crate::task::rules::Requirement;
 use crate::task::script::Script;
 use crate::timestamp::Span;
+use crate::workflow::{Workspace, WorkspaceUse};
 
 /// Later variants of [`Request`](crate::command::Request).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +70,8 @@ pub enum SkipReasonExtension {
     MemoryFull(Since<24>),
     /// It is a step whose expression is false, with the values that decided that.
     ExpressionFalse(Arc<str>, Since<24>),
+    /// It is a step of a run whose workspace could not be prepared.
+    NoWorkspace(Since<24>),
 }
 
 /// Later variants of [`Kind`](crate::incident::Kind).
@@ -93,6 +96,9 @@ pub enum AcceptedExtension {
 pub enum RequirementExtension {
     /// This work, on a host whose release knows [scripts](crate::agent::SCRIPTS_FACT).
     Scripts(Arc<Requirement>, Since<24>),
+    /// All of this work, of which the first is the action's own, on a host that has workspaces: on the one with this name, unless
+    /// that is lost.
+    Workspace(Vec<Requirement>, Option<Arc<str>>, Since<24>),
 }
 
 /// Later fields of [`Definition`](crate::task::definition::Definition).
@@ -119,6 +125,11 @@ pub struct StepExtension {
     pub expression: Option<crate::expression::Expression>,
     /// The combinations that its matrix leaves out.
     pub exclude: Vec<crate::workflow::Exclusion>,
+    /// Its directory, if its task has a workspace.
+    pub workspace: WorkspaceUse,
+    /// Only in a plan: see [`BindingExtension::is_whole_task`].
+    #[serde(skip)]
+    pub is_whole_task: bool,
 }
 
 /// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
@@ -130,6 +141,8 @@ pub struct ActionExtension {
     pub script: Option<Script>,
     /// The names of the variables that come from its task's `env`.
     pub inherited: BTreeSet<String>,
+    /// The directory in which it runs.
+    pub workspace: Option<Workspace>,
 }
 
 /// Implements [`Sparse`] for a struct whose empty value has these fields.
@@ -153,8 +166,10 @@ sparse! {
         allows_failure: false,
         expression: None,
         exclude: Vec::new(),
+        workspace: WorkspaceUse::Shared,
+        is_whole_task: false,
     }
-    ActionExtension { script: None, inherited: BTreeSet::new() }
+    ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None }
     BindingExtension {
         key: None,
         delay: None,
@@ -163,6 +178,7 @@ sparse! {
         override_reason: None,
         is_returned: false,
         number: None,
+        is_whole_task: false,
     }
 }
 
@@ -194,6 +210,8 @@ pub struct BindingExtension {
     pub is_returned: bool,
     /// Its number among the runs of its task, if an attempt [may need it](crate::run_values).
     pub number: Option<u64>,
+    /// Whether it is the step that stands for the action of a task with a workspace but no steps.
+    pub is_whole_task: bool,
 }
 
 impl BindingExtension {

@@ -147,6 +147,10 @@ pub enum Defect {
     IgnoredJobKey,
     /// A catch-up is accepted although another has started since it was planned.
     RepeatedCatchUp,
+    /// The steps that share a workspace run on any host.
+    ScatteredWorkspace,
+    /// A retry in a new workspace resolves the ref again.
+    ForgottenCommit,
     /// A join passes every approval that was not granted.
     WaivedApproval,
     /// A join looks only at the steps that it needs directly.

@@ -16,10 +16,11 @@ use crate::task::action::Action;
 use crate::task::definition::Definition;
 use crate::template::as_text;
 use crate::timestamp::Timestamp;
+use crate::workflow::WorkspaceRun;
 
 /// The names that follow `run.` in a reference.
 pub const NAMES: &[&str] =
-    &["id", "number", "url", "scheduled_at", "date", "previous_date", "weekday", "timezone"];
+    &["id", "number", "url", "scheduled_at", "date", "previous_date", "weekday", "timezone", "commit"];
 /// The variables begin with this.
 pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
 /// The dashboard's pages of executions.
@@ -36,6 +37,7 @@ pub struct RunValues {
     scheduled_at: Timestamp,
     clock: LocalClock,
     has_references: bool,
+    workspace: Option<WorkspaceRun>,
 }
 
 impl RunValues {
@@ -52,6 +54,7 @@ impl RunValues {
         values.id = run.id;
         values.number = run.options().number;
         values.scheduled_at = run.scheduled_at;
+        values.workspace = replica.workspace_of(open);
 
         // A called task without a zone works on the same day as its caller.
         if definition.trigger.zoned().is_none() {
@@ -74,6 +77,7 @@ impl RunValues {
             scheduled_at: Timestamp(0),
             clock: LocalClock::of(&definition.trigger),
             has_references: definition.has_run_references(),
+            workspace: None,
         }
     }
 
@@ -98,6 +102,7 @@ impl RunValues {
             scheduled_at: order.scheduled_at,
             clock: LocalClock::named(&zone),
             has_references: document.is_some(),
+            workspace: None,
         };
         values.add_to_order(order);
     }
@@ -120,11 +125,25 @@ impl RunValues {
         ];
         let mut entries = BTreeMap::from(texts.map(|(name, text)| (name.to_owned(), Json::Text(text))));
         entries.extend(self.number.map(|number| ("number".to_owned(), Json::Plain(number.to_string()))));
+        if let Some(workspace) = &self.workspace {
+            // It is empty after a failed set-up, so that a `finally` step can still report that.
+            let prepared = workspace.prepared.as_deref().and_then(Json::parse);
+            let commit = prepared.and_then(|prepared| prepared.field("commit").cloned());
+            entries.insert("commit".into(), commit.unwrap_or(Json::Text(String::new())));
+        }
         entries
     }
 
-    /// Sets the variables of a program or a container.
+    /// Sets the variables of a program or a container, and the run of its workspace.
     pub fn add_variables(&self, action: &mut Action) {
+        if self.workspace.is_some() {
+            action.change_extension(|extension| {
+                extension
+                    .workspace
+                    .iter_mut()
+                    .for_each(|workspace| workspace.run.clone_from(&self.workspace));
+            });
+        }
         if let Some(env) = action.env_mut() {
             env.extend(
                 self.entries().iter().map(|(name, value)| (variable(name), as_text(value).into_owned())),

@@ -24,6 +24,7 @@ mod settings;
 mod spool;
 mod supervisor;
 mod supervisors;
+mod workspaces;
 
 #[doc(hidden)]
 pub use inputs::InputSource;
@@ -41,3 +42,5 @@ pub use settings::HostSettings;
 pub use supervisor::{SUPERVISE_ATTEMPT, supervise_attempt};
 #[doc(hidden)]
 pub use supervisors::DiskSupervisors;
+#[doc(hidden)]
+pub use workspaces::sweeping_workspaces;

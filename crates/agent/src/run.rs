@@ -30,6 +30,7 @@ use super::ledger::DiskLedger;
 use super::options::{AgentConfig, RunOptions};
 use super::settings::HostSettings;
 use super::supervisors::DiskSupervisors;
+use super::workspaces::{WORKSPACES, remove_or_warn, sweeping_workspaces};
 use crate::{allocator, service_manager};
 
 /// How long a rejected agent waits for its killed attempts.
@@ -199,7 +200,7 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     let name = cluster.key.name.clone();
     println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
     let dependencies = AgentDependencies {
-        cluster: Arc::new(cluster),
+        cluster: sweeping_workspaces(Arc::new(cluster), &data),
         supervisors: supervisors.clone(),
         ledger: ledger.clone(),
         clock: Arc::new(SystemClock),
@@ -208,6 +209,7 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     };
     let Err(reason) = escapement_actors::agent::run(dependencies, stop).await else { return Ok(()) };
     kill_attempts(&*supervisors).await;
+    remove_or_warn(&data.join(WORKSPACES));
     // The cluster has written its loans off, so a later start must not run them.
     for (task, _) in ledger.load() {
         ledger.remove(task).map_err(|error| Failure::file("remove the loans in", &data, &error))?;

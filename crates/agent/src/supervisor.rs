@@ -260,6 +260,8 @@ fn check_action(action: &Action, settings: &HostSettings) -> Result<bool, String
             Err("a call that completes by callback cannot run with `hosts` or `lost_after`".into())
         }
         Action::Http(_) => Ok(true),
+        // It needs git only for a checkout, and the executor checks that.
+        Action::Process(_) if action.workspace().is_some_and(|workspace| workspace.is_set_up) => Ok(false),
         Action::Process(process) if matches!(&settings.programs.policy, ProcessPolicy::Listed(listed) if !listed.iter().any(|entry| may_be_program(entry, &process.program))) => {
             Err(format!(
                 "this host does not allow {}: list it in `--allow` or `execution.process_allow`",

@@ -34,6 +34,7 @@ use super::process_identity::ProcessIdentity;
 use super::settings::{HostSettings, host_name};
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
 use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
+use super::workspaces::WORKSPACES;
 
 /// The first and the longest delay between checks whether a process has exited.
 const EXIT_POLL_MIN: Duration = Duration::from_millis(2);
@@ -285,11 +286,13 @@ impl Supervisors for DiskSupervisors {
 
     fn start(&self, id: AttemptId, order: EncodedOrder, deadline: Option<Duration>) -> io::Result<()> {
         let files = self.0.journal.files(id);
+        let mut settings = self.0.settings.borrow().clone();
+        settings.programs.files.workspaces = Some(self.0.journal.root().join(WORKSPACES));
         let mut briefing = serde_json::to_vec(&Briefing {
             id,
             files: files.clone(),
             deadline,
-            settings: self.0.settings.borrow().clone(),
+            settings,
             defaults: ProcessDefaults::original(),
             order_bytes: order.0.len(),
         })?;

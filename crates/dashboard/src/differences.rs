@@ -12,7 +12,7 @@ use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 40] = [
+const FIELD_LABELS: [(&str, &str); 45] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),
@@ -47,6 +47,11 @@ const FIELD_LABELS: [(&str, &str); 40] = [
     ("/hosts/stop_after_failures", "Stop after failed hosts"),
     ("/hosts/if_offline", "If a host is offline"),
     ("/hosts/wait", "Wait for a host"),
+    ("/workspace/git", "Repository"),
+    ("/workspace/ref", "Branch, tag or commit"),
+    ("/workspace/token", "Repository token"),
+    ("/workspace/depth", "Commits to fetch"),
+    ("/workspace", "Workspace"),
     ("/lost_after", "Lost after"),
     ("/offline", "Runs offline for"),
     ("/delete_after", "Delete after"),

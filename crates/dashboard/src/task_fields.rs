@@ -351,7 +351,7 @@ fn set(target: &mut Value, path: &str, value: Value) {
         *child = value;
     } else {
         // These have a meaning even without fields.
-        let may_vanish = value.is_null() && !["hosts", "approval", "call"].contains(&key);
+        let may_vanish = value.is_null() && !["hosts", "workspace", "approval", "call"].contains(&key);
         set(child, rest, value);
         let is_unset = |value: &Value| value.is_null() || *value == false || *value == json!([]);
         is_emptied = may_vanish && child.as_object().is_some_and(|child| child.values().all(is_unset));

@@ -34,6 +34,8 @@ pub use rules::{ContainerRules, check_image, check_mount_path};
 pub const ATTEMPT_FILES: &str = "/run/escapement";
 /// Where a container writes the files that it keeps.
 const OUTPUT_DIRECTORY: &str = "/run/escapement/output";
+/// Where a container finds its workspace.
+pub(crate) const WORKSPACE: &str = "/workspace";
 /// The longest `NAME=VALUE` that the engines read from a file of variables.
 const VARIABLE_BYTES_MAX: usize = 64 * 1024 - 2;
 /// The first and the longest delay between tries to remove a container.
@@ -142,7 +144,8 @@ impl<'a> Container<'a> {
             Pull::Never => "never",
         };
         let keeps_files = launch.wanted.is_some();
-        own.extend(keeps_files.then(|| ("ESCAPEMENT_OUTPUT_DIR".to_owned(), OUTPUT_DIRECTORY.to_owned())));
+        let output = if launch.workspace.is_some() { WORKSPACE } else { OUTPUT_DIRECTORY };
+        own.extend(keeps_files.then(|| ("ESCAPEMENT_OUTPUT_DIR".to_owned(), output.to_owned())));
         let mut args = vec![
             "run".to_owned(),
             "--rm".to_owned(),
@@ -164,6 +167,11 @@ impl<'a> Container<'a> {
         args.extend(limit_options(limits));
         args.extend(self.mounts.iter().cloned());
         args.extend(share_attempt_files(&launch.directory, keeps_files, self.action)?);
+        if let Some(workspace) = launch.workspace.as_deref().map(Path::to_string_lossy) {
+            check_mount_path(&workspace).map_err(io::Error::other)?;
+            // With `z`, SELinux lets the containers of parallel steps share it.
+            args.extend([format!("--volume={workspace}:{WORKSPACE}:z"), format!("--workdir={WORKSPACE}")]);
+        }
         let script = self.action.extension.script.as_ref();
         let entrypoint = match script {
             Some(script) => {

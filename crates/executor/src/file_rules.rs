@@ -16,6 +16,8 @@ pub struct FileRules {
     pub artifact_directories: Vec<PathBuf>,
     /// The host's own keys, configuration and data. They are never artifacts, and lie outside the sandbox.
     pub private: Vec<PathBuf>,
+    /// Where the workspaces of runs are stored. Of the nodes' own workers, only that of `try` has such a directory.
+    pub workspaces: Option<PathBuf>,
 }
 
 /// What confined programs may use, in addition to their attempt's directory.

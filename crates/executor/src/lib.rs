@@ -66,7 +66,9 @@ pub use lease_token::LeaseToken;
 pub use parameters::{
     ParameterSchema, check_schema_cost, check_values, count_patterns, is_quick_to_check, with_checked_values,
 };
-pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
+pub use process::{
+    ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor, run_of_workspace,
+};
 pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};

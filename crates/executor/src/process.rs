@@ -9,12 +9,14 @@
 //! is killed.
 
 mod artifacts;
+mod checkout;
 mod end;
 mod environment;
 mod fork_client;
 mod pattern;
 mod program;
 mod rules;
+mod workspace;
 
 use std::io;
 use std::num::NonZero;
@@ -56,6 +58,7 @@ pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
 use program::Program;
 pub(super) use rules::ResolvedRules;
+pub use workspace::run_of_workspace;
 
 /// Grace period after the SIGTERM on timeout.
 const GRACE_AT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -221,25 +224,53 @@ impl MaskingExecutor for ProcessExecutor {
                 rules.output_limit(limits),
                 secrets.mask,
             );
-            let attempt = format!("{}-{}-{}", order.execution, order.attempt, order.fencing_token);
-            let directory = inner.work.join(&attempt);
-            let program = match Program::allowed(&order, &rules, &attempt, &directory) {
-                Ok(program) => program,
-                Err(error) => {
-                    transcript.system(error.clone());
-                    return AttemptEnd::from(failure(FailureClass::NotAllowed, error)).into();
-                }
-            };
-            let mut prepared = DirectoryGuard(Some(&directory));
-            let end = inner.run(&program, &mut prepared, cancel, &transcript).await;
-            prepared.0 = None;
-            drop(prepared);
-            // The guardian has removed it, unless it was killed or never started.
-            if directory.exists() {
-                remove_in_background(directory.clone(), program.container()).await;
+            let context = Context { inner: &inner, rules: &rules, cancel, started: inner.clock.monotonic() };
+            match order.action.workspace() {
+                Some(workspace) => Box::pin(workspace::run(&context, &order, workspace, &transcript)).await,
+                None => context.run(&order, None, &transcript).await,
             }
-            end
         })
+    }
+}
+
+/// What the programs of one attempt share. A checkout makes them several.
+struct Context<'a> {
+    inner: &'a Inner,
+    rules: &'a ResolvedRules,
+    cancel: CancellationToken,
+    /// When the timeout began.
+    started: Duration,
+}
+
+/// A name that is unique on this host.
+fn attempt_name(order: &AttemptOrder) -> String {
+    format!("{}-{}-{}", order.execution, order.attempt, order.fencing_token)
+}
+
+impl Context<'_> {
+    /// Runs the program or container of an order.
+    async fn run(&self, order: &AttemptOrder, workspace: Option<&Path>, transcript: &Transcript) -> Finished {
+        let attempt = attempt_name(order);
+        let directory = self.inner.work.join(&attempt);
+        let mut program = match Program::allowed(order, self.rules, &attempt, &directory) {
+            Ok(program) => program,
+            Err(error) => {
+                transcript.system(error.clone());
+                return AttemptEnd::from(failure(FailureClass::NotAllowed, error)).into();
+            }
+        };
+        program.workspace = workspace;
+
+        let mut prepared = DirectoryGuard(Some(&directory));
+        let end =
+            self.inner.run(&program, &mut prepared, self.started, self.cancel.clone(), transcript).await;
+        prepared.0 = None;
+        drop(prepared);
+        // The guardian has removed it, unless it was killed or never started.
+        if directory.exists() {
+            remove_in_background(directory.clone(), program.container()).await;
+        }
+        end
     }
 }
 
@@ -248,6 +279,7 @@ impl Inner {
         &self,
         program: &Program<'_>,
         prepared: &mut DirectoryGuard<'_>,
+        started: Duration,
         cancel: CancellationToken,
         transcript: &Transcript,
     ) -> Finished {
@@ -256,7 +288,8 @@ impl Inner {
             transcript.system(error.clone());
             failed(error).into()
         };
-        let queued_at = self.clock.monotonic();
+        let time_left =
+            || Duration::from(timeout).saturating_sub(self.clock.monotonic().saturating_sub(started));
         let no_guardian = |error: io::Error| format!("cannot start the program's guardian process: {error}");
         let mut delay_reason = "the artifacts of earlier steps are still being fetched";
         let ready = async {
@@ -276,7 +309,7 @@ impl Inner {
                 return AttemptEnd::NotStarted.into();
             }
             ready = ready => Some(ready),
-            () = tokio::time::sleep(timeout.into()) => None,
+            () = tokio::time::sleep(time_left()) => None,
         };
         let (writer, start_permit, guardian) = match ready {
             Some(Ok(ready)) => ready,
@@ -287,7 +320,7 @@ impl Inner {
             }
         };
         // Fetching artifacts and waiting for a start permit count toward the timeout.
-        let left = Duration::from(timeout).saturating_sub(self.clock.monotonic().saturating_sub(queued_at));
+        let left = time_left();
         match Attempt::begin(self, program, guardian, start_permit, left).await {
             Ok(attempt) => {
                 // The guardian is now responsible for the directory.
@@ -305,7 +338,9 @@ impl Inner {
         transcript: &Transcript,
     ) -> Result<Option<Box<dyn ArtifactWriter>>, String> {
         let exchange = self.exchange.get();
-        if let Some(exchange) = exchange.filter(|_| program.order.execution.is_step()) {
+        if let Some(exchange) =
+            exchange.filter(|_| program.order.execution.is_step() && !workspace::is_set_up(program.order))
+        {
             fetch_inputs(exchange, program.order, program.directory, program.identity.run_as, transcript)
                 .await?;
         }

@@ -112,6 +112,10 @@ pub(crate) fn substitute(
             Action::Container(action, _) => substitution.apply_to_container(action)?,
             Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
         }
+        if let Some(mut workspace) = action.workspace().cloned() {
+            substitution.apply_to_workspace(&mut workspace)?;
+            action.change_extension(|extension| extension.workspace = Some(workspace));
+        }
         Ok(substitution.finish())
     });
     done.map_err(|Refusal { class, error }| failure(class, error))

@@ -54,6 +54,7 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     evidence.records.iter().for_each(|record| model.read(record, evidence.committed_at(record)));
     model.found.extend(super::independent::violations(evidence));
     model.found.extend(super::stalls::violations(evidence));
+    model.found.extend(super::workspaces::violations(evidence));
     model.found
 }
 

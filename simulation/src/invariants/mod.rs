@@ -51,6 +51,7 @@ mod task_model;
 pub(crate) mod timers;
 mod vacuity;
 pub(crate) mod workflows;
+mod workspaces;
 
 use self::task_history::TaskHistories;
 pub use self::vacuity::{fires, shortfalls};

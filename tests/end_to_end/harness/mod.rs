@@ -18,6 +18,7 @@ pub(crate) mod ports;
 pub(crate) mod program;
 pub(crate) mod prometheus;
 pub(crate) mod raw_target;
+pub(crate) mod repository;
 pub(crate) mod reservation;
 pub(crate) mod runbook;
 pub(crate) mod shards;

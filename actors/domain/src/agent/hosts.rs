@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, is_node_host};
+use crate::extension::RequirementExtension;
 use crate::task::rules::Requirement;
 use crate::timestamp::Span;
 use crate::words::words;
@@ -118,6 +119,21 @@ pub struct HostRequirement {
 }
 
 impl HostRequirement {
+    /// Whether the action has a workspace.
+    #[must_use]
+    pub fn has_workspace(&self) -> bool {
+        matches!(self.work, Requirement::Extension(RequirementExtension::Workspace(..)))
+    }
+
+    /// The host that has the directory which the action shares with its run.
+    #[must_use]
+    pub fn workspace_host(&self) -> Option<&Arc<str>> {
+        match &self.work {
+            Requirement::Extension(RequirementExtension::Workspace(_, host, _)) => host.as_ref(),
+            _ => None,
+        }
+    }
+
     /// The only host that may run it, if there is exactly one.
     #[must_use]
     pub fn bound_to(&self) -> Option<&Arc<str>> {

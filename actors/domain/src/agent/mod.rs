@@ -103,9 +103,13 @@ pub struct AgentResult {
 }
 
 impl Agent {
-    /// Whether its release can run such work. An older one would fail it, or send `{{run.date}}` as text.
+    /// Whether its release can run such work. An older one would fail it, or send `{{run.date}}` as text. A Kubernetes Job has no
+    /// workspace.
     #[must_use]
     pub fn understands(&self, needs: &HostRequirement) -> bool {
+        if needs.has_workspace() && self.report.facts.contains_key(KUBERNETES_FACT) {
+            return false;
+        }
         !matches!(needs.work, Requirement::Extension(_)) || self.report.facts.contains_key(SCRIPTS_FACT)
     }
 

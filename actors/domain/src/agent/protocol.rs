@@ -16,7 +16,7 @@ use super::instance::{InstanceReport, Standing};
 use super::loan::{LentOccurrence, LentOutcome};
 use super::{AgentEnd, AgentReport};
 use crate::codec::Since;
-use crate::identifier::{ExecutionId, NodeId, TaskId};
+use crate::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use crate::task::action::Action;
 use crate::task::definition::Misfire;
 use crate::task::parameters::Parameter;
@@ -26,6 +26,8 @@ use crate::timestamp::{Span, Timestamp};
 pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of output and artifacts in one request.
 pub const UPLOAD_BYTES_MAX: usize = 1024 * 1024;
+/// Workspaces in one request.
+pub const WORKSPACES_MAX: usize = 1024;
 /// The longest time for which a node holds a request.
 pub const WAIT_MAX: Span = Span::seconds(20);
 
@@ -50,11 +52,21 @@ pub struct HostRequest {
     /// What attempts have begun to wait for on the host. Each becomes the message of its attempt's progress.
     #[serde(with = "Since::<23>")]
     pub waits: Vec<(AttemptId, Arc<str>)>,
+    /// The runs whose workspaces it has, at most [`WORKSPACES_MAX`].
+    #[serde(with = "Since::<24>")]
+    pub workspaces: Vec<(TenantId, ExecutionId)>,
 }
 
 impl From<SyncRequest> for HostRequest {
     fn from(sync: SyncRequest) -> Self {
-        Self { sync, instance: None, accepts: Vec::new(), running: Vec::new(), waits: Vec::new() }
+        Self {
+            sync,
+            instance: None,
+            accepts: Vec::new(),
+            running: Vec::new(),
+            waits: Vec::new(),
+            workspaces: Vec::new(),
+        }
     }
 }
 
@@ -67,11 +79,14 @@ pub struct HostResponse {
     /// Present if the request named its instance.
     #[serde(with = "Since::<23>")]
     pub admission: Option<Admission>,
+    /// Those of the request's workspaces whose runs have ended, each with whether it succeeded.
+    #[serde(with = "Since::<24>")]
+    pub ended_runs: Vec<(ExecutionId, bool)>,
 }
 
 impl From<SyncResponse> for HostResponse {
     fn from(sync: SyncResponse) -> Self {
-        Self { sync, admission: None }
+        Self { sync, admission: None, ended_runs: Vec::new() }
     }
 }
 

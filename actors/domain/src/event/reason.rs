@@ -173,7 +173,7 @@ impl SkipReason {
             | Self::Extension(SkipReasonExtension::ExpressionFalse(..))
             | Self::RunOutcome { .. } => "condition",
             Self::NotApproved { .. } => "not_approved",
-            Self::RunStopped { .. } => "run_stopped",
+            Self::RunStopped { .. } | Self::Extension(SkipReasonExtension::NoWorkspace(_)) => "run_stopped",
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::FailureLimit { .. } => "failure_limit",
             Self::OwnerDisabled { .. } => "owner_disabled",
@@ -203,6 +203,7 @@ impl SkipReason {
             Self::ValuesDiffer { .. } => "its condition is not met: a value differs (if)",
             Self::RunOutcome { has_succeeded: true, .. } => "the run has succeeded (when: failed)",
             Self::RunOutcome { .. } => "the run has not succeeded (when: succeeded)",
+            Self::Extension(SkipReasonExtension::NoWorkspace(_)) => "the workspace could not be prepared",
             Self::RunStopped { .. } => "its run was cancelled or timed out",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: skip)",
             Self::FailureLimit { .. } => "too many other hosts had failed (stop_after_failures)",

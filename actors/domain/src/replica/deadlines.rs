@@ -339,7 +339,9 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::NoneFailed
         | SkipReason::NeedUnsuccessful { .. }
         | SkipReason::ValuesDiffer { .. }
-        | SkipReason::Extension(SkipReasonExtension::ExpressionFalse(..))
+        | SkipReason::Extension(
+            SkipReasonExtension::ExpressionFalse(..) | SkipReasonExtension::NoWorkspace(_),
+        )
         | SkipReason::NotApproved { .. }
         | SkipReason::RunOutcome { .. }
         | SkipReason::RunStopped { .. } => true,

@@ -150,9 +150,10 @@ impl Replica {
         binding: Option<&Binding>,
     ) -> Option<Source> {
         let Occurrence::Step { step, .. } = occurrence else { return None };
-        let planned = self.workflow_run(whole.id)?.plan().steps.get(usize::from(step))?;
+        let run = self.workflow_run(whole.id)?;
+        let planned = run.plan().steps.get(usize::from(step))?;
         let host = binding.and_then(|binding| binding.host.as_ref());
-        let rules = host.map_or_else(|| planned.rules.clone(), |host| Arc::new(planned.rules.bound_to(host)));
+        let rules = host.map_or_else(|| run.rules_of(planned), |host| Arc::new(planned.rules.bound_to(host)));
         let definition = planned.definition.clone();
         Some(Source { task: whole.task, version: whole.task_version, rules, definition })
     }

@@ -12,7 +12,7 @@ use crate::extension::ActionExtension;
 use crate::sparse_box::{Sparse as _, SparseBox};
 use crate::timestamp::Span;
 use crate::words::words;
-use crate::workflow::Step;
+use crate::workflow::{Step, Workspace};
 
 /// The work of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +159,12 @@ impl Action {
     #[must_use]
     pub fn script(&self) -> Option<&Script> {
         self.extension().script.as_ref()
+    }
+
+    /// The workspace of a program or container.
+    #[must_use]
+    pub fn workspace(&self) -> Option<&Workspace> {
+        self.extension().workspace.as_ref()
     }
 
     /// The variables of a program or container.

@@ -21,7 +21,7 @@ use crate::extension::DefinitionExtension;
 use crate::sparse_box::SparseBox;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
-use crate::workflow::{Step, StepWork};
+use crate::workflow::{Step, StepWork, Workspace, add_set_up};
 
 pub use crate::released::in_task_definition::*;
 
@@ -191,23 +191,46 @@ impl Definition {
     /// Whether `{{run.…}}` is a [reference](crate::run_values) in it. In a task that release 0.3.0 accepts, it is text.
     #[must_use]
     pub fn has_run_references(&self) -> bool {
-        self.extension.has_env || self.action.leaves().any(|action| action.script().is_some())
+        self.extension.has_env
+            || self.action.leaves().any(|action| action.script().is_some() || action.workspace().is_some())
     }
 
-    /// Whether its executions are runs with steps: it is a workflow, or it runs on each host.
+    /// Its workspace, as its first program or container has it.
+    #[must_use]
+    pub fn workspace(&self) -> Option<&Workspace> {
+        self.action.leaves().find_map(Action::workspace)
+    }
+
+    /// Whether its `hosts` have `run: each`.
+    #[must_use]
+    pub fn runs_on_each_host(&self) -> bool {
+        self.hosts.as_ref().is_some_and(|hosts| hosts.is_each())
+    }
+
+    /// Whether its executions are runs with steps: it is a workflow, it runs on each host, or it has a workspace.
     #[must_use]
     pub fn has_steps(&self) -> bool {
         matches!(self.action, Action::Workflow { .. })
-            || self.hosts.as_ref().is_some_and(|hosts| hosts.is_each())
+            || self.runs_on_each_host()
+            || self.action.workspace().is_some_and(|workspace| workspace.needs.is_empty())
     }
 
     /// The steps of its runs. An action that runs on each host is a single step, [`Definition::HOSTS_STEP`].
+    /// The set-up of a workspace comes first.
     #[must_use]
     pub fn steps(&self) -> Cow<'_, [Step]> {
-        if matches!(self.action, Action::Workflow { .. }) || !self.has_steps() {
-            return self.action.steps().into();
+        let mut steps = Cow::Borrowed(self.action.steps());
+        if self.has_steps() && !matches!(self.action, Action::Workflow { .. }) {
+            let name = if self.runs_on_each_host() { Self::HOSTS_STEP } else { Workspace::MAIN_STEP };
+            steps.to_mut().push(Step::new(name, StepWork::Action(self.action.clone())));
+            steps.to_mut()[0]
+                .extension
+                .change(|extension| extension.is_whole_task = !self.runs_on_each_host());
         }
-        vec![Step::new(Self::HOSTS_STEP, StepWork::Action(self.action.clone()))].into()
+        if self.workspace().is_some() {
+            add_set_up(self, steps.to_mut());
+        }
+        steps
     }
 
     /// The hosts of one of its steps.

@@ -173,6 +173,9 @@ impl Requirement {
         match self {
             Self::Host(needs, _) => needs.work.work(),
             Self::Extension(RequirementExtension::Scripts(work, _)) => work,
+            Self::Extension(RequirementExtension::Workspace(works, ..)) => {
+                works.first().unwrap_or(&Self::Builtin)
+            }
             _ => self,
         }
     }
@@ -182,24 +185,38 @@ impl Requirement {
         matches!(self.work(), Self::Process(_) | Self::Container(..))
     }
 
-    fn of(definition: &Definition) -> Self {
-        let work = match &definition.action {
+    pub(crate) fn of_action(action: &Action) -> Self {
+        match action {
             Action::Workflow { .. } => Self::Workflow { since: Since },
-            _ if definition.has_steps() => return Self::Workflow { since: Since },
             Action::Http(_) => Self::Http,
             Action::Process(process) => Self::Process(process.program.as_str().into()),
             Action::Container(container, _) => Self::Container(container.image.as_str().into(), Since),
             Action::Queue { queue, .. } => Self::Queue(queue.as_str().into()),
             Action::Builtin { .. } => Self::Builtin,
-        };
+        }
+    }
+
+    fn of(definition: &Definition) -> Self {
+        if definition.has_steps() {
+            return Self::Workflow { since: Since };
+        }
+
+        let work = Self::of_action(&definition.action);
         let hosts = definition.hosts.as_ref();
-        if !definition.action.runs_on_hosts() || hosts.is_none() && definition.lost_after.is_none() {
+        let workspace = definition.action.workspace().filter(|workspace| !workspace.is_local);
+        let needs_host = hosts.is_some() || definition.lost_after.is_some() || workspace.is_some();
+        if !definition.action.runs_on_hosts() || !needs_host {
             return work;
         }
         // Nodes know every format that the cluster uses, but agents are upgraded on their own.
-        let work = match definition.has_run_references() {
-            true => Self::Extension(RequirementExtension::Scripts(Arc::new(work), Since)),
-            false => work,
+        let work = match workspace {
+            Some(workspace) => {
+                Self::Extension(RequirementExtension::Workspace(workspace.needs.clone(), None, Since))
+            }
+            None if definition.has_run_references() => {
+                Self::Extension(RequirementExtension::Scripts(Arc::new(work), Since))
+            }
+            None => work,
         };
         let selector = hosts.map(|hosts| hosts.selector.clone());
         let if_offline = hosts.map(|hosts| hosts.if_offline).unwrap_or_default();
@@ -265,10 +282,12 @@ impl Rules {
         }
     }
 
-    /// Whether only one host may run its attempts.
+    /// Whether only one host may run its attempts, however long it is silent. A run gives up on the host of its workspace.
     #[must_use]
     pub fn is_bound(&self) -> bool {
-        self.requirement.host().is_some_and(|needs| needs.bound_to().is_some())
+        self.requirement
+            .host()
+            .is_some_and(|needs| needs.bound_to().is_some() && needs.workspace_host().is_none())
     }
 
     /// The host to which its occurrences are lent.
@@ -301,7 +320,20 @@ impl Rules {
         Self { requirement: Requirement::Host(Arc::new(needs), Since), ..self.clone() }
     }
 
-    /// Whether its executions are runs with steps: it is a workflow, or it runs on each host.
+    /// These rules for a step whose workspace is on a host. With `may_move`, the other hosts still match.
+    pub(crate) fn in_workspace_on(&self, host: &Arc<str>, may_move: bool) -> Self {
+        let mut rules = if may_move { self.clone() } else { self.bound_to(host) };
+        if let Requirement::Host(needs, _) = &mut rules.requirement {
+            let needs = Arc::make_mut(needs);
+            needs.if_offline = agent::IfOffline::Wait;
+            if let Requirement::Extension(RequirementExtension::Workspace(_, place, _)) = &mut needs.work {
+                *place = Some(host.clone());
+            }
+        }
+        rules
+    }
+
+    /// Whether its executions are [runs with steps](Definition::has_steps).
     #[must_use]
     pub fn is_workflow(&self) -> bool {
         matches!(self.requirement, Requirement::Workflow { .. })

@@ -9,6 +9,7 @@ mod definition;
 mod matrix;
 mod messages;
 mod plan;
+mod workspace;
 
 pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
 pub(crate) use matrix::abbreviated_item;
@@ -18,6 +19,8 @@ pub use messages::{
     WorkflowRejection, WorkflowRequest,
 };
 pub use plan::{Plan, PlannedStep};
+pub(crate) use workspace::add_set_up;
+pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};
 
 crate::released::format_constant!(FORMAT = Workflows);
 crate::released::format_constant!(NUMBERS_FORMAT = RunNumbers);

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Axis, Step, StepWork, When};
+use super::{Axis, KeptStep, Step, StepWork, When};
 use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
+use crate::execution::state::Status;
 use crate::expression::Expression;
 use crate::extension::DefinitionExtension;
 use crate::task::action::{Action, Operation};
@@ -55,6 +56,12 @@ pub struct PlannedStep {
 }
 
 impl PlannedStep {
+    /// Whether it prepares the run's workspace.
+    #[must_use]
+    pub fn is_set_up(&self) -> bool {
+        self.step.workspace().is_some_and(|workspace| workspace.is_set_up)
+    }
+
     /// Whether it is an approval that its own expression can waive.
     #[must_use]
     pub fn is_conditional_approval(&self) -> bool {
@@ -63,7 +70,7 @@ impl PlannedStep {
 }
 
 impl Plan {
-    /// Returns the plan of a definition, which has no steps unless it is a workflow or runs on each host.
+    /// Returns the plan of a definition, which has no steps unless it [has some](Definition::has_steps).
     ///
     /// Needs that do not precede their step are dropped, so that a run always ends. Validation rejects them.
     #[must_use]
@@ -72,6 +79,9 @@ impl Plan {
         for step in definition.steps().iter() {
             let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
             let mut needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
+            // Every step waits for the set-up anyway, and a retry that repeats it may keep the others.
+            let has_set_up = steps.first().is_some_and(PlannedStep::is_set_up);
+            needs.retain(|need| !has_set_up || *need > 0);
             if step.is_finally {
                 needs.retain(|need| steps[*need].step.is_finally);
                 needs.extend((0..steps.len()).filter(|earlier| !steps[*earlier].step.is_finally));
@@ -121,7 +131,7 @@ impl Plan {
                 action_reads,
                 decision_reads,
                 unchecked_parameters,
-                is_read: false,
+                is_read: step.extension.is_whole_task || step.workspace().is_some_and(|it| it.is_set_up),
                 feeds_matrix: false,
                 rules: Arc::new(step_rules(&own, step)),
                 definition: Sealed::definition(&own),
@@ -134,6 +144,21 @@ impl Plan {
     #[must_use]
     pub fn of_sealed(definition: &Sealed) -> Self {
         definition.open_definition().map(|definition| Self::of(&definition)).unwrap_or_default()
+    }
+
+    /// Whether its first step prepares a workspace.
+    #[must_use]
+    pub fn has_workspace(&self) -> bool {
+        self.steps.first().is_some_and(PlannedStep::is_set_up)
+    }
+
+    /// Whether a retry keeps a step that may have left files in the workspace. Otherwise it gets a new one.
+    #[must_use]
+    pub fn keeps_workspace(&self, kept: &[KeptStep]) -> bool {
+        kept.iter().any(|kept| {
+            let has_run = kept.status.is_some_and(|it| it != Status::Skipped) || !kept.succeeded.is_empty();
+            has_run && self.steps.get(usize::from(kept.step)).is_some_and(|it| it.step.shares_workspace())
+        })
     }
 
     /// The position of the step with this name.
@@ -189,11 +214,12 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         let default_wait = workflow.queue_timeout.or(hosts.is_each().then_some(Hosts::WAIT_OF_EACH));
         Box::new(Hosts { run: RunOn::One, wait: hosts.wait.or(default_wait), ..hosts.clone() })
     });
+    let is_set_up = action.workspace().is_some_and(|workspace| workspace.is_set_up);
     Definition {
         hosts,
         lost_after: workflow.lost_after,
-        // Only a task that runs on each host has inputs.
-        inputs: workflow.inputs.clone(),
+        // Only a task that is written without steps has inputs.
+        inputs: if is_set_up { BTreeMap::new() } else { workflow.inputs.clone() },
         kind: workflow.kind,
         timeout: step.timeout.unwrap_or(workflow.timeout),
         queue_timeout: workflow.queue_timeout,

@@ -18,7 +18,6 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::received::Task;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -300,13 +299,6 @@ impl TaskCommand {
     }
 }
 
-/// The variables of a task for all of its programs.
-#[derive(Deserialize)]
-struct Environment {
-    #[serde(default)]
-    env: Value,
-}
-
 async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> Result<(), Failure> {
     let response = client.execute(&Request::get(task.path(&[]))).await?;
     let (mut names, mut monitor) = (Names::default(), None);
@@ -322,8 +314,8 @@ async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> R
         add_step_summary(&mut task, client).await;
     }
 
-    let Environment { env } = response.parse()?;
-    screen.response(&response, |_: &IgnoredAny, zone| sheet(&task, &env, &names, monitor.as_ref(), zone))
+    let document: Value = response.parse()?;
+    screen.response(&response, |_: &IgnoredAny, zone| sheet(&task, &document, &names, monitor.as_ref(), zone))
 }
 
 /// Replaces a task with the file's or its current definition, with the options applied.

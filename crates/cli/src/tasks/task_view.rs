@@ -223,10 +223,10 @@ fn add_environment(sheet: &mut Sheet, env: &Value) {
     sheet.text("env", &lines.collect::<String>());
 }
 
-/// One task, a line for each field that is set. `env` is that of the task, which [`Task`] does not have.
+/// One task, a line for each field that is set. `document` is its response, for the fields that [`Task`] lacks.
 pub(crate) fn sheet(
     task: &Task,
-    env: &Value,
+    document: &Value,
     names: &Names,
     monitor: Option<&Monitor>,
     zone: Zone,
@@ -254,9 +254,13 @@ pub(crate) fn sheet(
     if let Some(last) = &task.last_execution {
         sheet.line("last execution", format!("{} {}", last.id, last.status));
     }
-    add_environment(&mut sheet, env);
+    add_environment(&mut sheet, &document["env"]);
     add_action(&mut sheet, &definition.action, names);
-    let minimal = minimal_fields(&json!({ "hosts": definition.hosts }), &json!({ "hosts": null }));
+    let minimal = minimal_fields(
+        &json!({ "hosts": definition.hosts, "workspace": document["workspace"] }),
+        &json!({ "hosts": null, "workspace": null }),
+    );
+    sheet.line("workspace", or_empty(&minimal.get("workspace")));
     sheet.line("hosts", or_empty(&minimal.get("hosts")));
     sheet.line("lost after", or_empty(&definition.lost_after));
     sheet.line("offline", or_empty(&definition.offline));

@@ -122,6 +122,7 @@ pub(super) const TASK: &[Section] = &[
     },
     folded("Parameters and inputs", &[PARAMETERS]),
     folded("Environment of all steps", &[ENVIRONMENT]),
+    folded("Workspace", &[WORKSPACE]),
     folded("Hosts", &[HOSTS, OFFLINE]),
     folded("Priority, pools and limits", &[LIMITS]),
     folded("Labels, state and retention", &[ORGANIZATION]),
@@ -318,6 +319,14 @@ const ENVIRONMENT: &[Field] = &[field(
     "One `NAME=value` per line. Those of an action take precedence",
 )];
 
+const WORKSPACE: &[Field] = &[
+    field("workspace", Presence, "The steps of a run share a directory", "Implied by the fields below"),
+    field("workspace.git", Text, "Repository", "The URL to check out"),
+    field("workspace.ref", Text, "Branch, tag or commit", "Default: the default branch"),
+    field("workspace.token", Text, "Repository token", "Such as `{{secrets.git}}`"),
+    field("workspace.depth", Number, "Commits to fetch", "0 for all. Default: 1"),
+];
+
 const HOSTS: &[Field] = &[
     field("hosts", Presence, "Run on agents or labelled nodes", "Implied by the fields below"),
     field("hosts.names", Words, "Host names", "Separated by commas. Default: any"),
@@ -364,6 +373,7 @@ const STEP_OPTIONS: &[Field] = &[
         "In place of a condition. YAML, such as `/parameters/target: production`",
     ),
     field("allow_failure", Flag, "Its failure does not fail the run", ""),
+    field("workspace", Choice("shared own none"), "Directory in a task with a workspace", ""),
     field("matrix", Yaml, "Matrix", "YAML, such as `browser: [firefox, chromium]`"),
     field("exclude", Yaml, "Excluded combinations", "YAML, such as `- {os: mac, browser: edge}`"),
     field("max_parallel", Number, "Parallel matrix items", "Default: 1000"),

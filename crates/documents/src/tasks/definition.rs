@@ -15,6 +15,7 @@ use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::state::Phase;
 use escapement_domain::task::{self, definition as domain};
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::workflow::Workspace;
 use escapement_executor::EnvDeny;
 use escapement_formats::duration;
 use escapement_formats::json::{Encode, Field, ValidationError, ValidationErrors, raw, read, request_body};
@@ -29,6 +30,7 @@ use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::rates::{self, PerKey};
 use super::trigger::{self, Trigger};
+use super::workspace::{self, TaskWorkspace};
 use super::{
     Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, expression, http_call,
     inputs, names, no_occurrence_error, program, task_env,
@@ -70,6 +72,8 @@ request_body! {
         #[schema(example = json!({ "DAY": "{{run.date}}" }))]
         env: Option<BTreeMap<String, String>> =
             optional(|field, errors| program::environment(field, &EnvDeny::default(), errors)),
+        /// A directory that its scripts, programs and containers share in each run. A request may have `true` for an empty one.
+        workspace: Option<Workspace> as Option<TaskWorkspace> = optional(workspace::read),
         /// Values to copy from the execution's cause into the action's JSON, as a map from target to source
         /// JSON Pointer. Only with a trigger of type `event` or `after`.
         #[schema(example = json!({ "/commit": "/event/payload/commit" }))]
@@ -156,6 +160,7 @@ impl TaskDefinition {
     pub fn of(definition: Definition, state: Phase) -> Self {
         Self {
             env: task_env::of(&definition),
+            workspace: definition.workspace().cloned(),
             trigger: expression::trigger_with_filter(&definition),
             name: definition.name,
             description: definition.description,
@@ -265,10 +270,14 @@ pub(super) fn read(
         Some(Phase::Finished) | None => None,
     };
     let env = body.env.take();
+    let shared = body.workspace.take();
     let mut definition = body.into_definition();
     expression::store_filter(&mut definition);
     if let Some(env) = env {
         task_env::inherit(&mut definition, &env, &context.rules.env_deny, field, errors);
+    }
+    if let Some(shared) = shared {
+        workspace::inherit(&mut definition, shared, context);
     }
     // An invalid predecessor is missing from the trigger, and has been reported.
     if errors.is_empty() {
@@ -276,6 +285,7 @@ pub(super) fn read(
         super::step_references::check(&mut definition, field, task_names, errors);
         hosts::check(&definition, field, errors);
         offline::check(&definition, field, errors);
+        workspace::check(&definition, field, context, errors);
         rates::check(&definition, field, errors);
         super::trigger_settings::check(&definition, field, errors);
         parameters::check(&mut definition, field, task_names, errors);

@@ -68,6 +68,8 @@ in_documents! {
     pub(crate) RunOn(escapement_domain::agent::RunOn);
     /// What happens to an execution whose host is offline, drained or unknown.
     pub(crate) IfOffline(escapement_domain::agent::IfOffline);
+    /// The directory of a step in a task with a workspace.
+    pub(crate) StepWorkspace(escapement_domain::workflow::WorkspaceUse);
 }
 
 fn schema_of<T: Words>(description: &str) -> RefOr<Schema> {

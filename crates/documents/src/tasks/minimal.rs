@@ -30,6 +30,12 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
         retry.retain(|name, value| name != "max_losses" || *value != Definition::MAX_LOSSES);
     }
     fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
+    if let Some(workspace) = fields.get_mut("workspace") {
+        shorten(workspace);
+        if *workspace == json!({}) {
+            *workspace = true.into();
+        }
+    }
     fields.get_mut("per_key").into_iter().for_each(shorten);
     if let Some(trigger) = fields.get_mut("trigger") {
         trigger.get_mut("schedules").and_then(Value::as_array_mut).into_iter().flatten().for_each(shorten);

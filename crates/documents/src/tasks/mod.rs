@@ -46,6 +46,7 @@ mod trigger_settings;
 mod unreachable_steps;
 mod warnings;
 mod without_cluster;
+mod workspace;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;

@@ -152,13 +152,14 @@ pub(super) fn check(
     let (parameters, steps) = (&definition.parameters, definition.action.steps());
     let mut run = if definition.has_run_references() { run_values::NAMES.to_vec() } else { Vec::new() };
     run.retain(|name| *name != "number" || definition.offline.is_none());
+    run.retain(|name| *name != "commit" || definition.workspace().is_some_and(|it| it.git.is_some()));
     let run = &run[..];
     if let Some(title) = &definition.title {
         let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new(), run };
         scope.check_template(&title.as_str().into(), &task.pointer_to("title"), errors);
     }
     if steps.is_empty() {
-        let on_each_host = definition.has_steps();
+        let on_each_host = definition.runs_on_each_host();
         if !parameters.is_empty() || on_each_host || !run.is_empty() {
             let axes = Vec::from_iter(on_each_host.then_some(HOST_AXIS));
             let scope = ReferenceScope { parameters, axes, ancestors: Vec::new(), run };

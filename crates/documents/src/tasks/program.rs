@@ -220,7 +220,12 @@ fn hint(program: &str) -> &'static str {
 }
 
 /// Rejects a program that no worker runs.
-fn offered(program: &str, field: &Field<'_>, context: &ValidationContext<'_>, errors: &mut ValidationErrors) {
+pub(super) fn offered(
+    program: &str,
+    field: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) {
     let is_new = !matches!(context.purpose, Purpose::Replace { .. });
     let detail = match &context.programs {
         ProgramsOffered::Listed(listed)

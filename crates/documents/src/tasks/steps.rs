@@ -14,7 +14,7 @@ use escapement_domain::limits::{
 };
 use escapement_domain::task::action::Action as DomainAction;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::{self as domain, StepWork, When};
+use escapement_domain::workflow::{self as domain, StepWork, When, WorkspaceUse};
 use escapement_formats::json::{
     Field, Fields, Node, Shape, ValidationErrors, raw, read, request_body, shown, string_enum,
 };
@@ -24,6 +24,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::call::{self, StepCall};
+use super::enums::StepWorkspace;
 use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
 use super::{TaskNames, ValidationContext, expression, inputs, matrix, names, step_lists, step_order};
@@ -75,6 +76,9 @@ pub(crate) struct WorkflowStep {
     /// The hosts that run its action. Default: those of the task.
     #[serde(skip_serializing_if = "Option::is_none")]
     hosts: Option<TaskHosts>,
+    /// Its directory in a task with `workspace`: the run's, a fresh one with the same commit, or none. Default: `shared`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workspace: Option<StepWorkspace>,
     /// What it does: any action except a workflow.
     #[schema(no_recursion)]
     action: Option<Action>,
@@ -167,6 +171,9 @@ impl From<domain::Step> for WorkflowStep {
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
             resources: step.resources,
             hosts: step.hosts.as_deref().map(Into::into),
+            workspace: Some(step.extension.workspace)
+                .filter(|it| *it != WorkspaceUse::Shared)
+                .map(StepWorkspace),
             action,
             approval,
             call,
@@ -343,6 +350,7 @@ fn step(
     extension.is_join = written_when == Some(StepWhen::NoneFailed);
     extension.allows_failure = fields.read("allow_failure", errors, Field::boolean).unwrap_or(false);
     extension.expression = expression;
+    extension.workspace = fields.read("workspace", errors, Field::word).unwrap_or_default();
     // An invalid matrix has been reported.
     let exclude = fields.take("exclude").filter(|_| has_no_matrix || !matrix.is_empty());
     extension.exclude =

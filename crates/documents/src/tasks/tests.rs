@@ -10,6 +10,7 @@ mod rates;
 mod scripts;
 mod step_order;
 mod workflows;
+mod workspaces;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;
 use escapement_domain::task::definition::{CircuitBreaker, Delivery, Kind, Misfire, Overlap, Retry};

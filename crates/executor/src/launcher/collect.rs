@@ -82,7 +82,7 @@ impl WorkingDirectory {
         let started_at = std::fs::metadata(&temporary).map(|found| changed_at(&found)).unwrap_or_default();
         let (path, follow): (&Path, _) = match &launch.chosen_directory {
             Some(chosen) => (chosen, OFlags::empty()),
-            None => (&temporary, OFlags::NOFOLLOW),
+            None => (launch.workspace.as_ref().unwrap_or(&temporary), OFlags::NOFOLLOW),
         };
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC | follow;
         let directory = as_user(launch.run_as, || Ok(rustix::fs::open(path, flags, Mode::empty())?));

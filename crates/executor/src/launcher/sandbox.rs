@@ -95,7 +95,9 @@ impl Confinement {
         for path in program.into_iter().chain(sandbox.network.then_some(Path::new(RESOLVER_FILE))) {
             path.canonicalize().map_or(Ok(()), |path| confinement.allow_around(&path, read, &private))?;
         }
-        for path in DEVICES.iter().map(Path::new).chain([&*launch.directory]) {
+        for path in
+            DEVICES.iter().map(Path::new).chain([&*launch.directory]).chain(launch.workspace.as_deref())
+        {
             confinement.allow(path, write)?;
         }
         Ok(confinement)

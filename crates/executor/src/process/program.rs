@@ -11,8 +11,9 @@ use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::script::InterpreterSource;
 
 use super::environment::{PATH, chosen_directory, environment, own_variables};
+use super::workspace::{add_variables, is_set_up};
 use super::{Inner, ResolvedRules, millis};
-use crate::container::{ATTEMPT_FILES, Container, ContainerHandle};
+use crate::container::{ATTEMPT_FILES, Container, ContainerHandle, WORKSPACE};
 use crate::launcher::{Launch, Limits, Wanted};
 use crate::users::Identity;
 use crate::{descriptors, script, umask};
@@ -22,6 +23,8 @@ pub(super) struct Program<'a> {
     pub(super) order: &'a AttemptOrder,
     pub(super) identity: &'a Identity,
     pub(super) directory: &'a Path,
+    /// The directory of its workspace, once that is prepared.
+    pub(super) workspace: Option<&'a Path>,
     work: Work<'a>,
     rules: &'a ResolvedRules,
 }
@@ -42,7 +45,7 @@ impl<'a> Program<'a> {
     ) -> Result<Self, String> {
         let (work, identity) = match &order.action {
             Action::Process(action) => {
-                let program = if action.extension.script.is_some() {
+                let program = if action.extension.script.is_some() || is_set_up(order) {
                     let own_path = action.env.get("PATH").map(String::as_str);
                     script::find_interpreter(&action.program, own_path, PATH, &rules.policy)?
                 } else {
@@ -60,7 +63,7 @@ impl<'a> Program<'a> {
             }
             _ => return Err("this executor runs programs and containers only".into()),
         };
-        Ok(Self { order, identity, directory, work, rules })
+        Ok(Self { order, identity, directory, workspace: None, work, rules })
     }
 
     pub(super) fn container(&self) -> Option<ContainerHandle> {
@@ -99,6 +102,7 @@ impl<'a> Program<'a> {
             memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
             directory: self.directory.to_path_buf(),
             chosen_directory: None,
+            workspace: self.workspace.map(Path::to_path_buf),
             last_resort_ms: millis(last_resort),
             wanted: self.wanted(),
             files: self.rules.files.clone(),
@@ -113,6 +117,9 @@ impl<'a> Program<'a> {
                     self.directory,
                     launch.files.sandbox.as_ref(),
                 );
+                self.workspace
+                    .iter()
+                    .for_each(|path| add_variables(&self.order.action, path, &mut launch.env));
                 launch.chosen_directory = chosen_directory(action, &launch.env);
                 launch.program.clone_from(program);
                 launch.args.clone_from(&action.args);
@@ -132,7 +139,9 @@ impl<'a> Program<'a> {
                 };
             }
             Work::Container(container) => {
-                container.configure(&mut launch, own_variables(self.order, Path::new(ATTEMPT_FILES)))?;
+                let mut variables = own_variables(self.order, Path::new(ATTEMPT_FILES));
+                add_variables(&self.order.action, Path::new(WORKSPACE), &mut variables);
+                container.configure(&mut launch, variables)?;
             }
         }
         Ok(launch)

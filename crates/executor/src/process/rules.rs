@@ -43,6 +43,7 @@ impl ResolvedRules {
             .iter()
             .filter_map(|path| std::path::absolute(path).ok())
             .chain([work.to_owned()])
+            .chain(files.workspaces.clone())
             .collect();
         let enforceable = files.check_enforceable();
         if !users.is_node() {

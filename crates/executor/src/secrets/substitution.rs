@@ -12,6 +12,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
 use escapement_domain::template::run_references;
+use escapement_domain::workflow::Workspace;
 use escapement_security::{Reference, references};
 use serde::de::IgnoredAny;
 
@@ -119,11 +120,7 @@ impl<'a> Substitution<'a> {
                 "a value cannot choose the host of a call that sends credentials".into(),
             ));
         }
-        let written_dots = url_has_values.then(|| dot_segments(&action.url));
-        self.in_url = self.apply(&mut action.url, Place::UrlScheme)?;
-        if written_dots.is_some_and(|written| dot_segments(&action.url) > written) {
-            return Err(Refusal::of_value("a value in the URL's path cannot be `.` or `..`".into()));
-        }
+        self.apply_to_url(&mut action.url, url_has_values)?;
         for value in action.headers.values_mut() {
             self.apply(value, Place::Header)?;
         }
@@ -131,6 +128,31 @@ impl<'a> Substitution<'a> {
             let place = Place::of_body(action, &body, |text| self.is_one_reference(text));
             self.apply(&mut body, place)?;
             action.body = Some(body);
+        }
+        Ok(())
+    }
+
+    fn apply_to_url(&mut self, url: &mut String, has_values: bool) -> Result<(), Refusal> {
+        let written_dots = has_values.then(|| dot_segments(url));
+        self.in_url = self.apply(url, Place::UrlScheme)?;
+        if written_dots.is_some_and(|written| dot_segments(url) > written) {
+            return Err(Refusal::of_value("a value in the URL's path cannot be `.` or `..`".into()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply_to_workspace(&mut self, workspace: &mut Workspace) -> Result<(), Refusal> {
+        let mut apply = || {
+            workspace.git.iter_mut().try_for_each(|url| self.apply_to_url(url, true))?;
+            workspace.token.iter_mut().try_for_each(|token| self.apply(token, Place::Argument).map(drop))
+        };
+        match apply() {
+            // What has made the set-up fail must not keep a `finally` step from reporting that.
+            Err(_) if workspace.run.as_ref().is_some_and(|run| run.is_finally) => workspace.git = None,
+            applied => applied?,
+        }
+        if let Some(reference) = workspace.reference.as_mut().filter(|_| workspace.is_set_up) {
+            self.apply(reference, Place::Argument)?;
         }
         Ok(())
     }

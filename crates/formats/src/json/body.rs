@@ -105,6 +105,7 @@ macro_rules! request_body {
 
     (@key r#do) => { "do" };
     (@key r#in) => { "in" };
+    (@key r#ref) => { "ref" };
     (@key $field:ident) => { stringify!($field) };
 
     (@read $fields:ident $errors:ident $field:ident optional($reader:expr)) => {

@@ -147,9 +147,10 @@ impl ResultRule {
         format!("{number}{step}{item}")
     }
 
-    /// Whether an execution is the watched step. A task that runs on each host has one that needs no name.
+    /// Whether an execution is the watched step. A task that runs on each host or in a workspace has one that needs no name.
     pub(super) fn watches_step(&self, row: &ExecutionRow) -> bool {
         row.step_name() == Some(self.step.as_deref().unwrap_or(Definition::HOSTS_STEP))
+            || self.step.is_none() && row.options().is_whole_task
     }
 
     pub(super) fn sample(&self, row: &ExecutionRow) -> Sample {

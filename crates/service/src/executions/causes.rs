@@ -4,11 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
+use escapement_domain::event::GiveUpCause;
+use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::progress;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::template::first_line;
+use escapement_domain::workflow::Workspace;
 use escapement_domain::workflow::{Plan, item_label};
 use futures::{FutureExt as _, StreamExt as _};
 
@@ -75,11 +79,20 @@ fn place_of(row: &ExecutionRow) -> Option<String> {
     }
 }
 
-/// Whether an execution belongs to a step with `allow_failure`. `plan` is that of its run.
+/// Whether an execution belongs to a step whose `allow_failure` covers it. `plan` is that of its run.
 #[must_use]
 pub fn allows_failure(plan: Option<&Plan>, row: &ExecutionRow) -> bool {
     let Occurrence::Step { step, .. } = row.occurrence else { return false };
     plan.and_then(|plan| plan.steps.get(usize::from(step))).is_some_and(|it| it.step.extension.allows_failure)
+        && !lacked_inputs(row)
+}
+
+/// Whether a step could not start for lack of a valid value, its workspace or an approval.
+pub(crate) fn lacked_inputs(row: &ExecutionRow) -> bool {
+    // Only an attempt has a failure class.
+    let without_attempt = row.reason == Some(Reason::GivenUp(GiveUpCause::NotRetried))
+        && (row.attempts.is_empty() || row.error.as_ref().is_some_and(|it| it.starts_with(Workspace::LOST)));
+    without_attempt || row.attempts.last().is_some_and(|it| it.failure == Some(FailureClass::Inputs))
 }
 
 /// What went wrong with an execution, or why it did not run.

@@ -71,18 +71,9 @@ impl TaskService<'_> {
 
     /// Warns of values that do not match the parameters of a called task. That task may be about to change too.
     pub(crate) fn call_warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
-        let mut warnings = call_mismatches(definition, &|id| {
+        call_mismatches(definition, &|id| {
             self.find_task(caller.tenant(), id)?.definition.open_definition().ok()
-        });
-
-        let mut tolerated = definition.action.steps().iter().filter(|step| step.extension.allows_failure);
-        warnings.extend(tolerated.find(|step| self.leads_to_approval(caller, step, |_| true)).map(|step| {
-            format!(
-                "/action/steps/{}/allow_failure: the called task has an approval, and this run goes on even if that is rejected",
-                step.name
-            )
-        }));
-        warnings
+        })
     }
 
     /// Whether a step is an approval that passes `test`, or leads to one through calls.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::agent::{Agent, HostRequirement, HostSelector, agent_id, is_node_host};
+use escapement_domain::agent::{
+    Agent, HostRequirement, HostSelector, KUBERNETES_FACT, agent_id, is_node_host,
+};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Definition;
@@ -11,10 +13,17 @@ use escapement_domain::workflow::Plan;
 
 use super::wait_reasons::offer;
 
-const TOO_OLD: &str = "too old for a task with `script` or its own `env`: upgrade its agent";
-
 /// Maximum host names in one message.
 const NAMES_SHOWN_MAX: usize = 5;
+
+/// Why a host does not [understand](Agent::understands) some work.
+fn unsuited(agent: &Agent, needs: &HostRequirement) -> &'static str {
+    if needs.has_workspace() && agent.report.facts.contains_key(KUBERNETES_FACT) {
+        "an agent for Kubernetes Jobs, which cannot have a workspace: pass files as results, or choose other hosts"
+    } else {
+        "too old for a task with `script`, `workspace` or its own `env`: upgrade its agent"
+    }
+}
 
 /// Why no host can take an execution now, as a code and an explanation; `None` if one can.
 pub(super) fn obstacle(
@@ -22,6 +31,13 @@ pub(super) fn obstacle(
     needs: &HostRequirement,
     replica: &Replica,
 ) -> Option<(&'static str, String)> {
+    // A `finally` step goes elsewhere only once the host of its workspace is lost.
+    let mut narrowed = needs.clone();
+    if let Some(host) = needs.workspace_host().filter(|_| !replica.has_lost_workspace(tenant, needs)) {
+        narrowed.selector.get_or_insert_default().names = [host.clone()].into();
+    }
+
+    let needs = &narrowed;
     let selector = needs.selector.as_ref();
     let subject = |state: &str| match (needs.bound_to(), selector) {
         (Some(name), _) => format!("the host `{name}` is {state}"),
@@ -46,10 +62,11 @@ pub(super) fn obstacle(
             _ => ("host_offline", subject("offline or drained")),
         });
     }
+    let first = available[0];
     let available: Vec<&Arc<Agent>> =
         available.into_iter().filter(|agent| agent.understands(needs)).collect();
     if available.is_empty() {
-        return Some(("host_not_allowed", subject(TOO_OLD)));
+        return Some(("host_not_allowed", subject(unsuited(first, needs))));
     }
     // A bound execution goes to its host in any case, and fails there with the host's own reason.
     let accepts =
@@ -81,7 +98,11 @@ pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Rep
         let place = |name: &str, is_own: bool| {
             if is_own { format!("/action/steps/{name}/hosts") } else { "/hosts".to_owned() }
         };
-        steps.map(|it| (place(&it.name, it.step.hosts.is_some()), it.rules.requirement.clone())).collect()
+        steps
+            .map(|it| {
+                (place(&it.name, it.step.hosts.is_some() && !it.is_set_up()), it.rules.requirement.clone())
+            })
+            .collect()
     } else {
         vec![("/hosts".to_owned(), Rules::of(definition).requirement)]
     };
@@ -111,8 +132,8 @@ fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &Replica)
     if !unknown.is_empty() {
         return Some(format!("there is no host {} yet", listed(&unknown)));
     }
-    if known.iter().any(|agent| agent.report.slots > 0 && !agent.understands(needs)) {
-        return Some(format!("a host that matches {} is {TOO_OLD}", described(selector)));
+    if let Some(agent) = known.iter().find(|agent| agent.report.slots > 0 && !agent.understands(needs)) {
+        return Some(format!("a host that matches {} is {}", described(selector), unsuited(agent, needs)));
     }
     // An agent without slots is stopped or has not reported yet, so its allow list is not known.
     let refuses = |agent: &&Arc<Agent>| agent.report.slots > 0 && !agent.report.offers.satisfies(&needs.work);

@@ -370,7 +370,11 @@ fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
 
 /// The strings of an action and of its steps that may refer to secrets, each with its JSON Pointer.
 pub(crate) fn texts(action: &Action) -> Vec<(String, &str)> {
-    placed_actions(action).flat_map(|(place, action)| texts_at(&place, action)).collect()
+    let mut texts: Vec<_> =
+        placed_actions(action).flat_map(|(place, action)| texts_at(&place, action)).collect();
+    let token = action.leaves().find_map(|leaf| leaf.workspace()?.token.as_deref());
+    texts.extend(token.map(|token| ("/workspace/token".to_owned(), token)));
+    texts
 }
 
 fn texts_at<'a>(place: &str, action: &'a Action) -> Vec<(String, &'a str)> {

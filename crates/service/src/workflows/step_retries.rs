@@ -14,7 +14,7 @@ use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_
 use escapement_domain::response::Rejection;
 use escapement_domain::start::{REASON_BYTES_MAX, Way};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{KeptStep, Plan, RecalledWorkflow, RetryFrom};
+use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RecalledWorkflow, RetryFrom};
 use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
 
@@ -24,6 +24,7 @@ use crate::access::steps::StepUse;
 use crate::access::task_rights::OwnedTask;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::executions::causes::lacked_inputs;
 use crate::executions::service::reopening;
 use crate::read_models::ExecutionRow;
 
@@ -280,6 +281,10 @@ impl<'a> WorkflowService<'a> {
         for kept in ended.iter_mut().filter(is_repeated) {
             kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
         }
+        if plan.has_workspace() {
+            check_workspace(run, &plan, &ended)?;
+            ended.insert(0, self.recalled_set_up(run, &steps[0])?);
+        }
         let recalled = RecalledWorkflow {
             version: run.task_version,
             definition: self.unchanged_definition(run).is_none().then_some(definition),
@@ -289,6 +294,34 @@ impl<'a> WorkflowService<'a> {
         };
         check_size(codec::encode(&recalled).len())?;
         Ok(Some(Box::new(recalled)))
+    }
+
+    /// The set-up of a workspace, with the host and the result of its last success in any round.
+    fn recalled_set_up(self, run: &ExecutionRow, step: &WorkflowStep) -> Result<KeptStep, ServiceError> {
+        let mut kept = KeptStep {
+            step: 0,
+            status: step.status,
+            items: None,
+            succeeded: Vec::new(),
+            results: Vec::new(),
+            hosts: Vec::new(),
+            calls: Vec::new(),
+            retry_items: Vec::new(),
+            matrix: None,
+        };
+        for round in (1..=run.attempt).rev() {
+            let occurrence = Occurrence::Step { run: run.id, round, step: 0, item: None, since: Since };
+            let row = self
+                .deps
+                .read_models
+                .execution(run.tenant, ExecutionId::of(run.task, occurrence, run.scheduled_at))?;
+            if let Some(row) = row.filter(|row| row.status == Status::Succeeded) {
+                kept.results.extend(row.result.clone().map(|result| (0, result)));
+                kept.hosts.extend(row.host().map(Arc::from));
+                break;
+            }
+        }
+        Ok(kept)
     }
 
     /// The executions that a step has called and that a retry continues.
@@ -311,6 +344,21 @@ impl<'a> WorkflowService<'a> {
     }
 }
 
+/// Refuses a retry that could only turn a success into a failure.
+fn check_workspace(run: &ExecutionRow, plan: &Plan, kept: &[KeptStep]) -> Result<(), ServiceError> {
+    let needs_directory = (0..).zip(&plan.steps).any(|(position, planned)| {
+        planned.step.shares_workspace()
+            && !planned.step.is_finally
+            && kept.iter().all(|it| it.step != position)
+    });
+    if run.status == Status::Succeeded && needs_directory && plan.keeps_workspace(kept) {
+        let reason = "the run has succeeded, so its workspace was removed with the files of the earlier steps. \
+                      `--from workspace` repeats all steps with the same commit";
+        return Err(ServiceError::Unprepared { reason: reason.into() });
+    }
+    Ok(())
+}
+
 fn definition_is_gone(run: &ExecutionRow) -> ServiceError {
     let reason = format!(
         "cannot retry the run: it used version {} of its task, which is no longer in the event log. Start a new run",
@@ -331,9 +379,11 @@ pub(super) fn check_size(bytes: usize) -> Result<(), ServiceError> {
 }
 
 /// The status with which a step is recalled. One that a cancellation prevented counts as cancelled, so that it
-/// runs now and keeps the items that had succeeded.
-fn recalled_status(step: &WorkflowStep, has_hosts: bool) -> Option<Status> {
-    let was_prevented = step.was_stopped() || step.status.is_none() && (has_hosts || !step.items.is_empty());
+/// runs now and keeps the items that had succeeded. So does a failure that `allow_failure` does not cover.
+fn recalled_status(planned: &PlannedStep, step: &WorkflowStep, has_hosts: bool) -> Option<Status> {
+    let was_prevented = step.was_stopped()
+        || step.status.is_none() && (has_hosts || !step.items.is_empty())
+        || planned.step.extension.allows_failure && step.rows().any(|row| lacked_inputs(row));
     if was_prevented { Some(Status::Cancelled) } else { step.status }
 }
 
@@ -349,10 +399,14 @@ fn ended_steps(
     let mut repeated = BTreeSet::new();
     let mut read = BTreeSet::<usize>::new();
     let mut ended = Vec::new();
-    for (position, (planned, step)) in plan.steps.iter().zip(steps).enumerate() {
-        let starts_over = from.is_some_and(|from| from.step == step.position)
+    for (position, (planned, step)) in
+        plan.steps.iter().zip(steps).enumerate().skip(plan.has_workspace().into())
+    {
+        let starts_over = from
+            .is_some_and(|from| from.step == step.position || from.step == 0 && plan.has_workspace())
             || planned.needs.iter().any(|need| repeated.contains(need));
-        let status = recalled_status(step, hosts.contains_key(&step.position)).filter(|_| !starts_over);
+        let status =
+            recalled_status(planned, step, hosts.contains_key(&step.position)).filter(|_| !starts_over);
         let is_kept = status.is_some_and(|status| from.is_some() || planned.step.is_settled_by(status));
         if !is_kept {
             repeated.insert(position);

@@ -124,7 +124,9 @@ impl<'a> WorkflowService<'a> {
                 !step.matrix.is_empty() || step.hosts.is_some() || definition.hosts.is_some();
             may_have_items && step.extension.allows_failure
         });
-        u16::try_from(steps.len()).ok().filter(|_| !needs_items)
+        u16::try_from(steps.len() + usize::from(definition.workspace().is_some()))
+            .ok()
+            .filter(|_| !needs_items)
     }
 
     /// The executions of a run's steps. If their number is given, the many items of matrices are not read.

@@ -13,6 +13,7 @@ use escapement_domain::command::Request;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{Plan, PlannedStep, WorkflowEvent};
@@ -72,7 +73,7 @@ impl WorkflowStep {
         self.row.iter().chain(self.items.values())
     }
 
-    /// Whether it was skipped only because its run was cancelled or timed out.
+    /// Whether it was skipped only because its run was cancelled, timed out or got no workspace.
     #[must_use]
     pub fn was_stopped(&self) -> bool {
         self.row.as_ref().is_some_and(was_stopped)
@@ -118,7 +119,10 @@ impl WorkflowStep {
 }
 
 fn was_stopped(row: &Arc<ExecutionRow>) -> bool {
-    matches!(row.skip_reason(), Some(SkipReason::RunStopped { .. }))
+    matches!(
+        row.skip_reason(),
+        Some(SkipReason::RunStopped { .. } | SkipReason::Extension(SkipReasonExtension::NoWorkspace(_)))
+    )
 }
 
 impl WorkflowView {

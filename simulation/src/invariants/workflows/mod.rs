@@ -20,6 +20,7 @@ mod test_history;
 use std::collections::BTreeMap;
 
 use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
@@ -114,7 +115,13 @@ impl Checker {
             Event::TaskCompleted { execution, result, .. } => {
                 return self.ended(*execution, Status::Succeeded, result.as_ref());
             }
-            Event::TaskFailed { execution, .. } => return self.ended(*execution, Status::Failed, None),
+            Event::TaskFailed { execution, ended, .. } => {
+                if let Some(place) = self.steps.get(execution).copied() {
+                    self.running(place.run)?.steps[place.step].lacked_inputs |=
+                        ended.failure == Some(FailureClass::Inputs);
+                }
+                return self.ended(*execution, Status::Failed, None);
+            }
             Event::TaskTimedOut { execution, .. } => return self.ended(*execution, Status::TimedOut, None),
             Event::TaskLost { execution, .. } => return self.ended(*execution, Status::Lost, None),
             Event::Workflow(event, _) => return self.read_workflow_event(record, event),

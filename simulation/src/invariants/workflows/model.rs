@@ -42,6 +42,8 @@ pub(super) struct StepModel {
     pub(super) result: Option<String>,
     /// Whether it was skipped because the run was stopped.
     pub(super) was_stopped: bool,
+    /// Whether it failed for lack of a value or an approval, which `allow_failure` does not cover.
+    pub(super) lacked_inputs: bool,
     /// Its executions whose cancellation has been checked.
     pub(super) stopping: Vec<ExecutionId>,
     /// Its status at the end of the round that decided it.
@@ -107,11 +109,17 @@ impl RunModel {
         (self.round, self.is_running, self.stopped) = (round, true, None);
     }
 
-    /// Ends the round. For a retry, a step that the stop prevented counts as cancelled.
+    /// Ends the round. For a retry, a step that the stop prevented counts as cancelled, and so does a failure that
+    /// its `allow_failure` does not cover.
     pub(super) fn finish(&mut self) {
         for step in 0..self.steps.len() {
+            let model = &self.steps[step];
             let status =
-                if self.steps[step].was_stopped { Some(Status::Cancelled) } else { self.status(step) };
+                if model.was_stopped || model.lacked_inputs && self.step(step).extension.allows_failure {
+                    Some(Status::Cancelled)
+                } else {
+                    self.status(step)
+                };
             self.steps[step].settled = status;
         }
         self.is_running = false;
@@ -179,7 +187,9 @@ impl RunModel {
 
     /// Its status, with an allowed failure as a success.
     pub(super) fn outcome(&self, step: usize) -> Option<Status> {
-        let is_allowed = |status: Status| status.is_failure() && self.step(step).extension.allows_failure;
+        let is_allowed = |status: Status| {
+            status.is_failure() && self.step(step).extension.allows_failure && !self.steps[step].lacked_inputs
+        };
         self.status(step).map(|status| if is_allowed(status) { Status::Succeeded } else { status })
     }
 

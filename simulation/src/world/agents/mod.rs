@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use escapement_actors::agent::{self, AgentDependencies, Ledger as _, Supervisors as _};
-use escapement_domain::agent::{AgentId, AgentReport, Labels};
+use escapement_domain::agent::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;
 use escapement_domain::timestamp::Span;
@@ -131,7 +131,11 @@ async fn run_host(world: Rc<World>, number: u64) {
     } else {
         world.context.draw(|rng| rng.pick(&[3, 6, 20]))
     };
-    let (_, report) = watch::channel(AgentReport { slots, offers, facts: Labels::new() });
+    let (_, report) = watch::channel(AgentReport {
+        slots,
+        offers,
+        facts: Labels::from([(SCRIPTS_FACT.into(), "yes".into())]),
+    });
     let dependencies = AgentDependencies {
         cluster: Arc::new(port),
         supervisors: Arc::new(supervisors.clone()),

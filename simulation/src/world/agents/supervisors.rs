@@ -18,6 +18,7 @@ use escapement_domain::codec;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{NodeId, TaskId, TenantId};
+use escapement_domain::task::sealed::Sealed;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -47,6 +48,13 @@ const UPLOAD_CHUNKS_MAX: usize = 16;
 /// The text of an attempt's chunk. No two chunks have the same.
 pub(super) fn chunk_text(id: AttemptId, number: u64) -> String {
     format!("{}/{}/{number}\n", id.0, id.1)
+}
+
+/// The result of an attempt in a workspace: the commit that it ran on. The branch has moved whenever it is resolved again.
+fn checked_out(id: AttemptId, order: &Order) -> Option<Sealed> {
+    let workspace = order.action.workspace()?;
+    let resolved = workspace.is_set_up.then(|| format!(r#"{{"commit":"{}"}}"#, id.1));
+    Some(Sealed::in_clear(workspace.run.as_ref()?.prepared.clone().or(resolved)?.into_bytes()))
 }
 
 /// The attempts and loans of one host. Clones share them.
@@ -258,7 +266,7 @@ impl HostSupervisors {
             () = work => if fails {
                 (Ended::Failed, Some(AttemptOutcome::Failed(Failure::new("the job says no"))))
             } else {
-                (Ended::Succeeded, Some(AttemptOutcome::Succeeded(None)))
+                (Ended::Succeeded, Some(AttemptOutcome::Succeeded(checked_out(id, &order))))
             },
             () = output => return,
         };

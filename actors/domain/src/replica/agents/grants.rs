@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::agent::{Agent, AgentEvent, AgentId, HostRequirement, HostSelector, IfOffline};
+use crate::agent::{Agent, AgentEvent, AgentId, HostRequirement, HostSelector, IfOffline, agent_id};
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::decide as execution_rules;
@@ -17,17 +17,32 @@ use crate::replica::chains::ended_without_worker;
 use crate::replica::placement::HostLane;
 use crate::task::definition::Overlap;
 use crate::timestamp::Timestamp;
-
-/// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
-/// that it fails with the host's reason instead of waiting.
-fn serves(id: &AgentId, agent: &Agent, needs: &HostRequirement) -> bool {
-    agent.free() > 0
-        && needs.matches(&id.1, &agent.labels)
-        && agent.understands(needs)
-        && (needs.bound_to().is_some() || agent.report.offers.satisfies(&needs.work))
-}
+use crate::workflow::Workspace;
 
 impl Replica {
+    /// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
+    /// that it fails with the host's reason instead of waiting.
+    fn serves(&self, id: &AgentId, agent: &Agent, lane: &HostLane) -> bool {
+        let Some(needs) = lane.needs() else { return false };
+        let place = needs.workspace_host().filter(|_| !self.has_lost_workspace(lane.tenant, needs));
+        agent.free() > 0
+            && needs.matches(&id.1, &agent.labels)
+            && agent.understands(needs)
+            && match place {
+                Some(host) => *host == id.1,
+                None => needs.bound_to().is_some() || agent.report.offers.satisfies(&needs.work),
+            }
+    }
+
+    /// Whether the host of a step's workspace is offline, revoked or no longer chosen. One that restarts or is drained is awaited.
+    #[must_use]
+    pub fn has_lost_workspace(&self, tenant: TenantId, needs: &HostRequirement) -> bool {
+        needs.workspace_host().is_some_and(|name| {
+            let host = self.agents.get(&agent_id(tenant, name));
+            !host.is_some_and(|host| host.is_online && !host.is_revoked && needs.matches(name, &host.labels))
+        })
+    }
+
     /// The hosts of a run on each match, available or not. A name without an agent is included, so that the run
     /// accounts for it.
     #[must_use]
@@ -67,12 +82,12 @@ impl Replica {
         let needs = lane.needs()?;
         let hosts = self.queue.available_hosts(lane.tenant, needs);
         let hosts = hosts.filter_map(|id| Some((id, self.agents.get(id)?)));
-        hosts.filter(|(id, agent)| serves(id, agent, needs)).min_by_key(|(_, agent)| agent.held.len())
+        hosts.filter(|(id, agent)| self.serves(id, agent, lane)).min_by_key(|(_, agent)| agent.held.len())
     }
 
     fn gives_up(&self, lane: &HostLane) -> bool {
         lane.needs().is_some_and(|needs| {
-            needs.if_offline != IfOffline::Wait
+            (needs.if_offline != IfOffline::Wait || self.has_lost_workspace(lane.tenant, needs))
                 && self.queue.available_hosts(lane.tenant, needs).next().is_none()
         })
     }
@@ -84,7 +99,7 @@ impl Replica {
             return Some((head(lane)?, None));
         }
         let (id, agent) = self.least_busy(lane)?;
-        let first = self.queue.first_lane_of(id, |needs| serves(id, agent, needs))?;
+        let first = self.queue.first_lane_of(id, |other| self.serves(id, agent, other))?;
         let (_, name) = if first == lane { id } else { self.least_busy(first)?.0 };
         Some((head(first)?, Some(name.clone())))
     }
@@ -138,6 +153,14 @@ impl ApplyContext<'_> {
         let needs = open.rules.requirement.host();
         if needs.is_some_and(|needs| needs.if_offline == IfOffline::Skip) {
             return execution_rules::stopped(open, CancelCause::HostUnavailable { since: Since }, None);
+        }
+        if let Some(host) = needs.and_then(HostRequirement::workspace_host) {
+            let remedy = self.replica.workspace_remedy(open);
+            let error =
+                format!("{}: its host `{host}` is offline or no longer matches. {remedy}", Workspace::LOST);
+            let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Inputs, error)));
+            let cause = GiveUpCause::NotRetried;
+            return Event::TaskFailed { task: open.task, execution: open.id, ended, result: None, cause };
         }
         let error = match needs.and_then(HostRequirement::bound_to) {
             Some(name) => format!("the host `{name}` is offline, drained or unknown"),

@@ -143,9 +143,9 @@ impl Queue {
     pub(in crate::replica) fn first_lane_of(
         &self,
         id: &AgentId,
-        serves: impl Fn(&HostRequirement) -> bool,
+        serves: impl Fn(&HostLane) -> bool,
     ) -> Option<&HostLane> {
-        let lanes = self.hosts.lanes_of(id).filter(|lane| lane.needs().is_some_and(&serves));
+        let lanes = self.hosts.lanes_of(id).filter(|lane| serves(lane));
         let ranked = lanes.filter_map(|lane| Some(((lane.level, self.head_of(lane)?.0), lane)));
         ranked.min_by_key(|(rank, _)| *rank).map(|(_, lane)| lane)
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::image_matches;
 use crate::command::{Programs, WorkerCapabilities};
+use crate::extension::RequirementExtension;
 use crate::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::task::rules::Requirement;
 use crate::task::script::may_be_program;
@@ -63,6 +64,9 @@ impl WorkerCapabilities {
             },
             Requirement::Container(image, _) => {
                 self.images.iter().any(|pattern| image_matches(pattern, image))
+            }
+            Requirement::Extension(RequirementExtension::Workspace(works, ..)) => {
+                works.iter().all(|work| self.satisfies(work))
             }
             Requirement::Extension(_) => self.satisfies(requirement.work()),
             Requirement::Host(..)

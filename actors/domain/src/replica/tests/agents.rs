@@ -18,7 +18,7 @@ fn role(role: &str) -> Labels {
     [("role".into(), role.into())].into()
 }
 
-fn report(slots: u32) -> AgentReport {
+pub(super) fn report(slots: u32) -> AgentReport {
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: false, programs: Programs::Any };
     AgentReport { slots, offers, facts: Labels::new() }

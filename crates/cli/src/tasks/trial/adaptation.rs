@@ -227,13 +227,14 @@ impl<'a> Adaptation<'a> {
         self.drop_missing_pools(document);
 
         // Only a step can have the matrix that stands in for the hosts.
-        if task.definition.has_steps() && document["action"]["type"] != "workflow" {
+        if task.definition.runs_on_each_host() && document["action"]["type"] != "workflow" {
             let steps = json!({ Definition::HOSTS_STEP: { "action": document["action"] } });
             document["action"] = json!({ "type": "workflow", "steps": steps });
             remove(document, "inputs");
         }
         let inherited = json!({ "hosts": remove(document, "hosts"), "env": document["env"] });
-        self.adapt_action(&mut document["action"], &inherited);
+        let has_workspace = document["workspace"].is_object();
+        self.adapt_action(&mut document["action"], &inherited, has_workspace);
 
         let steps = document.pointer_mut("/action/steps").and_then(Value::as_object_mut);
         for step in steps.into_iter().flat_map(|steps| steps.values_mut()) {
@@ -242,21 +243,22 @@ impl<'a> Adaptation<'a> {
             }
             remove(step, "hosts");
             self.drop_missing_pools(step);
-            self.adapt_action(&mut step["action"], &inherited);
+            let has_workspace = has_workspace && step["workspace"] != "none";
+            self.adapt_action(&mut step["action"], &inherited, has_workspace);
             // The only user decides.
             remove(&mut step["approval"], "role");
             remove(&mut step["approval"], "not_requester");
         }
     }
 
-    fn adapt_action(&self, action: &mut Value, task: &Value) {
+    fn adapt_action(&self, action: &mut Value, task: &Value, has_workspace: bool) {
         remove(action, "user");
         remove(action, "kubernetes");
         if action["type"] != "process" {
             return;
         }
 
-        if action["directory"].is_null() {
+        if action["directory"].is_null() && !has_workspace {
             action["directory"] = self.directory.as_str().into();
         }
         let sets_path = !action["env"]["PATH"].is_null() || !task["env"]["PATH"].is_null();

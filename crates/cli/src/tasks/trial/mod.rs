@@ -26,6 +26,7 @@ use escapement_documents::tasks::typed_value;
 use escapement_domain::json::Json;
 use escapement_domain::schedule::LocalClock;
 use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::Workspace;
 use escapement_formats::json::suggestion;
 use escapement_responses::executions::Execution;
 
@@ -94,6 +95,21 @@ fn parse_scheduled_time(text: &str, zone: Zone) -> Result<Timestamp, Failure> {
     if is_valid { Ok(at) } else { Err(invalid("the year must be from 1970 to 8999")) }
 }
 
+/// Checks out the commit of a recorded run, unless a value chooses the ref.
+async fn take_commit(run: &RecordedRun, task: &mut TrialTask) -> Result<(), Failure> {
+    let reference = &mut task.document["workspace"]["ref"];
+    if reference.as_str().is_some_and(|text| text.contains("{{")) {
+        return Ok(());
+    }
+
+    let steps = run.steps(&[Workspace::SET_UP_STEP]).await?;
+    let result = steps.values().find_map(|step| Json::parse(step.executions.first()?.result.as_ref()?.get()));
+    if let Some(Json::Text(commit)) = result.as_ref().and_then(|result| result.field("commit")) {
+        *reference = commit.as_str().into();
+    }
+    Ok(())
+}
+
 impl TryCommand {
     pub fn run(
         self,
@@ -125,6 +141,9 @@ impl TryCommand {
         let zone = LocalClock::of(&task.definition.trigger).name().parse().map_or(screen.zone, Zone);
         let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
         let parameters = self.values(&task, recorded.as_ref())?;
+        if let Some(run) = recorded.as_ref().filter(|_| task.document["workspace"]["git"].is_string()) {
+            take_commit(run, &mut task).await?;
+        }
         let step = match &self.step {
             Some(name) => Some(SingleStep::isolate(name, &mut task, recorded.as_ref()).await?),
             None => None,

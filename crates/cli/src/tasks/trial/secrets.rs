@@ -25,6 +25,7 @@ pub(super) fn collect(given: &[String], tasks: &[TrialTask]) -> Result<BTreeMap<
     let mut found = Vec::new();
     for task in tasks {
         find_references(&task.document["env"], &mut found);
+        find_references(&task.document["workspace"], &mut found);
         for (_, step) in task.steps() {
             let fields = step["action"].as_object().into_iter().flatten();
             // A script is never a template, and a secret cannot be substituted into what a builtin gets.

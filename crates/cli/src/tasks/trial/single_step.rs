@@ -41,20 +41,32 @@ impl SingleStep {
     ) -> Result<Self, Failure> {
         let names: Vec<&str> = task.definition.action.steps().iter().map(|step| &*step.name).collect();
         let plan = Plan::of(&task.definition);
-        let Some(position) = plan.position(name).filter(|_| !names.is_empty()) else {
+        let Some(position) = plan.position(name).filter(|_| names.contains(&name)) else {
             let task = &task.manifest.name;
             return Err(Failure::stopped(visible(&match names[..] {
                 [] => format!("--step: `{task}` has no steps"),
                 _ => format!("--step: `{task}` has no step `{name}`; {}", suggestion(name, &names)),
             })));
         };
-        let ancestors: Vec<&str> =
-            plan.steps[position].ancestors.iter().map(|ancestor| &*plan.steps[*ancestor].name).collect();
+        let ancestors: Vec<&str> = plan.steps[position]
+            .ancestors
+            .iter()
+            .map(|ancestor| &*plan.steps[*ancestor].name)
+            .filter(|it| names.contains(it))
+            .collect();
 
         let mut steps = task.document["action"]["steps"].take();
         let has_script = names.iter().any(|name| steps[name]["action"]["script"].is_string());
         let mut step = steps[name].take();
         move_environment(&mut task.document, &mut step["action"], has_script);
+
+        let planned = &plan.steps[position].step;
+        if planned.workspace().is_none() {
+            remove(&mut task.document, "workspace");
+            remove(&mut step, "workspace");
+        } else if planned.shares_workspace() && !ancestors.is_empty() {
+            note("note: the workspace is fresh, without the files of earlier steps");
+        }
 
         let recorded = match run {
             Some(run) => run.steps(&ancestors).await?,
@@ -92,6 +104,7 @@ impl SingleStep {
         run: Option<&RecordedRun>,
         directory: &Path,
     ) -> Result<(), Failure> {
+        let no_workspace = task.document["workspace"].is_object().then_some("none");
         let steps = &mut task.document["action"]["steps"];
         let noop = json!({ "type": "builtin", "operation": "noop" });
         for (name, original) in &self.ancestors {
@@ -111,6 +124,7 @@ impl SingleStep {
                 }
                 Some((step, run)) => {
                     stand_in["action"] = replay(step, run, &directory.join("recorded").join(name)).await?;
+                    stand_in["workspace"] = no_workspace.into();
                     // A cancellation is replayed as a failure, but is never allowed.
                     if step.executions.iter().all(|execution| execution.status != Status::Cancelled) {
                         stand_in["allow_failure"] = original["allow_failure"].clone();

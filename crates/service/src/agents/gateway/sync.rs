@@ -10,7 +10,7 @@ use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::agent::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, HostRequest, HostResponse, LoanAssignment,
-    MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
+    MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX, WORKSPACES_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
 use escapement_domain::capability::Capability;
@@ -19,8 +19,8 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::execution::progress;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Overlap;
@@ -42,6 +42,8 @@ const ASSIGNMENT_BYTES: usize = 100;
 const BACKLOG_DELAY: Duration = Duration::from_millis(200);
 /// How long the end of an attempt waits for its output to reach the disk.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a response waits for the outcomes of runs with workspaces.
+const HISTORY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The attempts that a request lists, and whether the agent knows that each must stop.
 pub(super) type Listed = BTreeMap<AttemptId, bool>;
@@ -121,7 +123,7 @@ impl<'a> AgentService<'a> {
         request: HostRequest,
     ) -> Result<HostResponse, ServiceError> {
         let (node, received) = (self.gateway.dependencies()?.node, self.clock().monotonic());
-        let HostRequest { sync, instance, accepts, running, waits, .. } = request;
+        let HostRequest { sync, instance, accepts, running, waits, workspaces, .. } = request;
         let SyncRequest { report, attempts, wait, loans, sent_at } = sync;
         check_uploads(&attempts)?;
         instance.as_ref().map(check_instance).transpose()?;
@@ -158,7 +160,42 @@ impl<'a> AgentService<'a> {
                 self.gateway.batcher.submit(BatchPart { updates: failures, ..BatchPart::default() }).await?;
             self.await_applied(reply.index).await?;
         }
-        Ok(response(node, news))
+        let mut response = response(node, news);
+        response.ended_runs = self.ended_runs(&agent.id, workspaces).await;
+        Ok(response)
+    }
+
+    /// Those of a host's workspaces whose runs have ended, each with whether it succeeded.
+    async fn ended_runs(
+        self,
+        agent: &AgentId,
+        mut runs: Vec<(TenantId, ExecutionId)>,
+    ) -> Vec<(ExecutionId, bool)> {
+        // A node serves all tenants. An agent has one, whose number changes when it moves.
+        let tenant_of = |named| if agent.0 == TenantId::CLUSTER { named } else { agent.0 };
+        runs.truncate(WORKSPACES_MAX);
+        runs.retain(|(tenant, run)| {
+            self.deps
+                .machine
+                .read(|replica| replica.execution(*run).is_none_or(|it| it.tenant != tenant_of(*tenant)))
+        });
+        if runs.is_empty() {
+            return Vec::new();
+        }
+
+        // If the history is behind, the host asks again.
+        let history = &self.deps.read_models;
+        if !matches!(
+            tokio::time::timeout(HISTORY_TIMEOUT, history.wait_folded(self.deps.machine.applied())).await,
+            Ok(Ok(_))
+        ) {
+            return Vec::new();
+        }
+        let outcome = |(tenant, run)| {
+            let row = history.execution(tenant_of(tenant), run).ok()?;
+            Some((run, row.is_some_and(|row| row.status == Status::Succeeded)))
+        };
+        runs.into_iter().filter_map(outcome).collect()
     }
 
     fn progress_of(self, agent: &AgentId, waits: &[(AttemptId, Arc<str>)]) -> Option<AgentRequest> {

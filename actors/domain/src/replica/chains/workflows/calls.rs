@@ -7,6 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::moves::ended_without_worker;
+use super::run::WorkflowRun;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::event::{Event, GiveUpCause};
@@ -33,7 +35,13 @@ pub(super) enum CallMove {
     /// Cancel the called execution.
     Stop,
     /// End the step as the called execution has ended.
-    Return { status: Status, result: Option<Sealed>, error: Arc<str> },
+    Return {
+        status: Status,
+        result: Option<Sealed>,
+        error: Arc<str>,
+        #[serde(with = "Since::<24>")]
+        was_refused: bool,
+    },
 }
 
 /// Why an execution did not succeed, from its last event. The texts are stored in events.
@@ -59,7 +67,15 @@ impl Replica {
             return;
         };
         self.note_action(caller.run, open, event);
-        let end = CallMove::Return { status, result: result_in(event).cloned(), error: error_in(event) };
+        let was_refused = self.supports(Capability::Scripts)
+            && (self.workflow_run(open.id).is_some_and(WorkflowRun::was_refused)
+                || matches!(event, Event::TaskFailed { ended, .. } if ended.failure == Some(FailureClass::Inputs)));
+        let end = CallMove::Return {
+            status,
+            result: result_in(event).cloned(),
+            error: error_in(event),
+            was_refused,
+        };
         self.workflows.change(caller.run, |run| drop(run.calls.insert(caller.step, end)));
     }
 
@@ -204,7 +220,7 @@ impl ApplyContext<'_> {
     /// Makes the move that is due for the call of a step.
     pub(super) fn continue_call(&mut self, id: ExecutionId, next: CallMove) {
         let Some(step) = self.replica.executions.get(&id).cloned() else { return };
-        let CallMove::Return { status, result, error } = next else {
+        let CallMove::Return { status, result, error, was_refused } = next else {
             let Some(callee) = step.callee().and_then(|it| self.replica.executions.get(&it)).cloned() else {
                 return;
             };
@@ -224,7 +240,8 @@ impl ApplyContext<'_> {
                 Some(ended(None)),
             ),
             _ => {
-                let ended = ended(Some((FailureClass::Other, error.to_string())));
+                let class = if was_refused { FailureClass::Inputs } else { FailureClass::Other };
+                let ended = ended(Some((class, error.to_string())));
                 Event::TaskFailed {
                     task,
                     execution,

@@ -19,10 +19,26 @@ use crate::task::trigger::AfterCondition;
 use crate::workflow::When;
 
 impl WorkflowRun {
+    pub(super) fn allows_failure(&self, step: usize) -> bool {
+        self.plan
+            .steps
+            .get(step)
+            .is_some_and(|it| it.step.extension.allows_failure && !self.steps[step].lacked_inputs)
+    }
+
+    /// Whether it has failed in a way that `allow_failure` does not cover in a caller either.
+    pub(super) fn was_refused(&self) -> bool {
+        self.steps.iter().zip(&self.plan.steps).any(|(state, planned)| {
+            state.lacked_inputs
+                || planned.step.approval().is_some()
+                    && !matches!(state.status, Some(Status::Succeeded | Status::Skipped))
+        })
+    }
+
     /// How a step has ended for the run and for later steps: an allowed failure is a success.
     pub(super) fn outcome(&self, step: usize) -> Option<Status> {
         let status = self.steps[step].status?;
-        let is_allowed = status.is_failure() && self.plan.steps[step].step.extension.allows_failure;
+        let is_allowed = status.is_failure() && self.allows_failure(step);
         Some(if is_allowed { Status::Succeeded } else { status })
     }
 
@@ -34,6 +50,9 @@ impl WorkflowRun {
         let planned = &self.plan.steps[step];
         if self.stops(planned) {
             return Ok(Some(SkipReason::RunStopped { since: Since }));
+        }
+        if step > 0 && self.lacks_workspace() && !planned.step.is_finally {
+            return Ok(Some(SkipReason::Extension(SkipReasonExtension::NoWorkspace(Since))));
         }
         if let Some(approval) = self.missing_approval(step, values)
             && !planted::has(Bug::BypassedApproval)

@@ -17,6 +17,7 @@ mod rollout;
 mod run;
 mod stalls;
 mod values;
+mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -28,6 +29,7 @@ pub use values::AttemptValues;
 
 use crate::capability::Capability;
 use crate::event::{Event, SkipReason};
+use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::{Hash, Record};
@@ -191,6 +193,16 @@ impl Replica {
         let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
             let was_stopped = run.has_reached_failure_limit(step);
+            if step == 0 && status == Status::Succeeded && run.plan.has_workspace() {
+                run.workspace_host = open.agent().map(|(_, name)| name);
+            }
+            if let Event::TaskFailed { ended, .. } = event
+                && ended.failure == Some(FailureClass::Inputs)
+                && Capability::Scripts.is_in(format)
+                && let Some(state) = run.steps.get_mut(step)
+            {
+                state.lacked_inputs = true;
+            }
             if status.is_failure() && Capability::RunNumbers.is_in(format) {
                 run.note_failure(step, open, &calls::error_in(event));
             }

@@ -9,6 +9,7 @@ use crate::execution::binding::Binding;
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Stage, Status};
+use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
@@ -191,7 +192,7 @@ impl Decider<'_, '_> {
                 Matrix::of_hosts(&self.replica.hosts_matching(self.whole.tenant, &hosts.selector))
             }
             None if planned.step.matrix.is_empty() => {
-                return vec![if self.lacks_host(&planned.rules) {
+                return vec![if self.lacks_host(&self.run.rules_of(planned)) {
                     self.skipped(step, None, SkipReason::HostUnavailable { since: Since })
                 } else {
                     self.scheduled(step, None, false)
@@ -298,6 +299,11 @@ impl Decider<'_, '_> {
             host,
             matrix_record,
             retry_items: state.retry_items.get(&item.unwrap_or(0)).cloned(),
+            extension: BindingExtension {
+                is_whole_task: self.run.plan.steps[step].step.extension.is_whole_task,
+                ..BindingExtension::default()
+            }
+            .into(),
             ..Binding::default()
         })
     }
@@ -389,12 +395,16 @@ impl Decider<'_, '_> {
             let cause = GiveUpCause::StepFailed { since: Since };
             return Event::TaskFailed { task, execution, ended, result, cause };
         }
-        if named(|status| status == Status::Cancelled).is_empty() {
-            Event::TaskCompleted { task, execution, ended: ended(None), result }
+
+        let cause = if !named(|status| status == Status::Cancelled).is_empty() {
+            CancelCause::StepCancelled { since: Since }
+        } else if self.run.lacks_workspace() {
+            // `if_offline: skip` has skipped the set-up, and with it all work.
+            CancelCause::HostUnavailable { since: Since }
         } else {
-            let cause = CancelCause::StepCancelled { since: Since };
-            Event::TaskCancelled { task, execution, cause, ended: Some(ended(None)) }
-        }
+            return Event::TaskCompleted { task, execution, ended: ended(None), result };
+        };
+        Event::TaskCancelled { task, execution, cause, ended: Some(ended(None)) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::execution::state::Status;
+use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
@@ -52,10 +53,12 @@ impl ApplyContext<'_> {
 fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
     let mut repeated = BTreeSet::new();
     let mut kept = Vec::new();
-    for (position, planned) in plan.steps.iter().enumerate() {
+    let repeats_all = plan.has_workspace() && recalled.from.is_some_and(|from| from.step == 0);
+    for (position, planned) in plan.steps.iter().enumerate().skip(plan.has_workspace().into()) {
         let before = recalled.steps.iter().find(|step| usize::from(step.step) == position);
         let is_chosen = recalled.from.is_some_and(|from| usize::from(from.step) == position);
-        let starts_over = is_chosen || planned.needs.iter().any(|need| repeated.contains(need));
+        let starts_over =
+            is_chosen || repeats_all || planned.needs.iter().any(|need| repeated.contains(need));
         // A step that repeats only its failed test cases continues even then.
         let is_narrowed = before.is_some_and(|before| !before.retry_items.is_empty());
         let Some(before) = before
@@ -85,6 +88,17 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
                 before.results.iter().filter(|(item, _)| succeeded.contains(item)).cloned().collect();
             kept.push(KeptStep { status: None, results, ..before.clone() });
         }
+    }
+
+    if let Some(before) = recalled.steps.iter().find(|step| step.step == 0 && plan.has_workspace()) {
+        let mut set_up = before.clone();
+        // Its result stays, so that the new workspace has the same commit.
+        if repeats_all || !plan.keeps_workspace(&kept) {
+            set_up.status = None;
+            set_up.hosts.clear();
+            set_up.results.retain(|_| !Defect::ForgottenCommit.is_planted());
+        }
+        kept.insert(0, set_up);
     }
     kept
 }

@@ -59,6 +59,9 @@ pub struct WorkflowRun {
     /// Whether it was called, and an action of it or of its calls may have run in this round.
     #[serde(with = "Since::<24>")]
     pub has_acted: bool,
+    /// The host on which the set-up of its workspace has succeeded.
+    #[serde(with = "Since::<24>")]
+    pub(super) workspace_host: Option<Arc<str>>,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -100,6 +103,9 @@ pub(super) struct StepState {
     /// The digest of the matrix to which the kept items belong, if it may have changed since.
     #[serde(with = "Since::<23>")]
     kept_matrix: Option<Hash>,
+    /// Whether it could not start for lack of a valid value, its workspace or an approval. `allow_failure` does not cover that.
+    #[serde(with = "Since::<24>")]
+    pub(super) lacked_inputs: bool,
     /// The bytes of its matrix and its retry items, which are too many to measure after each change.
     #[serde(skip)]
     value_bytes: usize,
@@ -154,6 +160,7 @@ impl WorkflowRun {
             is_trailing: false,
             leading_call: None,
             has_acted: false,
+            workspace_host: None,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -245,6 +252,9 @@ impl WorkflowRun {
             let is_early = planted::has(Bug::EarlyStep) && planned.needs.iter().any(has_ended);
             if !state.is_decided && (planned.needs.iter().all(has_ended) || is_early) {
                 return Some(Move::Decide(position));
+            }
+            if position == 0 && state.status.is_none() && planned.is_set_up() {
+                return None;
             }
             if self.has_items_to_start(state, planned) && self.has_room(state, planned) {
                 return Some(Move::StartItem(position, state.next_item));
@@ -339,9 +349,7 @@ impl WorkflowRun {
     }
 
     pub(super) fn note_failure(&mut self, step: usize, open: &Execution, error: &str) {
-        if self.first_failure.is_some()
-            || self.plan.steps.get(step).is_some_and(|it| it.step.extension.allows_failure)
-        {
+        if self.first_failure.is_some() || self.allows_failure(step) {
             return;
         }
         let item = open
@@ -404,6 +412,9 @@ impl WorkflowRun {
             let Some(state) = self.steps.get_mut(usize::from(step.step)) else { continue };
             state.is_decided = step.status.is_some();
             state.status = step.status;
+            if step.step == 0 && self.plan.has_workspace() {
+                self.workspace_host = step.hosts.first().cloned();
+            }
             state.rollout.kept_hosts.clone_from(&step.hosts);
             state.kept_calls.extend(step.calls.iter().map(|(item, call)| (*item, Arc::new(call.clone()))));
             state.kept_matrix = step.matrix;

@@ -85,8 +85,13 @@ impl Replica {
 }
 
 impl WorkflowRun {
-    /// The result of a called run: an object with the results of its steps, as many as fit.
+    /// The result of a called run: an object with the results of its steps, as many as fit. A task without steps has
+    /// that of its action.
     pub(super) fn result(&self) -> Option<Sealed> {
+        if self.plan.steps.last()?.step.extension.is_whole_task {
+            return self.steps.last()?.results.get(&0).cloned();
+        }
+
         let (mut fields, mut bytes) = (Vec::new(), 0);
         for (state, planned) in self.steps.iter().zip(&self.plan.steps).filter(|_| self.is_called) {
             let field = state.result().map(|result| format!("{}:{result}", quoted(&planned.name)));

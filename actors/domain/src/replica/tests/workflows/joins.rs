@@ -60,6 +60,28 @@ fn a_join_follows_either_branch_and_a_retry_keeps_an_allowed_failure() {
 }
 
 #[test]
+fn allow_failure_covers_neither_a_missing_value_nor_a_rejection_in_a_call() {
+    let mistyped = tolerated(only_if("steps.plan.result.changes > 0", step("apply", &["plan"])));
+    let (mut world, _) = World::started(&workflow(vec![step("plan", &[]), mistyped]));
+    world.succeed_steps(&["plan"]);
+    assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
+
+    for is_granted in [false, true] {
+        let mut world = World::with_worker(8);
+        world.create(2, &workflow(vec![approval(&[]), step("check", &["approve"])]), None);
+        let call = StepWork::Call(crate::workflow::Call::new(TaskId(2), [].into()), Since);
+        world.create(1, &workflow(vec![tolerated(Step::new("gate", call)), step("deploy", &["gate"])]), None);
+        world.start_run();
+
+        world.decide_as("bob", world.open_step("approve").id, is_granted).expect("decided");
+        if is_granted {
+            fail(&mut world, "check");
+        }
+        assert_eq!(world.open_steps(), if is_granted { "deploy" } else { "" });
+    }
+}
+
+#[test]
 fn a_join_sees_a_failure_behind_a_skip() {
     let (mut world, _) =
         World::started(&workflow(vec![step("a", &[]), step("b", &["a"]), join(step("c", &["b"]))]));

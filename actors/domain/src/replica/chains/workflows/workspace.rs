@@ -1,0 +1,57 @@
+//! The [workspace](crate::workflow::Workspace) of a run: where it is, and what its steps learn about it.
+//!
+//! Invariants: no step is decided before the set-up has ended. A step that shares the directory runs only on the host on which
+//! the set-up succeeded, unless it is a `finally` step and that host is lost. A run has one commit in all of its rounds.
+
+use std::sync::Arc;
+
+use super::run::WorkflowRun;
+use crate::execution::state::{Execution, Status};
+use crate::planted::Defect;
+use crate::replica::Replica;
+use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
+use crate::workflow::{PlannedStep, Workspace, WorkspaceRun};
+
+impl WorkflowRun {
+    /// Whether it has a set-up that has not succeeded.
+    pub(super) fn lacks_workspace(&self) -> bool {
+        self.plan.has_workspace() && self.steps[0].status != Some(Status::Succeeded)
+    }
+
+    /// The rules of a step's executions.
+    pub(in crate::replica) fn rules_of(&self, planned: &PlannedStep) -> Arc<Rules> {
+        match &self.workspace_host {
+            Some(host) if planned.step.shares_workspace() && !Defect::ScatteredWorkspace.is_planted() => {
+                Arc::new(planned.rules.in_workspace_on(host, planned.step.is_finally))
+            }
+            _ => planned.rules.clone(),
+        }
+    }
+}
+
+impl Replica {
+    /// What an open step must know about its run's workspace, if there is one.
+    pub(crate) fn workspace_of(&self, open: &Execution) -> Option<WorkspaceRun> {
+        let (whole, run, planned) = self.step_of(open).filter(|(_, run, _)| run.plan.has_workspace())?;
+        Some(WorkspaceRun {
+            id: (whole.tenant, whole.id),
+            prepared: run.steps[0].results.get(&0).and_then(Sealed::text).map(str::to_owned),
+            is_finally: planned.step.is_finally,
+            remedy: self.workspace_remedy(open),
+        })
+    }
+
+    /// How to start again if a step's workspace is lost. A call is retried through the run at the top.
+    pub(in crate::replica) fn workspace_remedy(&self, open: &Execution) -> String {
+        let mut run = open.run();
+        let mut step = Workspace::SET_UP_STEP;
+        while let Some(caller) = self.executions.get(&run).and_then(|whole| whole.caller())
+            && let Some((.., planned)) = self.executions.get(&caller.step).and_then(|it| self.step_of(it))
+        {
+            run = caller.run;
+            step = &planned.name;
+        }
+        format!("`escapement run retry {run} --from {step}` repeats the steps in a new one")
+    }
+}

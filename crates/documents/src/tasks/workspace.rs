@@ -1,0 +1,234 @@
+//! A task's `workspace`: schema, serialization and validation.
+
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::template::{run_references, value_references};
+use escapement_domain::workflow::{Step, StepWork, Workspace, WorkspaceUse};
+use escapement_formats::json::{Encode, Field, Shape, ValidationErrors, read, request_body, shown};
+use escapement_security::references;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::ValidationContext;
+use super::parameter_references::ReferenceScope;
+use super::steps::placed_steps;
+
+/// Bytes of a repository's URL, a ref or a token. The workspace is stored with each step.
+const TEXT_BYTES_MAX: usize = 1_024;
+const DEPTH_MAX: u32 = 1_000_000;
+const SCHEMES: [&str; 5] = ["https", "http", "ssh", "git", "file"];
+
+request_body! {
+    /// A directory on one host that the programs and containers of a run share. A request may have `true` for an empty one.
+    #[derive(Debug, Default, ToSchema)]
+    pub(crate) struct TaskWorkspace("a workspace") {
+        /// The URL of a repository to check out. Its path may refer to parameters.
+        git: Option<String> = optional(repository),
+        /// A branch, a tag, a full ref or a commit. It may refer to parameters. Default: the default branch.
+        r#ref: Option<String> = optional(reference),
+        /// The password for an HTTP repository, as `{{secrets.NAME}}`.
+        token: Option<String> = optional(token),
+        /// How many commits are fetched; 0 for all, with every branch and tag. Default: 1.
+        #[schema(minimum = 0, maximum = 1_000_000)]
+        depth: Option<u32> = optional(read::integer(0..=DEPTH_MAX)),
+    }
+}
+
+impl Encode<Workspace> for TaskWorkspace {
+    fn encode(workspace: &Workspace) -> impl Serialize {
+        let Workspace { git, reference, token, depth, .. } = workspace.clone();
+        Self { git, r#ref: reference, token, depth }
+    }
+}
+
+/// Reads `workspace`. `false` means none.
+pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Workspace> {
+    let written = match field.node.text() {
+        "true" => TaskWorkspace::default(),
+        "false" => return None,
+        _ if field.node.shape() == Shape::Text => {
+            errors.add(&field.pointer, "expected `true`, or a checkout such as `{git: URL, ref: main}`");
+            return None;
+        }
+        _ => TaskWorkspace::read(field, errors)?,
+    };
+    for name in ["ref", "token", "depth"].into_iter().filter(|name| field.has(name) && !field.has("git")) {
+        errors.add(field.pointer_to(name), format!("`{name}` requires `git`"));
+    }
+    let is_http = |url: &String| url.starts_with("https://") || url.starts_with("http://");
+    if written.token.is_some() && !written.git.as_ref().is_none_or(is_http) {
+        let detail = "a token requires an `https://` URL; with SSH, git uses the keys of the job's user";
+        errors.add(field.pointer_to("token"), detail);
+    }
+
+    let mut workspace = Workspace::default();
+    workspace.git = written.git;
+    workspace.reference = written.r#ref;
+    workspace.token = written.token;
+    workspace.depth = written.depth;
+    Some(workspace)
+}
+
+fn repository(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let url = field.line(TEXT_BYTES_MAX, errors)?;
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", &url));
+    let authority = rest.split('/').next().unwrap_or_default();
+    let is_known = match scheme {
+        // A path, or `host:path`. With `::`, git would run a helper.
+        "" => rest.starts_with('/') || authority.contains(':') && !authority.contains("::"),
+        _ => SCHEMES.contains(&scheme),
+    };
+    let has_password = authority.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'));
+
+    let detail = if has_password || !references(&url).is_empty() {
+        "git stores this URL on disk, so it cannot have a password or a secret; use `token`"
+    } else if url.contains("{{") && (scheme.is_empty() || authority.contains("{{")) {
+        "a value cannot choose the host of a repository; it may stand in the path, as in `https://HOST/{{parameters.NAME}}.git`"
+    } else if !is_known || rest.is_empty() || rest.starts_with(['-', ' ']) {
+        "expected a URL such as `https://HOST/PATH` or `git@HOST:PATH`, or an absolute path"
+    } else {
+        return Some(url);
+    };
+    errors.add(&field.pointer, detail);
+    None
+}
+
+fn reference(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let text = field.line(TEXT_BYTES_MAX, errors)?;
+    let mut sample = text.clone();
+    for (range, _) in value_references(&text).into_iter().chain(run_references(&text)) {
+        sample.replace_range(range.clone(), &"x".repeat(range.len()));
+    }
+    if sample.contains("{{") || !Workspace::is_ref(&sample) {
+        let detail = format!(
+            "expected a branch, a tag, a commit or `{{{{parameters.NAME}}}}`, got `{}`",
+            shown(&text)
+        );
+        errors.add(&field.pointer, detail);
+    }
+    Some(text)
+}
+
+fn token(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let text = field.line(TEXT_BYTES_MAX, errors)?;
+    if !matches!(&references(&text)[..], [(range, _)] if range.len() == text.len()) {
+        errors.add(
+            &field.pointer,
+            "expected `{{secrets.NAME}}`; store the token with `escapement secret put NAME`",
+        );
+    }
+    Some(text)
+}
+
+/// Gives the workspace to each program and container that uses it.
+pub(super) fn inherit(
+    definition: &mut Definition,
+    mut workspace: Workspace,
+    context: &ValidationContext<'_>,
+) {
+    workspace.is_local = context.rules.files.workspaces.is_some();
+    let mut give = |action: &mut Action, is_shared: bool| {
+        workspace.is_shared = is_shared;
+        action.change_extension(|extension| extension.workspace = Some(workspace.clone()));
+    };
+
+    let is_on_one_host = !definition.runs_on_each_host();
+    let Action::Workflow { steps, .. } = &mut definition.action else {
+        return give(&mut definition.action, is_on_one_host);
+    };
+    for step in steps.iter_mut().filter(|step| step.extension.workspace != WorkspaceUse::None) {
+        if let StepWork::Action(action) = &mut step.work {
+            give(action, step.extension.workspace == WorkspaceUse::Shared);
+        }
+    }
+}
+
+/// Checks that the actions of a task can use its workspace.
+pub(super) fn check(
+    definition: &Definition,
+    task: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) {
+    let place = task.pointer_to("workspace");
+    let steps = placed_steps(task, definition.action.steps());
+    for (place, step) in steps.iter().filter(|(_, step)| step.extension.workspace != WorkspaceUse::Shared) {
+        if !task.has("workspace") || step.action().and_then(Action::env).is_none() {
+            let detail = "this applies only to a script, a program or a container in a task with `workspace`";
+            errors.add(format!("{place}/workspace"), detail);
+        }
+    }
+    let Some(workspace) = definition.workspace() else {
+        if task.has("workspace") && task.node.field("workspace").is_some_and(|it| it.text() != "false") {
+            errors.add(place, "no script, program or container of this task would use it");
+        }
+        return;
+    };
+
+    let scope = ReferenceScope {
+        parameters: &definition.parameters,
+        axes: Vec::new(),
+        ancestors: Vec::new(),
+        run: &["id"],
+    };
+    for (name, text) in [("git", &workspace.git), ("ref", &workspace.reference)] {
+        scope.check_template(&text.as_deref().into(), &format!("{place}/{name}"), errors);
+    }
+    let is_on_nodes = definition.hosts.is_none()
+        && (steps.is_empty()
+            || steps.iter().any(|(_, step)| step.workspace().is_some() && step.hosts.is_none()));
+    if workspace.git.is_some() && is_on_nodes {
+        super::program::offered(
+            Workspace::GIT,
+            &Field::new(task.node, format!("{place}/git")),
+            context,
+            errors,
+        );
+    }
+    if definition.offline.is_some() {
+        errors.add(&place, "`workspace` is not allowed with `offline`: only the cluster can run its steps");
+    }
+    if is_kubernetes_job(&definition.action) {
+        errors.add(&place, "a Kubernetes Job cannot have a workspace; clone in its script instead");
+    }
+
+    let first = steps.iter().map(|(_, step)| *step).find(|step| step.shares_workspace());
+    for (place, step) in &steps {
+        if let Some(detail) = conflict(definition, step, first) {
+            errors.add(place, detail);
+        }
+    }
+}
+
+fn is_kubernetes_job(action: &Action) -> bool {
+    matches!(action, Action::Container(container, _) if container.kubernetes.is_some())
+}
+
+/// Why a step cannot use the workspace. `first` is the first step that shares it.
+fn conflict(definition: &Definition, step: &Step, first: Option<&Step>) -> Option<String> {
+    if step.name == Workspace::SET_UP_STEP {
+        return Some(
+            "`workspace` is the name of the step that prepares the workspace; choose another".into(),
+        );
+    }
+    if step.workspace().is_some() && is_kubernetes_job(step.action()?) {
+        return Some("a Kubernetes Job cannot have a workspace; give this step `workspace: none`".into());
+    }
+
+    let first = first.filter(|_| step.shares_workspace())?;
+    let selector = |step| definition.hosts_of(step).map(|hosts| &hosts.selector);
+    let user =
+        |step: &Step| if let Action::Process(process) = step.action()? { process.user.clone() } else { None };
+    let reason = if definition.hosts_of(step).is_some_and(|hosts| hosts.is_each()) {
+        "runs on each host".to_owned()
+    } else if selector(step) != selector(first) {
+        format!("has other `hosts` than `{}`", first.name)
+    } else if user(step) != user(first) {
+        format!("has another `user` than `{}`", first.name)
+    } else {
+        return None;
+    };
+    Some(format!(
+        "this step {reason}, so it cannot share the workspace; give it `workspace: own` or `workspace: none`"
+    ))
+}

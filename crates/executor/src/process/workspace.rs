@@ -1,0 +1,224 @@
+//! Runs an action in its workspace: creates, finds or replaces the directory.
+//!
+//! The files are one level below a directory that belongs to the host, so a program cannot replace them with a link that a
+//! sandbox or a container engine would follow.
+//!
+//! Invariant: only the set-up creates a run's directory. Does not contain: its removal, which needs the outcome of the run.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use escapement_actors::ports::{AttemptEnd, AttemptOrder, Finished};
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::json::Json;
+use escapement_domain::task::action::Action;
+use escapement_domain::template::as_text;
+use escapement_domain::workflow::{Workspace, WorkspaceRun};
+use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
+
+use super::checkout::{Checkout, Revision};
+use super::{Context, DirectoryGuard, attempt_name, remove_in_background};
+use crate::output::Transcript;
+use crate::user::RunAs;
+use crate::{failure, run_for_tenant};
+
+/// The directory in which programs work.
+const FILES: &str = "files";
+/// Gives git the token from the environment. It ignores requests to store it.
+const CREDENTIAL_HELPER: &str =
+    r#"!f() { test "$1" != get || printf 'password=%s\n' "$ESCAPEMENT_GIT_TOKEN"; }; f"#;
+/// The user name, unless the URL has one.
+const TOKEN_USER: &str = "x-access-token";
+
+/// The run to which an entry of the directory of workspaces belongs.
+#[must_use]
+pub fn run_of_workspace(name: &str) -> Option<(TenantId, ExecutionId)> {
+    let mut parts = name.split('.');
+    let run = parts.next()?.parse().ok()?;
+    Some((TenantId(parts.next()?.parse().ok()?), run))
+}
+
+pub(super) fn is_set_up(order: &AttemptOrder) -> bool {
+    order.action.workspace().is_some_and(|workspace| workspace.is_set_up)
+}
+
+/// Adds the variables of an action's workspace, which it sees at `path`.
+pub(super) fn add_variables(action: &Action, path: &Path, variables: &mut BTreeMap<String, String>) {
+    let Some(workspace) = action.workspace() else { return };
+    let path = path.to_string_lossy().into_owned();
+    variables.insert("ESCAPEMENT_WORKSPACE".into(), path.clone());
+    let Some(url) = &workspace.git else { return };
+
+    // The user of an image may not be the owner of the files.
+    let mut settings = vec![("safe.directory".to_owned(), path.as_str())];
+    if let Some(token) = &workspace.token {
+        variables.insert("ESCAPEMENT_GIT_TOKEN".into(), token.trim().to_owned());
+        // Unlike a header, a helper does not follow a redirect. The empty one turns off those of the host, which may store the token.
+        for (key, value) in [("helper", ""), ("helper", CREDENTIAL_HELPER), ("username", TOKEN_USER)] {
+            settings.push((format!("credential.{url}.{key}"), value));
+        }
+    }
+
+    let own_count = action.env().and_then(|env| env.get("GIT_CONFIG_COUNT")?.parse::<u32>().ok());
+    let mut count = u64::from(own_count.unwrap_or(0));
+    for (key, value) in settings {
+        variables.insert(format!("GIT_CONFIG_KEY_{count}"), key);
+        variables.insert(format!("GIT_CONFIG_VALUE_{count}"), value.to_owned());
+        count += 1;
+    }
+    variables.insert("GIT_CONFIG_COUNT".into(), count.to_string());
+    variables.insert("GIT_TERMINAL_PROMPT".into(), "0".into());
+}
+
+/// An attempt with a workspace.
+pub(super) struct Job<'a> {
+    pub(super) context: &'a Context<'a>,
+    pub(super) order: &'a AttemptOrder,
+    pub(super) workspace: &'a Workspace,
+    pub(super) transcript: &'a Transcript,
+}
+
+/// Runs an attempt with a workspace.
+pub(super) async fn run(
+    context: &Context<'_>,
+    order: &AttemptOrder,
+    workspace: &Workspace,
+    transcript: &Transcript,
+) -> Finished {
+    let temporary = context.inner.work.join(attempt_name(order) + ".workspace");
+    let guard = DirectoryGuard(Some(&temporary));
+    let finished = Job { context, order, workspace, transcript }.run(&temporary).await;
+    if temporary.exists() {
+        remove_in_background(temporary.clone(), None).await;
+    }
+    drop(guard);
+    finished.unwrap_or_else(Finished::from)
+}
+
+impl Job<'_> {
+    pub(super) fn fail(&self, class: FailureClass, error: String) -> AttemptEnd {
+        let error = self.transcript.mask().text(error);
+        self.transcript.system(error.clone());
+        failure(class, error).into()
+    }
+
+    async fn run(&self, temporary: &Path) -> Result<Finished, AttemptEnd> {
+        let Self { context, order, workspace, transcript } = *self;
+        let Some((root, run)) = context.rules.files.workspaces.as_ref().zip(workspace.run.as_ref()) else {
+            return Err(self.fail(FailureClass::NotAllowed, "this host has no workspaces".into()));
+        };
+        let prepared = run.prepared.as_deref().and_then(Json::parse).unwrap_or_else(Json::null);
+        let field = |name: &str| Some(as_text(prepared.field(name)?).into_owned());
+        let revision =
+            field("commit").map(|commit| Revision { commit, name: field("ref").unwrap_or_default() });
+
+        if workspace.is_set_up {
+            // With the token, a directory of an earlier attempt is never mistaken for this one.
+            let lasting = root.join(format!("{}.{}.{}", run.id.1, run.id.0.0, order.fencing_token));
+            return self.set_up(if workspace.is_shared { &lasting } else { temporary }, revision).await;
+        }
+
+        if workspace.is_shared {
+            if let Some(files) = field("directory").and_then(|path| find(root, run, Path::new(&path))) {
+                let mut finished = context.run(order, Some(&files), transcript).await;
+                if let Err(end) = self.sync(files).await {
+                    finished.end = end;
+                }
+                return Ok(finished);
+            }
+            if !run.is_finally {
+                let error =
+                    format!("{}: its directory is no longer on the host. {}", Workspace::LOST, run.remedy);
+                return Err(self.fail(FailureClass::Inputs, error));
+            }
+            transcript.system("warning: the run has no workspace, so this step runs in a fresh directory");
+        }
+
+        let files = self.create(temporary)?;
+        if workspace.git.is_some() && (revision.is_some() || !run.is_finally) {
+            match Checkout::new(self, &files).run(revision).await {
+                Err(AttemptEnd::Failed(_)) if run.is_finally => {
+                    transcript.system("warning: this step runs without a checkout");
+                }
+                other => drop(other?),
+            }
+        }
+        Ok(context.run(order, Some(&files), transcript).await)
+    }
+
+    async fn set_up(&self, directory: &Path, earlier: Option<Revision>) -> Result<Finished, AttemptEnd> {
+        let mut incomplete = DirectoryGuard(Some(directory));
+        let files = self.create(directory)?;
+
+        let mut result = BTreeMap::new();
+        if self.workspace.git.is_some() {
+            let Revision { commit, name } = Checkout::new(self, &files).run(earlier).await?;
+            result.insert("commit".to_owned(), Json::Text(commit));
+            result.insert("ref".to_owned(), Json::Text(name));
+        }
+        if self.workspace.is_shared {
+            self.transcript.system(format!("the workspace is {}", files.display()));
+            result.insert("directory".to_owned(), Json::Text(files.to_string_lossy().into_owned()));
+            self.sync(files).await?;
+        }
+
+        incomplete.0 = None;
+        Ok(AttemptEnd::Succeeded { result: Some(Json::Object(result).to_string()) }.into())
+    }
+
+    /// Creates a workspace for the action's user, and returns the directory for its files.
+    fn create(&self, directory: &Path) -> Result<PathBuf, AttemptEnd> {
+        let user =
+            if let Action::Process(process) = &self.order.action { process.user.as_deref() } else { None };
+        let identity = self.context.rules.identities.of(&self.order.tenant, user);
+        let identity = identity.map_err(|error| self.fail(FailureClass::NotAllowed, error))?;
+        create(directory, identity.run_as).map_err(|error| {
+            self.fail(
+                FailureClass::Other,
+                format!("cannot create the workspace {}: {error}", directory.display()),
+            )
+        })
+    }
+
+    /// Otherwise, a step after a power failure could find the files of a successful one empty.
+    async fn sync(&self, files: PathBuf) -> Result<(), AttemptEnd> {
+        // The next step reports a directory that is gone.
+        let Some(directory) = File::open(files).ok().filter(|_| !self.workspace.is_local) else {
+            return Ok(());
+        };
+        let synced = run_for_tenant(&self.order.tenant, move || rustix::fs::syncfs(directory)).await;
+        synced.map_err(|error| {
+            self.fail(FailureClass::Died, format!("cannot write the workspace to disk: {error}"))
+        })
+    }
+}
+
+fn create(directory: &Path, user: Option<RunAs>) -> io::Result<PathBuf> {
+    let files = directory.join(FILES);
+    fs::create_dir_all(&files)?;
+    // Without a configured user, an image chooses its own, and the outer directory keeps the host's users out.
+    let (outer_mode, inner_mode) = if user.is_some() { (0o711, 0o700) } else { (0o700, 0o777) };
+    fs::set_permissions(directory, Permissions::from_mode(outer_mode))?;
+    fs::set_permissions(&files, Permissions::from_mode(inner_mode))?;
+    if let Some((user, root)) = user.zip(directory.parent()) {
+        fs::set_permissions(root, Permissions::from_mode(outer_mode))?;
+        user.own(&files)?;
+    }
+    Ok(files)
+}
+
+/// Finds the files of a run. Only the name in the recorded path counts: another host may have reported it.
+fn find(root: &Path, run: &WorkspaceRun, recorded: &Path) -> Option<PathBuf> {
+    let name = recorded.parent()?.file_name()?.to_str()?;
+    run_of_workspace(name).filter(|(_, id)| *id == run.id.1)?;
+
+    // The time of the last use decides when the directory is removed.
+    let directory = root.join(name);
+    let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
+    let _ = futimens(File::open(&directory).ok()?, &Timestamps { last_access: now, last_modification: now });
+    Some(directory.join(FILES)).filter(|files| files.symlink_metadata().is_ok_and(|found| found.is_dir()))
+}

@@ -1,0 +1,123 @@
+//! Workspaces with a real git, on an agent and on a node.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::harness::agent::{Agent, join_token};
+use crate::harness::api::{Api, text};
+use crate::harness::cluster::Cluster;
+use crate::harness::definitions::{await_status, run};
+use crate::harness::development::Development;
+use crate::harness::program::run_cli;
+use crate::harness::repository::{Repository, TOKEN};
+use crate::harness::wait::until;
+
+fn checkout(api: &Api, repository: &Repository) -> Value {
+    run_cli(api, &["secret", "put", "git"], Some(TOKEN)).expect(0);
+    json!({ "git": repository.url(), "token": "{{secrets.git}}" })
+}
+
+fn workspaces(host: &Path) -> Vec<PathBuf> {
+    fs::read_dir(host.join("workspaces")).expect("a directory").flatten().map(|entry| entry.path()).collect()
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_run_keeps_its_commit_and_never_continues_in_an_empty_directory() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let agent = Agent::join_as(&cluster, "web-1", &join_token(&api), |mut command| {
+        command.args(["--allow", "/bin/bash", "--allow", "/usr/bin/git"]);
+        command
+    });
+    let repository = Repository::start();
+    let home = tempfile::tempdir().expect("a temporary directory");
+    fs::write(
+        home.path().join(".gitconfig"),
+        "[credential]\nhelper=store\n[user]\nname=a\nemail=a@example.com\n",
+    )
+    .expect("written");
+    let task = api.create_id(&json!({
+        "name": "scrape",
+        "hosts": {},
+        "workspace": checkout(&api, &repository),
+        "env": { "HOME": home.path() },
+        "steps": [
+            { "name": "fetch", "script": "env; echo 7 > prices; echo fetch >> ~/trace" },
+            { "name": "apart", "workspace": "own", "script": "test ! -e prices; git log --format=%s >> ~/trace" },
+            { "name": "publish", "script": "rm ~/open; git add prices; git commit -m prices; git push origin HEAD:prices" },
+        ],
+        "finally": { "last": { "script": "echo last $(ls) $(git log -1 --format=%s) >> ~/trace" } },
+    }));
+
+    let id = run(&api, &task);
+    await_status(&api, &id, "failed");
+    assert!(agent.files_containing(TOKEN).is_empty() && !home.path().join(".git-credentials").exists());
+    assert!(run_cli(&api, &["logs", &id], None).out.contains("ESCAPEMENT_GIT_TOKEN=***"));
+
+    repository.git("commit --allow-empty -m third");
+    run_cli(&api, &["run", "retry", &id, "--wait"], None).expect(1);
+    fs::write(home.path().join("open"), "").expect("written");
+    fs::remove_dir_all(&workspaces(&agent.data())[0]).expect("a failed run's directory is kept");
+    run_cli(&api, &["run", "retry", &id, "--wait"], None).expect(1);
+    let error = text(&await_status(&api, &id, "failed"), "error");
+    assert!(error.contains(&format!("run retry {id} --from workspace")), "{error}");
+
+    run_cli(&api, &["run", "retry", &id, "--from", "workspace", "--wait"], None).expect(0);
+    assert_eq!(repository.git("log --format=%s prices"), "prices\nsecond\nfirst");
+    assert_eq!(
+        fs::read_to_string(home.path().join("trace")).expect("a trace").replace('\n', ","),
+        "fetch,second,last prices second,last prices second,last second,fetch,second,last prices prices,"
+    );
+    until("the workspace is removed", || workspaces(&agent.data()).is_empty());
+    run_cli(&api, &["run", "retry", &id, "--from", "publish"], None).expect(1);
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_ref_is_a_branch_a_tag_or_a_commit_and_the_token_reaches_no_other_repository() {
+    let development = Development::start();
+    let api = development.api();
+    let [repository, other] = [(); 2].map(|()| Repository::start());
+    repository.git("tag -a -m one v1 HEAD~");
+    let mut workspace = checkout(&api, &repository);
+    workspace["ref"] = "{{parameters.ref}}".into();
+    let task = api.create_id(&json!({
+        "name": "build",
+        "parameters": { "ref": { "type": "string" } },
+        "workspace": workspace,
+        "env": { "OTHER": other.url() },
+        "script": r#"if git ls-remote "$OTHER"; then exit 1; fi
+            echo "seen=$(git describe --all) $ESCAPEMENT_RUN_COMMIT" >> "$ESCAPEMENT_RESULT_FILE""#,
+    }));
+    let start = |reference: &str| {
+        text(
+            &api.post(
+                &format!("/api/scheduled-tasks/{task}/run"),
+                &json!({ "parameters": { "ref": reference } }),
+            )
+            .json(),
+            "id",
+        )
+    };
+
+    let [first, second] = ["HEAD~", "HEAD"].map(|name| repository.git(&format!("rev-parse {name}")));
+    for (reference, name, commit) in [
+        ("main", "heads/main", &second),
+        ("v1", "tags/v1", &first),
+        (&first, "tags/v1", &first),
+        (&first[..7], "tags/v1", &first),
+    ] {
+        assert_eq!(
+            await_status(&api, &start(reference), "succeeded")["result"]["seen"],
+            format!("{name} {commit}")
+        );
+    }
+    for reference in ["--upload-pack=true", "main:x", "mian"] {
+        let error = text(&await_status(&api, &start(reference), "failed"), "error");
+        assert!(error.contains("workspace.ref") && error.contains(reference), "{error}");
+    }
+    until("the workspaces are removed", || workspaces(&development.data().join("host")).is_empty());
+}
