@@ -145,10 +145,12 @@ impl ArtifactUpkeep {
         if cutoff.is_none_or(|cutoff| stored_at >= cutoff) {
             return false;
         }
-        // Later steps of an open run still need the files, for example after a long wait for an approval.
-        let Ok(row) = self.projections.execution(key.tenant, key.execution) else { return false };
+        // Later steps of an open run still need its files and those of its calls, for example after a long wait for an approval.
+        let find = |id| self.projections.execution(key.tenant, id);
+        let Ok(row) = find(key.execution) else { return false };
+        let Ok(run) = row.map(|row| row.outermost_run(find)).transpose() else { return false };
         self.machine.read(|state| {
-            let is_open = row.is_some_and(|row| state.execution(row.run()).is_some());
+            let is_open = run.is_some_and(|run| state.execution(run).is_some());
             // During a move, the open runs and legal holds may be in the state of the other shard.
             let is_in_transit = is_copy && state.is_moving(key.tenant);
             !is_open && !is_in_transit && !state.legal_holds().covers_task(key.tenant, key.task)

@@ -180,10 +180,21 @@ fn uploads_that_span_two_moves_end_complete() {
 
 #[test]
 fn a_move_needs_the_artifacts_of_an_open_run_unless_it_is_forced_and_warns_of_tasks_on_nodes() {
+    assert_move_waits_for(&json!({ "action": keeping_file("echo built > file") }));
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_move_needs_the_artifacts_of_a_call_while_its_caller_is_open() {
+    assert_move_waits_for(&json!({ "call": { "task": "build" } }));
+}
+
+fn assert_move_waits_for(build: &Value) {
     let shards = Shards::start(1);
     let (admin, api) = (shards.east.any(), tenant_api(&shards.east));
+    api.create(&json!({ "name": "build", "trigger": manual(), "action": keeping_file("echo built > file") }));
     let steps = json!({
-        "build": { "action": keeping_file("echo built > file") },
+        "build": build,
         "approve": { "needs": ["build"], "approval": { "role": "admin" } },
     });
     let id = run(&api, &api.create_id(&json!({ "name": "release", "trigger": manual(), "steps": steps })));

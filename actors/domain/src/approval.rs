@@ -8,14 +8,77 @@
 use std::sync::Arc;
 
 use crate::execution::artifact::Artifact;
+use crate::execution::binding::Binding;
+use crate::execution::state::Occurrence;
 use crate::json::quoted;
 use crate::record::Hash;
 use crate::workflow::Plan;
 
+/// The executions and files of calls that one step, approval or listing follows, together.
+pub const CALL_TREE_ENTRIES_MAX: usize = 50_000;
+
+/// The place of an execution's artifacts and test cases in a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepPath {
+    /// The step's name, after the steps and items that called its workflow, as in `build/0/compile`. `None` for a plain task.
+    pub step: Option<Arc<str>>,
+    /// The index of the item in the last step's matrix.
+    pub item: Option<u32>,
+}
+
+impl StepPath {
+    /// A step and its item.
+    #[must_use]
+    pub fn new(step: Option<Arc<str>>, item: Option<u32>) -> Self {
+        Self { step, item }
+    }
+
+    /// The place of an execution in its own run. A step that stands for a plain task has none.
+    #[must_use]
+    pub fn of(occurrence: Occurrence, binding: Option<&Binding>) -> Self {
+        let item = if let Occurrence::Step { item, .. } = occurrence { item } else { None };
+        match binding {
+            Some(binding) if item.is_some() || !binding.extension.is_whole_task => {
+                Self::new(binding.step.clone(), item)
+            }
+            _ => Self::default(),
+        }
+    }
+
+    /// `STEP` or `STEP/ITEM`.
+    #[must_use]
+    pub fn directory(&self) -> Option<String> {
+        let step = self.step.as_ref()?;
+        Some(self.item.map_or_else(|| step.to_string(), |item| format!("{step}/{item}")))
+    }
+
+    /// The place in this step's run of `inner`, which is a place in the task that the step calls.
+    #[must_use]
+    pub fn join(&self, inner: &Self) -> Self {
+        match (self.directory(), &inner.step) {
+            (Some(outer), Some(step)) => Self::new(Some(format!("{outer}/{step}").into()), inner.item),
+            (Some(_), None) => self.clone(),
+            (None, _) => inner.clone(),
+        }
+    }
+
+    /// An artifact of this place, as an approval covers it.
+    #[must_use]
+    pub fn cover(&self, artifact: &Artifact) -> CoveredArtifact {
+        CoveredArtifact {
+            step: self.step.clone().unwrap_or_default(),
+            item: self.item,
+            path: artifact.path.clone(),
+            sha256: artifact.covered_digest(),
+        }
+    }
+}
+
 /// One file that an approval covers. The order of the fields is the canonical order of a list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CoveredArtifact {
-    /// The name of the step that kept it.
+    /// The step that kept it, as in [`StepPath`].
     pub step: Arc<str>,
     /// The index of the item in that step's matrix.
     pub item: Option<u32>,
@@ -36,7 +99,7 @@ pub struct StepArtifacts<'a> {
     pub artifacts: &'a [Artifact],
 }
 
-/// Selects the artifacts of the ancestors of the step at position `approval`, in canonical order.
+/// Selects the artifacts of the ancestors of the step at position `approval`, in canonical order. Follows no calls.
 #[must_use]
 pub fn covered_artifacts<'a>(
     plan: &Plan,
@@ -46,13 +109,8 @@ pub fn covered_artifacts<'a>(
     let Some(approval) = plan.steps.get(usize::from(approval)) else { return Vec::new() };
     let mut covered = Vec::new();
     for kept in steps.into_iter().filter(|kept| approval.ancestors.contains(&usize::from(kept.step))) {
-        let step = &plan.steps[usize::from(kept.step)].name;
-        covered.extend(kept.artifacts.iter().map(|artifact| CoveredArtifact {
-            step: step.clone(),
-            item: kept.item,
-            path: artifact.path.clone(),
-            sha256: artifact.covered_digest(),
-        }));
+        let path = StepPath::new(Some(plan.steps[usize::from(kept.step)].name.clone()), kept.item);
+        covered.extend(kept.artifacts.iter().map(|artifact| path.cover(artifact)));
     }
     covered.sort_unstable();
     covered

@@ -144,6 +144,8 @@ capabilities! {
     Scripts = 24,
     /// Alert rules on `result`.
     ResultAlerts = 24,
+    /// The artifacts and test cases of a called task reach its caller.
+    CallArtifacts = 24,
     /// The error of a rejected approval has the comment.
     RejectionComments = 24,
 }

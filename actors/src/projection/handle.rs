@@ -22,6 +22,7 @@ use super::listing::{ExecutionPage, ExecutionQuery, list};
 use super::pipeline::{Pipeline, Runner};
 use super::statistics::Statistics;
 use super::streams::{StreamPage, stored_at_or_after, stored_first_after, stored_last, walk_back};
+use super::task_retention::is_kept_for_caller;
 use super::{parameters, rollup_cache, summaries};
 use crate::event_log::{EventLog, EventPage};
 use crate::machine::Machine;
@@ -466,9 +467,12 @@ impl Projections {
             from.clone_from(last);
             from.push(0);
             let mut batch = Vec::new();
-            let is_expired = |row: &ExecutionRow| {
+            let is_expired = |row: &ExecutionRow| -> Result<bool, Failure> {
                 let ended = row.finished_at.is_some_and(|finished| finished < cutoff) && !held(row.task);
-                ended && row.status.is_final() && memory.executions.get(tenant, row.id).is_none()
+                Ok(ended
+                    && row.status.is_final()
+                    && memory.executions.get(tenant, row.id).is_none()
+                    && !is_kept_for_caller(row, &memory.executions, &*core.storage)?)
             };
             let mut expired_runs = BTreeMap::new();
             for (_, bytes) in pairs {
@@ -476,11 +480,11 @@ impl Projections {
                 let run = row.run();
                 if row.id.is_step() && !expired_runs.contains_key(&run) {
                     let is_gone = memory.executions.get(tenant, run).is_none()
-                        && load(&*core.storage, (tenant, run))?.is_none_or(|run| is_expired(&run));
+                        && load(&*core.storage, (tenant, run))?.map_or(Ok(true), |run| is_expired(&run))?;
                     expired_runs.insert(run, is_gone);
                 }
                 // A step stays as long as its run, whose retry needs it.
-                if is_expired(&row) && (!row.id.is_step() || expired_runs.get(&run) == Some(&true)) {
+                if is_expired(&row)? && (!row.id.is_step() || expired_runs.get(&run) == Some(&true)) {
                     remove_row(&row, &mut batch);
                     removed += 1;
                 }

@@ -1,15 +1,16 @@
-//! Prunes the executions of a task that has its own `keep_executions`.
+//! Prunes the executions of a task that has its own `keep_executions`, and decides which calls outlast their retention.
 
 use escapement_boxed::boxed;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 
-use super::executions::{load, remove_row};
+use super::execution::ExecutionRow;
+use super::executions::{Executions, load, remove_row};
 use super::handle::Projections;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
-use crate::ports::Tree;
+use crate::ports::{Storage, Tree};
 
 /// Executions that are removed without yielding.
 const PRUNE_BATCH: usize = 256;
@@ -60,13 +61,11 @@ impl Projections {
         for id in ids.filter(|id| memory.executions.get(tenant, *id).is_none()) {
             let row = load(storage, (tenant, id))?.filter(|row| row.status.is_final());
             let Some(row) = row.filter(|row| row.finished_at.is_some_and(|at| at < cutoff)) else { continue };
-            if row.workflow.is_some() {
-                let run = keys::run(tenant, id);
-                let members =
-                    storage.scan(Tree::RunExecutions, &run, &keys::end_of(run.clone()), usize::MAX, false)?;
-                for step in ids_in(&members).filter(|id| id.is_step()) {
-                    load(storage, (tenant, step))?.iter().for_each(|step| remove_row(step, &mut batch));
-                }
+            if is_kept_for_caller(&row, &memory.executions, storage)? {
+                continue;
+            }
+            for step in steps_of(&row, storage)? {
+                load(storage, (tenant, step))?.iter().for_each(|step| remove_row(step, &mut batch));
             }
             remove_row(&row, &mut batch);
             removed += 1;
@@ -74,6 +73,37 @@ impl Projections {
         storage.write(batch)?;
         Ok(removed)
     }
+}
+
+/// Whether an execution is a call that may have artifacts, and its calling run is retained. Later steps and approvals of that
+/// run find the artifacts through this row, also after a retry.
+pub(super) fn is_kept_for_caller(
+    row: &ExecutionRow,
+    memory: &Executions,
+    storage: &dyn Storage,
+) -> Result<bool, Failure> {
+    let Some(run) = row.calling_run() else { return Ok(false) };
+    if memory.get(row.tenant, run).is_none() && load(storage, (row.tenant, run))?.is_none() {
+        return Ok(false);
+    }
+
+    let has_files = |row: &ExecutionRow| row.attempts.iter().any(|attempt| !attempt.artifacts.is_empty());
+    for step in steps_of(row, storage)? {
+        if load(storage, (row.tenant, step))?.is_some_and(|step| has_files(&step) || step.callee().is_some())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(has_files(row))
+}
+
+fn steps_of(row: &ExecutionRow, storage: &dyn Storage) -> Result<Vec<ExecutionId>, Failure> {
+    if row.workflow.is_none() {
+        return Ok(Vec::new());
+    }
+    let run = keys::run(row.tenant, row.id);
+    let members = storage.scan(Tree::RunExecutions, &run, &keys::end_of(run.clone()), usize::MAX, false)?;
+    Ok(ids_in(&members).filter(|id| id.is_step()).collect())
 }
 
 fn ids_in(pairs: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = ExecutionId> {

@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::approval::StepPath;
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::limits::CALL_DEPTH_MAX;
 use escapement_domain::record::Hash;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{KeptStep, WorkflowEvent};
@@ -52,6 +54,30 @@ impl ExecutionRow {
     #[must_use]
     pub fn step_name(&self) -> Option<&str> {
         self.binding.as_ref()?.step.as_deref()
+    }
+
+    /// The place of its artifacts and test cases in its run.
+    #[must_use]
+    pub fn step_path(&self) -> StepPath {
+        StepPath::of(self.occurrence, self.binding.as_deref())
+    }
+
+    /// The run at the top of the calls that led to it, or else its own run.
+    ///
+    /// # Errors
+    /// Those of `find`, which reads a row of its tenant.
+    pub fn outermost_run<E>(
+        &self,
+        find: impl Fn(ExecutionId) -> Result<Option<Arc<Self>>, E>,
+    ) -> Result<ExecutionId, E> {
+        let Some(mut run) = self.calling_run().or(self.id.is_step().then(|| self.run())) else {
+            return Ok(self.run());
+        };
+        for _ in 0..CALL_DEPTH_MAX {
+            let Some(caller) = find(run)?.and_then(|row| row.calling_run()) else { break };
+            run = caller;
+        }
+        Ok(run)
     }
 
     /// The title of its run.

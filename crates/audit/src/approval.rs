@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_domain::approval::{CoveredArtifact, StepArtifacts, artifacts_digest, covered_artifacts};
+use escapement_domain::approval::{CALL_TREE_ENTRIES_MAX, CoveredArtifact, StepPath, artifacts_digest};
 use escapement_domain::event::Event;
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::limits::CALL_DEPTH_MAX;
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{ApprovalSubject, KeptStep, Plan, WorkflowEvent};
@@ -22,6 +23,10 @@ use super::archive::{Archive, AuditError};
 use super::definition::{sealed_definition, sealed_text};
 use super::fires::Seed;
 use super::proof::ProofError;
+
+/// Executions and files after which no further call is followed. It leaves room for the calls that the approval does not
+/// cover, and for those that retries have replaced.
+const TRACKED_ENTRIES_MAX: usize = 20 * CALL_TREE_ENTRIES_MAX;
 
 /// The fields of a decision's record that evidence is collected for and checked against.
 #[derive(Clone, Copy)]
@@ -71,6 +76,7 @@ impl Evidence {
         let header = &decision.record.header;
         let log = archive.log();
         let mut history = RunHistory::default();
+        history.executions.entry(decision.run).or_default();
         let first = log.begin(header.tenant).sequence + 1;
         for (record, _) in log.walk_from(header.tenant, first).zip(first..header.sequence) {
             history.read(&record.map_err(|error| archive.broken(error))?.event, decision);
@@ -88,10 +94,14 @@ impl Evidence {
         let (Some(parameters), Some(position)) = (history.parameters.clone(), history.position) else {
             return Err(pruned("the start of its run"));
         };
-        let kept = history.counting.iter().filter_map(|((step, item), execution)| {
-            Some(StepArtifacts { step: *step, item: *item, artifacts: history.artifacts.get(execution)? })
-        });
-        let covered = covered_artifacts(&Plan::of_sealed(definition), position, kept);
+
+        let plan = Plan::of_sealed(definition);
+        let mut covered = history.covered(decision.run, &plan, position, CALL_DEPTH_MAX);
+        // A digest covers no calls before format 24, or if they exceed the limit.
+        if artifacts_digest(&covered) != decision.subject.artifacts {
+            covered = history.covered(decision.run, &plan, position, 0);
+        }
+
         let listed = covered.iter().map(|artifact| ListedArtifact {
             step: artifact.step.to_string(),
             item: artifact.item,
@@ -147,26 +157,37 @@ struct RunHistory {
     parameters: Option<String>,
     /// The approval's position in the workflow.
     position: Option<u16>,
-    /// The execution that counts for each step and item.
+    /// The run, its steps, the executions that they called, and so on.
+    executions: BTreeMap<ExecutionId, Tracked>,
+    /// The number of artifacts that were read.
+    files: usize,
+}
+
+#[derive(Default)]
+struct Tracked {
+    path: StepPath,
+    /// Those of its last attempt.
+    artifacts: Vec<Artifact>,
+    callee: Option<ExecutionId>,
+    /// For a run: the execution that counts for each step and item.
     counting: BTreeMap<(u16, Option<u32>), ExecutionId>,
-    /// The artifacts of the last attempt of each of the run's steps.
-    artifacts: BTreeMap<ExecutionId, Vec<Artifact>>,
 }
 
 impl RunHistory {
     fn read(&mut self, event: &Event, decision: Decision<'_>) {
-        if event.task() != Some(decision.task) {
-            return;
-        }
         match event {
-            Event::TaskCreated { definition, .. } | Event::TaskUpdated { definition, .. } => {
-                self.offer(Some(definition), decision);
-            }
-            Event::Workflow(WorkflowEvent::WorkflowResumed { run, definition, kept, .. }, _)
-                if *run == decision.run =>
+            Event::TaskCreated { definition, .. } | Event::TaskUpdated { definition, .. }
+                if event.task() == Some(decision.task) =>
             {
                 self.offer(Some(definition), decision);
-                self.keep(kept);
+            }
+            Event::Workflow(WorkflowEvent::WorkflowResumed { run, definition, kept, .. }, _) => {
+                if *run == decision.run {
+                    self.offer(Some(definition), decision);
+                }
+                if let Some(run) = self.executions.get_mut(run) {
+                    run.keep(kept);
+                }
             }
             Event::TaskScheduled { execution, binding, .. }
             | Event::TaskReopened { execution, binding, .. }
@@ -175,13 +196,22 @@ impl RunHistory {
                 let parameters = binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
                 self.parameters = Some(parameters.unwrap_or("{}").to_owned());
             }
-            Event::TaskScheduled {
-                execution, occurrence: Occurrence::Step { run, step, item, .. }, ..
-            } if *run == decision.run => {
-                self.counting.insert((*step, *item), *execution);
-                self.artifacts.insert(*execution, Vec::new());
+            Event::TaskScheduled { execution, occurrence, binding, .. } => {
+                let Occurrence::Step { run, step, item, .. } = *occurrence else { return };
+                let Some(run) = self.executions.get_mut(&run) else { return };
+                run.counting.insert((step, item), *execution);
                 if *execution == decision.execution {
-                    self.position = Some(*step);
+                    self.position = Some(step);
+                }
+
+                let callee = binding.as_ref().and_then(|binding| binding.callee.as_deref().copied());
+                let path = StepPath::of(*occurrence, binding.as_deref());
+                self.executions.insert(*execution, Tracked { path, callee, ..Tracked::default() });
+                if let Some(callee) = callee
+                    && self.executions.len() + self.files < TRACKED_ENTRIES_MAX
+                {
+                    // A retried step continues its call, which keeps the steps that succeeded.
+                    self.executions.entry(callee).or_default();
                 }
             }
             Event::TaskStarted { execution, .. } => self.set_artifacts(*execution, &[]),
@@ -203,6 +233,44 @@ impl RunHistory {
         }
     }
 
+    fn set_artifacts(&mut self, execution: ExecutionId, artifacts: &[Artifact]) {
+        if let Some(known) = self.executions.get_mut(&execution) {
+            artifacts.clone_into(&mut known.artifacts);
+            self.files += artifacts.len();
+        }
+    }
+
+    /// The artifacts of an approval's ancestors and of `depth` levels of their calls, in canonical order.
+    fn covered(&self, run: ExecutionId, plan: &Plan, approval: u16, depth: usize) -> Vec<CoveredArtifact> {
+        let mut covered = Vec::new();
+        let Some(approval) = plan.steps.get(usize::from(approval)) else { return covered };
+        for ((step, _), execution) in &self.executions[&run].counting {
+            if approval.ancestors.contains(&usize::from(*step)) {
+                self.cover(*execution, &StepPath::default(), depth, &mut covered);
+            }
+        }
+        covered.sort_unstable();
+        covered
+    }
+
+    fn cover(&self, id: ExecutionId, outer: &StepPath, depth: usize, covered: &mut Vec<CoveredArtifact>) {
+        let Some(execution) = self.executions.get(&id) else { return };
+        let path = outer.join(&execution.path);
+        for artifact in &execution.artifacts {
+            covered.push(path.cover(artifact));
+        }
+        for step in execution.counting.values() {
+            self.cover(*step, &path, depth, covered);
+        }
+        if let Some(callee) = execution.callee
+            && depth > 0
+        {
+            self.cover(callee, &path, depth - 1, covered);
+        }
+    }
+}
+
+impl Tracked {
     /// Forgets the steps and items that a retry of the run repeats.
     fn keep(&mut self, kept: &[KeptStep]) {
         let before = std::mem::take(&mut self.counting);
@@ -212,12 +280,6 @@ impl RunHistory {
             }
             let items = kept.succeeded.iter().map(|item| (kept.step, Some(*item)));
             self.counting.extend(items.filter_map(|item| before.get_key_value(&item)));
-        }
-    }
-
-    fn set_artifacts(&mut self, execution: ExecutionId, artifacts: &[Artifact]) {
-        if let Some(known) = self.artifacts.get_mut(&execution) {
-            artifacts.clone_into(known);
         }
     }
 }

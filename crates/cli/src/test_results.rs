@@ -236,7 +236,7 @@ fn print(
     Ok(())
 }
 
-fn summary(counts: &TestCounts) -> String {
+pub(crate) fn summary(counts: &TestCounts) -> String {
     let TestCounts { total, passed, failed, skipped, flaky } = *counts;
     if total == 0 {
         return "no test results: they appear once an attempt has ended and delivered a JUnit report".into();

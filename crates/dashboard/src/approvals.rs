@@ -5,6 +5,7 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::response::Rejection;
+use escapement_domain::test_history::RESULTS_PATH;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json;
 use escapement_service::workflows::approval_input::decision;
@@ -49,6 +50,9 @@ struct ApprovalPage {
     parameters: Vec<(String, String)>,
     artifacts: Vec<ReviewedArtifact>,
     artifact_count: usize,
+    has_hidden_artifacts: bool,
+    /// The counts of the test cases before it; empty if it covers no results.
+    tests: String,
     /// The path of the next artifacts.
     next: Option<String>,
     comment: String,
@@ -124,13 +128,23 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     let start = first_row(&mut visitor.call.parameters()?);
     let id = visitor.call.execution()?;
     let review = visitor.call.service.workflow_service().review_approval(&visitor.caller, id).await;
-    let ApprovalReview { approval, artifacts, subject } = match review {
+    let review = match review {
         // The link in a notification outlives the approval.
         Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
             return back_to_run(&visitor).await;
         }
         review => review?,
     };
+    let has_hidden_artifacts = review.has_hidden_artifacts();
+    let ApprovalReview { approval, artifacts, subject } = review;
+
+    let mut tests = String::new();
+    if artifacts.iter().any(|artifact| *artifact.covered.path == *RESULTS_PATH) {
+        let results = visitor.call.service.test_result_service().execution_tests(&visitor.caller, id).await?;
+        tests = results.counts().to_string()
+            + if results.problems.is_empty() { "" } else { "; may be incomplete" };
+    }
+
     let artifact_count = artifacts.len();
     let parameters: std::collections::BTreeMap<String, &RawValue> =
         serde_json::from_str(&approval.parameters).unwrap_or_default();
@@ -148,6 +162,8 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
             parameters: parameters.into_iter().map(|(name, value)| (name, value.get().to_owned())).collect(),
             artifacts: artifacts.into_iter().skip(start).take(ROWS_MAX).collect(),
             artifact_count,
+            has_hidden_artifacts,
+            tests,
             next: (artifact_count > start + ROWS_MAX)
                 .then(|| format!("/approvals/{id}?start={}", start + ROWS_MAX)),
             comment,

@@ -102,12 +102,17 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         std::iter::once(all).chain(CaseStatus::ALL.into_iter().filter_map(filter)).collect();
     cases.retain(|case| only.is_none_or(|only| only == case.status));
     let named = |case: &&MergedCase| CaseRow {
-        case: Some(link(row.task, &case.full_name)),
+        case: Some(link(
+            service.test_result_service().task_of(&visitor.caller, case).unwrap_or(row.task),
+            &case.full_name,
+        )),
         ..case_row(&visitor, case)
     };
     let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
     let retry = retry_label(&visitor, &row, counts).await;
-    let about = if row.status.is_final() {
+    let about = if service.workflow_service().awaits_approval(row.id) {
+        "The results of the steps before this approval."
+    } else if row.status.is_final() {
         "The results of all attempts, merged."
     } else {
         "The execution has not ended. Results appear after each attempt."

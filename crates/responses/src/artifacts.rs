@@ -7,14 +7,14 @@ use utoipa::ToSchema;
 /// A file that an attempt kept. It stays listed after its content has expired.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Artifact {
-    /// The execution that kept it. In the list of a workflow, this is the step's execution.
+    /// The execution that kept it. In the list of a workflow, this is the step's execution, or one that it called.
     #[schema(format = "uuid")]
     pub execution_id: String,
     /// The attempt that kept it, from 1.
     pub attempt: u32,
     /// Whether that is the execution's latest attempt, whose artifacts later steps get.
     pub latest: bool,
-    /// The name of the step; null outside a workflow.
+    /// The name of the step, as `CALL/STEP` or `CALL/ITEM/STEP` in a called workflow; null outside a workflow.
     #[schema(required = true)]
     pub step: Option<String>,
     /// The position of the item in the step's matrix, from 0; null without a matrix.

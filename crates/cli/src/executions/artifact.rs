@@ -97,8 +97,8 @@ impl ArtifactCommand {
 }
 
 /// An artifact's path among those of the listed execution, which may be a workflow's.
-fn listed_path(artifact: &Artifact, listed: &ExecutionName) -> String {
-    let step = artifact.step.as_ref().filter(|_| artifact.execution_id != listed.id.to_string());
+pub(crate) fn listed_path(artifact: &Artifact, listed: &str) -> String {
+    let step = artifact.step.as_ref().filter(|_| artifact.execution_id != listed);
     match (step, artifact.item) {
         (Some(step), Some(item)) => format!("{step}/{item}/{}", artifact.path),
         (Some(step), None) => format!("{step}/{}", artifact.path),
@@ -118,7 +118,7 @@ fn table(artifacts: &[Artifact], listed: &ExecutionName) -> String {
         let item = artifact.matrix.as_ref().map(|item| item_label(&item.to_string()));
         table.row(
             [
-                listed_path(artifact, listed) + &target,
+                listed_path(artifact, &listed.id.to_string()) + &target,
                 artifact.bytes.to_string(),
                 artifact.attempt.to_string(),
                 artifact.sha256.chars().take(DIGEST_DIGITS).collect(),
@@ -159,7 +159,8 @@ impl DownloadOptions {
             self.attempt.map_or_else(|| "the latest attempt".into(), |number| format!("attempt {number}"));
         artifacts.retain(|artifact| artifact.latest || self.attempt.is_some());
         let covers = |wanted: &String, artifact: &Artifact| {
-            Path::new(&listed_path(artifact, &self.execution)).starts_with(wanted.trim_start_matches("./"))
+            Path::new(&listed_path(artifact, &self.execution.id.to_string()))
+                .starts_with(wanted.trim_start_matches("./"))
         };
         if let Some(wanted) =
             self.paths.iter().find(|wanted| !artifacts.iter().any(|one| covers(wanted, one)))
@@ -174,7 +175,7 @@ impl DownloadOptions {
     }
 
     fn target(&self, artifact: &Artifact) -> Result<PathBuf, Failure> {
-        let path = listed_path(artifact, &self.execution);
+        let path = listed_path(artifact, &self.execution.id.to_string());
         if !path.split('/').all(is_path) {
             return Err(Failure::stopped(format!(
                 "the node listed an invalid path: {}",

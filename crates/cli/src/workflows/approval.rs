@@ -11,8 +11,11 @@ use escapement_client::screen::{Screen, exact_time, note, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, visible};
 use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
+use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Hash;
+use escapement_domain::test_history::RESULTS_PATH;
+use escapement_responses::test_results::TestResults;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -20,6 +23,7 @@ use serde_json::{Value, json};
 use crate::arguments::listing::ListOptions;
 use crate::executions::execution_ref::{ExecutionRef, execution_instead_of_task};
 use crate::tasks::task_ref::{TaskRef, find_any};
+use crate::test_results::summary;
 
 const EXAMPLES: &str = "Examples:
   escapement approval list
@@ -188,7 +192,10 @@ impl ApprovalCommand {
                     client.execute(&Request::get(["api", "approvals", &name.find(client).await?])).await
                 };
                 let failure = match waiting.await {
-                    Ok(response) => return screen.response(&response, sheet),
+                    Ok(response) => {
+                        let tests = test_summary(&response.parse()?, client).await;
+                        return screen.response(&response, |approval, zone| sheet(approval, &tests, zone));
+                    }
                     Err(failure) => failure,
                 };
                 let Some((decision, execution)) = name.last_decision(client).await else {
@@ -243,8 +250,9 @@ impl Decision {
             return Ok(digest.to_owned());
         }
         let approval: Approval = client.fetch(&Request::get(["api", "approvals", id])).await?;
+        let tests = test_summary(&approval, client).await;
         let mut errors = io::stderr();
-        writeln!(errors, "{}", escaped(&sheet(&approval, zone)))?;
+        writeln!(errors, "{}", escaped(&sheet(&approval, &tests, zone)))?;
         if !self.yes && io::stdin().is_terminal() {
             note(&format!("type `yes` to {verb} it"));
             let mut reply = String::new();
@@ -299,7 +307,37 @@ fn decision_sheet(decided: &ApprovalDecision, execution: &Value, zone: Zone) -> 
     sheet.to_string()
 }
 
-fn sheet(approval: &Approval, zone: Zone) -> String {
+/// The counts of the test cases before an approval; empty if it covers no results.
+async fn test_summary(approval: &Approval, client: &Client) -> String {
+    if approval.artifacts.iter().all(|artifact| artifact.path != RESULTS_PATH) {
+        return String::new();
+    }
+    let request = Request::get(["api", "executions", &approval.id, "tests"]);
+    match client.execute(&request).await.and_then(|response| response.parse::<TestResults>()) {
+        Ok(tests) if !tests.problems.is_empty() => {
+            format!("{}; may be incomplete: {}", summary(&tests.counts), tests.problems.join("; "))
+        }
+        // An older node has no cases for an approval.
+        Ok(tests) if tests.counts.total == 0 => String::new(),
+        Ok(tests) => summary(&tests.counts),
+        Err(failure) => format!("unavailable: {failure}"),
+    }
+}
+
+fn has_hidden_artifacts(approval: &Approval) -> bool {
+    let mut listed = Vec::new();
+    for artifact in &approval.artifacts {
+        listed.push(CoveredArtifact {
+            step: artifact.step.as_str().into(),
+            item: artifact.item,
+            path: artifact.path.as_str().into(),
+            sha256: artifact.sha256.parse().unwrap_or_default(),
+        });
+    }
+    artifacts_digest(&listed).to_string() != approval.digests.artifacts
+}
+
+fn sheet(approval: &Approval, tests: &str, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &approval.id);
     sheet.line("task", format!("{} (version {})", approval.task_name, approval.task_version));
@@ -321,7 +359,11 @@ fn sheet(approval: &Approval, zone: Zone) -> String {
     for (name, value) in parameters {
         sheet.line("parameter", format!("{name} = {value}"));
     }
+    sheet.line("tests", tests);
     sheet.line("digest", &approval.digest);
+    if has_hidden_artifacts(approval) {
+        sheet.line("not shown", "artifacts of called tasks that you may not read");
+    }
     let mut artifacts = Table::new(["STEP", "ARTIFACT", "SHA-256"]).narrowing(&[Narrow::Below("SHA-256")]);
     for artifact in &approval.artifacts {
         let item = artifact.item.map(|item| format!("[{item}]")).unwrap_or_default();

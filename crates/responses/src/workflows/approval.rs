@@ -41,7 +41,8 @@ pub struct Approval {
     /// The run's parameters.
     #[schema(value_type = std::collections::BTreeMap<String, serde_json::Value>)]
     pub parameters: Box<RawValue>,
-    /// The artifacts of the steps before it, ordered by step, item and path.
+    /// The artifacts of the steps before it and of their calls, ordered by step, item and path. Those of called tasks that
+    /// you may not read are left out, but the digest covers them.
     pub artifacts: Vec<ApprovalArtifact>,
     /// One digest of the definition, the parameters and the artifacts. Send it with the decision.
     pub digest: String,
@@ -52,7 +53,7 @@ pub struct Approval {
 /// A file that an approval covers.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ApprovalArtifact {
-    /// The step that kept it.
+    /// The step that kept it, as `CALL/STEP` or `CALL/ITEM/STEP` in a called workflow.
     pub step: String,
     /// The index of the item in that step's matrix, from 0; null without a matrix.
     #[schema(required = true)]

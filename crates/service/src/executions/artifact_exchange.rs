@@ -1,9 +1,9 @@
 //! Connects the programs on this node to the artifacts of the cluster.
 //!
 //! A step gets the artifacts of the latest attempt of each of its ancestors, whether or not that attempt
-//! succeeded. Does not contain: file access.
+//! succeeded, and those of the tasks that they called. Does not contain: file access.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, Attem
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::action::{Action, Completion};
-use escapement_domain::workflow::When;
+use escapement_domain::workflow::{Plan, When};
 use escapement_executor::{ArtifactExchange, InputArtifact};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -37,9 +37,16 @@ struct StepOfRun {
     step: u16,
 }
 
+/// A file that a step gets.
+struct Input {
+    view: ArtifactView,
+    /// Whether it comes from a call that was saved before calls passed files. Its task must keep running without it.
+    is_optional: bool,
+}
+
 /// The inputs of recent steps, newest first.
 #[derive(Default)]
-pub(crate) struct InputCache(Mutex<VecDeque<(StepOfRun, Arc<[ArtifactView]>)>>);
+pub(crate) struct InputCache(Mutex<VecDeque<(StepOfRun, Arc<[Input]>)>>);
 
 /// Finds the inputs of steps.
 pub(crate) struct InputFinder<'a> {
@@ -69,20 +76,28 @@ fn keeps_files(action: &Action) -> bool {
     }
 }
 
+/// Whether the step at `position` is an ancestor of `step` that may have files.
+fn is_source(plan: &Plan, step: u16, position: usize) -> bool {
+    plan.steps[usize::from(step)].ancestors.contains(&position) && {
+        let source = &plan.steps[position].step;
+        source.call().is_some() || source.action().is_some_and(keeps_files)
+    }
+}
+
 impl InputFinder<'_> {
     /// The artifacts of the steps that precede an open execution's step.
     pub(crate) async fn inputs(&self, execution: ExecutionId) -> Result<Vec<InputArtifact>, ServiceError> {
-        let Some((step, sources)) = self.sources(execution).filter(|(_, sources)| !sources.is_empty()) else {
+        let Some((step, plan)) = self.step_with_sources(execution) else {
             return Ok(Vec::new());
         };
-        let views = self.views(step, &sources).await?;
+        let views = self.views(step, &plan).await?;
         let executions = self.service.execution_service();
-        let is_optional = self.runs_after_failures(execution);
-        let input = |view: &ArtifactView| InputArtifact {
+        let handles_failures = self.runs_after_failures(execution);
+        let input = |Input { view, is_optional }: &Input| InputArtifact {
             path: view.path_in_run(),
             executable: view.artifact.executable,
             link: view.artifact.link.as_deref().map(str::to_owned),
-            is_optional,
+            is_optional: *is_optional || handles_failures,
             content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
         };
         // Older agents get no links, and request files by their position.
@@ -91,16 +106,16 @@ impl InputFinder<'_> {
         Ok(files.into_iter().chain(links).collect())
     }
 
-    /// An open step, and the positions of its ancestors that keep files.
-    fn sources(&self, execution: ExecutionId) -> Option<(StepOfRun, BTreeSet<usize>)> {
+    /// An open step and its workflow, if one of its ancestors may have files.
+    fn step_with_sources(&self, execution: ExecutionId) -> Option<(StepOfRun, Arc<Plan>)> {
         self.service.deps.machine.read(|replica| {
             let attempt = replica.attempt(execution)?;
             let open = attempt.open;
             let Occurrence::Step { run, round, step, .. } = open.occurrence else { return None };
             let (_, state, planned) = attempt.state.step_of(open)?;
-            let keeps = |at: &usize| state.plan().steps[*at].step.action().is_some_and(keeps_files);
-            let sources = planned.ancestors.iter().copied().filter(keeps).collect();
-            Some((StepOfRun { tenant: attempt.tenant, run, round, step }, sources))
+            let has_sources = planned.ancestors.iter().any(|at| is_source(state.plan(), step, *at));
+            has_sources
+                .then(|| (StepOfRun { tenant: attempt.tenant, run, round, step }, state.plan().clone()))
         })
     }
 
@@ -114,11 +129,7 @@ impl InputFinder<'_> {
         handles.unwrap_or(false)
     }
 
-    async fn views(
-        &self,
-        step: StepOfRun,
-        sources: &BTreeSet<usize>,
-    ) -> Result<Arc<[ArtifactView]>, ServiceError> {
+    async fn views(&self, step: StepOfRun, plan: &Plan) -> Result<Arc<[Input]>, ServiceError> {
         let deps = &self.service.deps;
         // The ancestors ended before this attempt was granted. The attempt's timeout bounds both waits.
         let granted = deps.machine.applied();
@@ -129,13 +140,29 @@ impl InputFinder<'_> {
         if let Some((_, views)) = self.cache.0.lock().iter().find(|(cached, _)| *cached == step) {
             return Ok(views.clone());
         }
-        let rows = self.service.workflow_service().read_step_rows(step.tenant, step.run).await?;
-        let views: Arc<[ArtifactView]> = rows
-            .iter()
-            .filter(|row| matches!(row.occurrence, Occurrence::Step { step, .. } if sources.contains(&step.into())))
-            .filter_map(|row| Some(ArtifactView::of_attempt(row, row.attempts.last()?)))
-            .flatten()
-            .collect();
+
+        let is_wanted = |position| is_source(plan, step.step, position);
+        let tree =
+            self.service.execution_service().tree_of_steps(step.tenant, step.run, &is_wanted, None).await?;
+        if tree.is_cut {
+            tracing::warn!(run = %step.run, "a step gets no artifacts of earlier calls: they have too many executions and files");
+        }
+
+        let mut own = Vec::new();
+        let mut called = Vec::new();
+        for member in &tree.members {
+            let Some(attempt) = member.row.attempts.last() else { continue };
+            let is_optional =
+                plan.steps[member.origin[0] as usize].step.call().is_some_and(|call| call.author.is_none());
+            let list = if member.is_called { &mut called } else { &mut own };
+            for view in ArtifactView::of_member(member, attempt) {
+                list.push(Input { view, is_optional });
+            }
+        }
+        // Agents request files by position, which must not shift when the cluster adopts the format that passes those of calls.
+        own.append(&mut called);
+
+        let views: Arc<[Input]> = own.into();
         let mut cache = self.cache.0.lock();
         cache.push_front((step, views.clone()));
         cache.truncate(CACHED_STEPS);

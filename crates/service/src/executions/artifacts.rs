@@ -18,9 +18,10 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use sha2::{Digest as _, Sha256};
 
 use super::ExecutionService;
+use super::call_tree::Member;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::{AttemptRow, AttemptWorker, ExecutionRow, HistoryError};
+use crate::read_models::{AttemptRow, ExecutionRow, HistoryError};
 
 /// Chunks of one file that are requested at once. They share a connection with the node's lease renewals.
 const CHUNKS_IN_FLIGHT: usize = 2;
@@ -37,7 +38,7 @@ pub struct ArtifactView {
     pub attempt: u32,
     /// Whether that is the execution's latest attempt.
     pub is_latest: bool,
-    /// The step's name, in a workflow.
+    /// The step's name, in a workflow, after the steps and items that called that workflow.
     pub step: Option<Arc<str>>,
     /// The item's position in the step's matrix, from 0.
     pub item: Option<u32>,
@@ -53,7 +54,8 @@ pub struct ArtifactView {
     cursor: ArtifactCursor,
 }
 
-/// A place in a listing: the step, the item, the attempt, and the position in the attempt's list.
+/// A place in a listing: the step, the item, the attempt, and the position in the attempt's list. The files of a
+/// call are numbered consecutively, as its step's attempt 0.
 pub type ArtifactCursor = [u32; 4];
 
 /// Selects artifacts of an execution.
@@ -90,10 +92,21 @@ impl ArtifactView {
         let matrix = row.matrix_text().filter(|_| !views.is_empty()).map(Arc::from);
         for view in &mut views {
             view.is_latest = attempt.number == row.attempt;
-            view.step = row.binding.as_ref().and_then(|binding| binding.step.clone());
+            view.step = row.step_path().step;
             view.item = item;
             view.matrix.clone_from(&matrix);
             view.cursor[..2].copy_from_slice(&[position, item.unwrap_or(0)]);
+        }
+        views
+    }
+
+    /// As [`Self::of_attempt`], at the member's place.
+    pub(super) fn of_member(member: &Member, attempt: &AttemptRow) -> Vec<Self> {
+        let mut views = Self::of_attempt(&member.row, attempt);
+        for view in &mut views {
+            view.step.clone_from(&member.path.step);
+            view.item = member.path.item;
+            view.matrix.clone_from(&member.matrix);
         }
         views
     }
@@ -189,7 +202,8 @@ impl ArtifactView {
 }
 
 impl<'a> ExecutionService<'a> {
-    /// Lists the artifacts of an execution. Those of a workflow's execution are those of its steps.
+    /// Lists the artifacts of an execution. Those of a workflow's execution are those of its steps, and of the
+    /// called tasks that the caller may read.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -201,19 +215,32 @@ impl<'a> ExecutionService<'a> {
         query: ArtifactQuery,
     ) -> Result<ArtifactPage, ServiceError> {
         let row = self.execution(caller, id).await?;
-        let rows =
-            match row.attempts.iter().any(|attempt| matches!(attempt.worker, AttemptWorker::Cluster(_))) {
-                true => self.workflow_service().read_step_rows(row.tenant, id).await?,
-                false => vec![row],
-            };
-        let attempts = rows.iter().flat_map(|row| row.attempts.iter().map(move |attempt| (row, attempt)));
-        let mut views = attempts
-            .filter(|(_, attempt)| query.attempt.is_none_or(|only| only == attempt.number))
-            .flat_map(|(row, attempt)| ArtifactView::of_attempt(row, attempt))
-            .filter(|view| Some(view.cursor) > query.after);
-        let items: Vec<ArtifactView> = views.by_ref().take(query.limit).collect();
-        let next = views.next().and(items.last()).map(|last| last.cursor);
-        Ok(ArtifactPage { items, next })
+        let mut items: Vec<ArtifactView> = Vec::new();
+        let mut files_of_call = 0;
+
+        for member in &self.tree_of(&row, caller).await?.members {
+            if !member.is_called {
+                files_of_call = 0;
+            }
+            for attempt in
+                member.row.attempts.iter().filter(|it| query.attempt.is_none_or(|only| only == it.number))
+            {
+                for mut view in ArtifactView::of_member(member, attempt) {
+                    if member.is_called {
+                        view.cursor = [member.origin[0], member.origin[1], 0, files_of_call];
+                        files_of_call += 1;
+                    }
+                    if Some(view.cursor) <= query.after {
+                        continue;
+                    }
+                    if items.len() == query.limit {
+                        return Ok(ArtifactPage { next: items.last().map(|last| last.cursor), items });
+                    }
+                    items.push(view);
+                }
+            }
+        }
+        Ok(ArtifactPage { items, next: None })
     }
 
     /// Opens an artifact of an execution: that of the given attempt, or else of the latest that kept the path.
@@ -229,7 +256,13 @@ impl<'a> ExecutionService<'a> {
         attempt: Option<u32>,
         path: &str,
     ) -> Result<(ArtifactView, ArtifactContent), ServiceError> {
-        let row = self.execution(caller, id).await?;
+        let mut row = self.execution(caller, id).await?;
+        // A plain task with a workspace runs as a workflow, in which one step has its files.
+        if row.workflow.is_some() {
+            let steps = self.workflow_service().read_step_rows(row.tenant, id).await?;
+            row = steps.iter().find(|step| step.step_path().step.is_none()).cloned().unwrap_or(row);
+        }
+
         let attempts = row.attempts.iter().rev().filter(|one| attempt.is_none_or(|only| only == one.number));
         let mut views = attempts.flat_map(|attempt| ArtifactView::of_attempt(&row, attempt));
         let Some(view) = views.find(|view| *view.artifact.path == *path) else {

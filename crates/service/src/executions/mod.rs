@@ -2,6 +2,7 @@
 
 pub mod artifact_exchange;
 pub mod artifacts;
+pub(crate) mod call_tree;
 pub mod causes;
 pub mod dead_letters;
 pub mod ending;

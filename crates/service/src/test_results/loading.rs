@@ -73,7 +73,7 @@ impl Budget {
         }
     }
 
-    fn spend(&mut self, bytes: u64, now: Duration) -> bool {
+    pub(super) fn spend(&mut self, bytes: u64, now: Duration) -> bool {
         self.is_exhausted |= bytes > self.bytes || now > self.deadline;
         self.bytes = self.bytes.saturating_sub(bytes);
         !self.is_exhausted
@@ -235,7 +235,8 @@ fn run_of(row: &ExecutionRow) -> ExecutionId {
 }
 
 fn source_of(row: &ExecutionRow) -> CaseSource {
-    let (step, matrix) = (row.step_name().map(Arc::from), row.matrix_text().map(Arc::from));
+    let step = row.step_path().step;
+    let matrix = row.matrix_text().map(Arc::from);
     CaseSource { execution: row.id, scheduled_at: row.scheduled_at, step, matrix }
 }
 
@@ -270,12 +271,12 @@ fn merged(
             groups
                 .iter()
                 .filter_map(|rows| rows.last())
-                .map(|it| (it.step_name(), it.matrix_text()))
+                .map(|it| (it.step_path().step, it.matrix_text()))
                 .zip(0..),
         );
         for case in cases {
             if let Some(group) =
-                positions.get(&(case.source.step.as_deref(), case.source.matrix.as_deref())).copied()
+                positions.get(&(case.source.step.clone(), case.source.matrix.as_deref())).copied()
             {
                 mergers.entry(group).or_default().start_with(case);
             }
@@ -309,9 +310,11 @@ fn merged(
     gaps.extend(last_problems.into_values().flatten());
     gaps.sort_unstable();
     gaps.dedup();
-    let mut cases: Vec<_> = mergers.into_values().flat_map(Merger::finish).collect();
-    cases.sort_by_key(|case| case.status);
-    ExecutionTests { cases, problems: bounded([&gaps[..], &warnings].concat()), gaps: bounded(gaps) }
+    let cases = mergers.into_values().flat_map(Merger::finish).collect();
+    let mut tests =
+        ExecutionTests { cases, problems: bounded([&gaps[..], &warnings].concat()), gaps: bounded(gaps) };
+    tests.sort();
+    tests
 }
 
 /// Groups the executions of a run's steps. An execution that a retry of the run replaced is merged only with

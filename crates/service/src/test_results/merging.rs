@@ -51,6 +51,10 @@ pub struct ExecutionTests {
 }
 
 impl ExecutionTests {
+    pub(super) fn sort(&mut self) {
+        self.cases.sort_by_key(|case| case.status);
+    }
+
     /// Counts the cases.
     #[must_use]
     pub fn counts(&self) -> CaseCounts {

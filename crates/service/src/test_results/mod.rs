@@ -5,6 +5,7 @@
 //! reads a bounded amount, and its `problems` name the results that it could not include. Does not contain: the
 //! parsing of reports, which the node that received them has done.
 
+mod calls;
 mod copies;
 mod export;
 mod flakiness;

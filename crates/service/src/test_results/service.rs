@@ -55,17 +55,18 @@ impl<'a> TestResultService<'a> {
         })
     }
 
-    /// Whether an execution has test results, or is the run of a workflow whose task has.
+    /// Whether an execution has test results, or is the run of a workflow whose task or called tasks have.
     #[must_use]
     pub fn may_have_results(self, caller: &Caller, row: &ExecutionRow) -> bool {
         match row.workflow {
-            Some(_) => self.has_results(caller, row.task),
+            Some(_) => self.leads_to_results(caller, row.task, &mut BTreeSet::new()),
             None => row.attempts.iter().any(|attempt| has_results(&attempt.artifacts)),
         }
     }
 
     /// Returns the test results of an execution, merged across its attempts. For a workflow run, these are
-    /// the results of all steps and matrix items.
+    /// the results of all steps and matrix items, and of the called tasks that the caller may read. For an approval that
+    /// waits, they are those of its ancestors.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -75,10 +76,30 @@ impl<'a> TestResultService<'a> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<ExecutionTests, ServiceError> {
-        let row = self.execution_service().execution(caller, id).await?;
+        let executions = self.execution_service();
+        let mut row = executions.execution(caller, id).await?;
+        let approval = self.deps.machine.read(|replica| {
+            let (_, run, planned) = replica.step_of(replica.execution(id)?)?;
+            planned.step.approval().map(|_| (run.plan().clone(), planned.ancestors.clone()))
+        });
+        if approval.is_some() {
+            row = executions.find_execution(caller, row.run())?;
+        }
+
         let _turn = self.take_turn(caller, LargeRead::Tests).await;
         let mut budget = self.budget(1);
         let mut tests = self.load(caller.tenant(), &row, &mut budget).await?.unwrap_or_default();
+        let tree = if let Some((plan, ancestors)) = approval {
+            let is_ancestor = |position| ancestors.contains(&position);
+            tests.cases.retain(|case| {
+                plan.position(case.source.step.as_deref().unwrap_or_default()).is_some_and(is_ancestor)
+            });
+            executions.tree_of_steps(row.tenant, row.id, &is_ancestor, Some(caller)).await?
+        } else {
+            executions.tree_of(&row, caller).await?
+        };
+        self.add_calls(caller, &tree, &mut tests, &mut budget).await?;
+
         if self.may_have_results(caller, &row) {
             self.audit_service().note_execution_read(caller, &row, true);
         }

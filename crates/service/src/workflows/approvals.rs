@@ -1,14 +1,15 @@
 //! Lists, grants and rejects approvals.
 //!
 //! Invariant: the digest of an approval's execution never changes. Its ancestors have ended before it exists, and
-//! a retry of the run creates a new execution. So the digest can be compared before the decision is proposed.
+//! a retry of the run creates a new execution. So the digest can be compared before the decision is proposed. The one exception
+//! is an upgrade to the format in which it also covers the artifacts of calls; a proof accepts both digests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::approval::{CoveredArtifact, StepArtifacts, artifacts_digest, covered_artifacts};
+use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::{Execution, Occurrence};
@@ -30,6 +31,7 @@ use super::approval_input::DecisionInput;
 use crate::access::approvers::{has_role, vouched_roles};
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::executions::call_tree::CallTree;
 use crate::read_models::ExecutionRow;
 
 const NOT_WAITING: Rejection = Rejection::Workflow(WorkflowRejection::NoApproval, Since);
@@ -103,6 +105,8 @@ pub struct WaitingApproval {
     approver_roles: Vec<Role>,
     /// Whether that caller, or the creator of their API key, requested the run.
     is_own_request: bool,
+    /// That caller, if some tasks are hidden from them.
+    limited_reader: Option<Box<Caller>>,
     position: u16,
     plan: Arc<Plan>,
     /// Its digests, except for that of the artifacts.
@@ -123,7 +127,8 @@ pub struct ReviewedArtifact {
 pub struct ApprovalReview {
     /// The approval.
     pub approval: WaitingApproval,
-    /// The artifacts of its ancestors, in canonical order.
+    /// The artifacts of its ancestors and their calls, in canonical order. Those of tasks that the reader may not see
+    /// are left out, but the digests cover them.
     pub artifacts: Vec<ReviewedArtifact>,
     /// The digests.
     pub subject: ApprovalSubject,
@@ -165,6 +170,7 @@ impl WaitingApproval {
             stored_task: task.clone(),
             approver_roles,
             is_own_request: replica.is_requester(open.tenant, state.requesters(), &subject),
+            limited_reader: caller.is_limited().then(|| Box::new(caller.clone())),
             position,
             plan: state.plan().clone(),
             subject: replica.approval_subject(open, Hash::default())?,
@@ -206,6 +212,31 @@ impl WaitingApproval {
         }
         Ok(())
     }
+}
+
+impl ApprovalReview {
+    /// Whether the digests cover artifacts that the reader may not see.
+    #[must_use]
+    pub fn has_hidden_artifacts(&self) -> bool {
+        digest_of(&self.artifacts) != self.subject.artifacts
+    }
+}
+
+fn digest_of(artifacts: &[ReviewedArtifact]) -> Hash {
+    artifacts_digest(&artifacts.iter().map(|artifact| artifact.covered.clone()).collect::<Vec<_>>())
+}
+
+/// The artifacts of the last attempts, in canonical order.
+fn artifacts_in(tree: &CallTree) -> Vec<ReviewedArtifact> {
+    let mut sorted = BTreeMap::new();
+    for member in &tree.members {
+        let Some(attempt) = member.row.attempts.last() else { continue };
+        for artifact in &attempt.artifacts {
+            // The digest counts a file twice if its attempt lists it twice.
+            sorted.insert((member.path.cover(artifact), sorted.len()), member.row.id);
+        }
+    }
+    sorted.into_iter().map(|((covered, _), execution)| ReviewedArtifact { covered, execution }).collect()
 }
 
 /// Whether a role has this name, in the tenant or on labels.
@@ -349,25 +380,19 @@ impl<'a> WorkflowService<'a> {
     }
 
     async fn review(self, approval: WaitingApproval) -> Result<ApprovalReview, ServiceError> {
-        let rows = self.read_step_rows(approval.tenant, approval.run).await?;
-        let mut executions = BTreeMap::new();
-        let mut kept = Vec::new();
-        for row in &rows {
-            let Occurrence::Step { step, item, .. } = row.occurrence else { continue };
-            let (Some(attempt), Some(planned)) =
-                (row.attempts.last(), approval.plan.steps.get(usize::from(step)))
-            else {
-                continue;
-            };
-            executions.insert((planned.name.clone(), item), row.id);
-            kept.push(StepArtifacts { step, item, artifacts: &attempt.artifacts });
+        let executions = self.execution_service();
+        let ancestors = &approval.plan.steps[usize::from(approval.position)].ancestors;
+        let is_ancestor = |position| ancestors.contains(&position);
+        let tree = executions.tree_of_steps(approval.tenant, approval.run, &is_ancestor, None).await?;
+        let mut artifacts = artifacts_in(&tree);
+        let subject = ApprovalSubject { artifacts: digest_of(&artifacts), ..approval.subject };
+
+        let reader = approval.limited_reader.as_deref();
+        if reader.is_some() && tree.members.iter().any(|member| member.is_called) {
+            artifacts = artifacts_in(
+                &executions.tree_of_steps(approval.tenant, approval.run, &is_ancestor, reader).await?,
+            );
         }
-        let covered = covered_artifacts(&approval.plan, approval.position, kept);
-        let subject = ApprovalSubject { artifacts: artifacts_digest(&covered), ..approval.subject };
-        let artifacts = covered.into_iter().filter_map(|covered| {
-            let execution = *executions.get(&(covered.step.clone(), covered.item))?;
-            Some(ReviewedArtifact { covered, execution })
-        });
-        Ok(ApprovalReview { artifacts: artifacts.collect(), approval, subject })
+        Ok(ApprovalReview { approval, artifacts, subject })
     }
 }

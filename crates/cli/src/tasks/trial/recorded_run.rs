@@ -18,7 +18,7 @@ use escapement_responses::executions::Execution;
 use escapement_responses::workflows::steps::MatrixItem;
 
 use super::adaptation::TrialTask;
-use crate::executions::artifact::download;
+use crate::executions::artifact::{download, listed_path};
 use crate::executions::execution_ref::ExecutionRef;
 use crate::tasks::task_run::has_ended;
 
@@ -151,7 +151,7 @@ impl RecordedRun {
         Ok(RecordedStep { executions, is_matrix: true })
     }
 
-    /// Downloads the artifacts of a step's execution, and returns whether there are any.
+    /// Downloads the artifacts of a step's execution or of its call, and returns whether there are any.
     pub(super) async fn download(&self, step: &Execution, directory: &Path) -> bool {
         let name = step.step.as_deref().unwrap_or_default();
         let request = Request::get(["api", "executions", &step.id, "artifacts"]);
@@ -160,19 +160,26 @@ impl RecordedRun {
             Vec::new()
         });
 
+        if let Some(callee) = &step.called_execution_id
+            && let Err(failure) = self.client.execute(&Request::get(["api", "executions", callee])).await
+        {
+            self.warn(&format!("cannot list the artifacts of the task that `{name}` called: {failure}"));
+        }
+
         let mut has_files = false;
         for artifact in artifacts.iter().filter(|artifact| artifact.latest) {
+            let path = listed_path(artifact, &step.id);
             // The names come from a task's author, and an earlier artifact may be a link.
-            let target = directory.join(&artifact.path);
+            let target = directory.join(&path);
             let has_link = target.ancestors().take_while(|path| *path != directory).any(Path::is_symlink);
-            let downloaded = match artifact.path.split('/').all(is_path) && !has_link {
+            let downloaded = match path.split('/').all(is_path) && !has_link {
                 true => download(&self.client, artifact, &target).await,
                 false => Err(Failure::stopped("its path is not valid")),
             };
             match downloaded {
                 Ok(()) => has_files = true,
                 Err(failure) => {
-                    self.warn(&format!("the artifact `{name}/{}` is left out: {failure}", artifact.path));
+                    self.warn(&format!("the artifact `{name}/{path}` is left out: {failure}"));
                 }
             }
         }

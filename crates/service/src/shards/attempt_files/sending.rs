@@ -168,6 +168,7 @@ impl<'a> FileSender<'a> {
                         execution: row.id,
                         token: attempt.token,
                     };
+                    let find = |id| service.deps.read_models.execution(self.number, id);
                     let stored = StoredAttempt {
                         key,
                         number: attempt.number,
@@ -176,9 +177,9 @@ impl<'a> FileSender<'a> {
                         is_moved: service.is_moved_attempt(self.number, attempt.token),
                         is_uploaded: uploads_output(&attempt.worker),
                         artifact_bytes: total_bytes(&attempt.artifacts),
-                        is_needed: row.id.is_step()
+                        is_needed: (row.id.is_step() || row.calling_run().is_some())
                             && attempt.number == row.attempt
-                            && self.waits_for_files_of(row.run()),
+                            && self.waits_for_files_of(row.outermost_run(find)?),
                     };
                     attempts.insert((row.id, attempt.number), stored);
                 }
