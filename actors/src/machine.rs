@@ -11,12 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::CodecError;
-use escapement_domain::command::{Command, Request};
+use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::limits::GRANTS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::snapshot::{Snapshot, SnapshotError};
 use escapement_domain::response::CommandResponse;
+use escapement_domain::start::StartRequest;
+use escapement_domain::task::trigger_values::with_schedules;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 
@@ -105,6 +107,18 @@ fn estimated_records(command: &Command) -> usize {
 }
 
 impl Machine {
+    /// As [`with_schedules`]. Other requests than fires and backfills do not wait for the state.
+    pub(crate) fn with_schedules(&self, origin: &Origin, request: Request) -> Request {
+        let has_instants = matches!(
+            request,
+            Request::Fire(_) | Request::FireMoved(_) | Request::MissMoved(_) | Request::Backfill { .. }
+        ) || matches!(
+            request.start_request(),
+            Some(StartRequest::Backfill { .. } | StartRequest::CatchUp { .. })
+        );
+        if has_instants { self.read(|replica| with_schedules(replica, origin, request)) } else { request }
+    }
+
     /// Marks the state as possibly outdated. As the leader, this node then fires nothing and serves no worker or agent.
     pub fn hold(&self) {
         self.is_held.store(true, Ordering::Relaxed);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
 use escapement_domain::extension::CalendarExtension;
+use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
@@ -96,7 +97,9 @@ pub(crate) fn maybe_add_filter_expression(definition: &mut Definition) {
     if matches!(definition.trigger, Trigger::Event { .. })
         && let Some((text, _)) = FILTER_EXPRESSIONS.get(usize::from(definition.priority / 2))
     {
-        definition.extension.change(|extension| extension.filter = Expression::parse(text, &["event"]).ok());
+        let mut trigger = TriggerExtension::default();
+        trigger.filter = Expression::parse(text, &["event"]).ok();
+        definition.extension.change(|extension| extension.triggers = vec![trigger]);
     }
 }
 

@@ -204,3 +204,25 @@ fn task_run_joins_a_delayed_job_by_its_key() {
     assert!(shown.out.contains("shelf-7") && shown.out.contains("delayed until"), "{shown:?}");
     cli("task run dump --delay 50ms --wait").expect(0);
 }
+
+#[test]
+fn schedules_and_backfills_give_values() {
+    let development = Development::start();
+    let api = development.api();
+    let trigger = json!([
+        { "type": "event", "name": "push" },
+        { "type": "cron", "expression": "0-58/2 * * * * *", "parameters": { "days": 2 } },
+        { "type": "cron", "expression": "1-59/2 * * * * *", "parameters": { "days": 1 } },
+    ]);
+    let task = api.create(&with(dump("dump"), json!({ "trigger": trigger })));
+
+    let backfill =
+        "task backfill dump --from 2020-01-01T00:00:00Z --to 2020-01-01T00:00:01Z --follow --param";
+    run_cli(&api, &words(&format!("{backfill} days=0")), None).expect(1);
+    run_cli(&api, &words(&format!("{backfill} database=old")), None).expect(0);
+    for execution in await_count(&api, &task, "succeeded", 3) {
+        let days = 2 - text(&execution, "scheduled_at")[17..19].parse::<u8>().expect("seconds") % 2;
+        let database = if execution["trigger"] == "backfill" { "old" } else { "shop" };
+        assert_eq!(execution["parameters"], json!({ "database": database, "days": days }));
+    }
+}

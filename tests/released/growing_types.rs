@@ -12,6 +12,7 @@ macro_rules! exhaustive {
     (escapement_domain::event::SkipReason, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::incident::Kind, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::execution::binding::Binding, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::replica::backfills::Backfill, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::schedule::calendar::Calendar, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::task::action::ProcessAction, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::task::action::ContainerAction, $($pattern:tt)*) => { extended!($($pattern)*) };

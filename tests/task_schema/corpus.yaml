@@ -77,6 +77,7 @@ circuit_breaker: {}
   notify: [of-the-cluster]
 - {name: c, trigger: {type: after, tasks: [a, elsewhere]}, action: {type: builtin, operation: noop}}
 - {name: d, trigger: {type: once, at: 2100-01-01T00:00:00Z}, action: {type: process, program: /nowhere, args: [a]}}
+- {name: mixed, script: make, parameters: {a: {default: 1}}, trigger: [{type: cron, expression: "@daily", parameters: {a: 2}}, {type: event, name: push, filter: "has(event.payload.a)"}]}
 - {name: e, trigger: {type: event, name: push, filter: {/ref: main}}, action: {type: container, image: alpine}}
 - {name: f, trigger: {type: timer}, action: {type: builtin, operation: backup, parameters: {directory: /b}}}
 ---
@@ -220,8 +221,8 @@ grants:
 # invalid: a list as a filter
 {name: a, script: make, trigger: {type: event, name: push, filter: [a]}}
 
-# invalid: an event among schedules
-{name: a, script: make, trigger: [{type: event, name: push}]}
+# invalid: a timer among schedules
+{name: a, script: make, trigger: [{type: timer}]}
 # invalid: a duration without a unit
 {name: a, script: make, timeout: 90}
 # invalid: a duration in months

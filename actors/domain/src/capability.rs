@@ -142,6 +142,8 @@ capabilities! {
     StartRules = 24,
     /// Scripts, a task's `env`, and the values of runs.
     Scripts = 24,
+    /// Events in a list of triggers, and values from triggers, backfills and the previous result.
+    TriggerValues = 24,
     /// Alert rules on `result`.
     ResultAlerts = 24,
     /// The artifacts and test cases of a called task reach its caller.

@@ -16,6 +16,7 @@ use crate::sparse_box::Sparse;
 use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
 use crate::task::rules::Requirement;
 use crate::task::script::Script;
+use crate::task::sealed::Sealed;
 use crate::timestamp::Span;
 use crate::workflow::{Workspace, WorkspaceUse};
 
@@ -107,8 +108,30 @@ pub enum RequirementExtension {
 pub struct DefinitionExtension {
     /// Whether it has an `env` of its own. The actions hold the variables.
     pub has_env: bool,
-    /// What an event must satisfy besides the filter of its trigger.
+    /// The later fields of each part of its trigger. It may be empty, unless a list has an event.
+    pub triggers: Vec<TriggerExtension>,
+}
+
+/// Later fields of a schedule or an event in a [`Trigger`](crate::task::trigger::Trigger).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TriggerExtension {
+    /// What an event must satisfy besides the filter with pointers.
     pub filter: Option<crate::expression::Expression>,
+    /// The values that it gives its task's parameters, as a JSON object.
+    pub parameters: Option<Sealed>,
+}
+
+/// Later fields of [`Backfill`](crate::replica::backfills::Backfill): the values of its runs, as JSON objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackfillExtension {
+    /// Those of its request, which take precedence.
+    pub given: Option<Sealed>,
+    /// Those of each part of the trigger when it was requested.
+    pub of_schedules: Vec<Option<Sealed>>,
+    /// For each instant, the position of its schedule. Empty if no schedule has values.
+    pub positions: Vec<u8>,
 }
 
 /// Later fields of [`Step`](crate::workflow::Step).
@@ -159,7 +182,7 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false, filter: None }
+    DefinitionExtension { has_env: false, triggers: Vec::new() }
     StepExtension {
         description: String::new(),
         is_join: false,

@@ -209,6 +209,21 @@ async fn propose(
                 SubmissionTimes { issued_at: client.issued_at, at: stamp.at },
             )?
         }
+        Intent::OfTask(task, request)
+            if let Some(StartRequest::Backfill { instants, concurrency, values, .. }) =
+                request.start_request()
+                && let [from, to] = instants[..] =>
+        {
+            let planned = planned(proposer, client, *task).await?;
+            let instants = planned.map_or(Ok(Vec::new()), |planned| planned.backfill(from, to, stamp.at))?;
+            StartRequest::Backfill {
+                task: *task,
+                instants,
+                concurrency: *concurrency,
+                values: values.clone(),
+            }
+            .into()
+        }
         Intent::OfTask(task, request) => {
             if let Request::ChangeOccurrence { at: instant, change, .. } = request {
                 let planned = planned(proposer, client, *task).await?;

@@ -92,6 +92,7 @@ impl Proposer {
         }
         let limit =
             if matches!(request, Request::Shard(..)) { shard::COMMAND_BYTES_MAX } else { COMMAND_BYTES_MAX };
+        let request = self.machine.with_schedules(&origin, request);
         let command = Command { stamp, origin, request }.encode();
         if command.len() > limit {
             let detail = format!("the request takes {} bytes; at most {limit} are allowed", command.len());
@@ -190,7 +191,12 @@ fn adds_work(request: &Request) -> bool {
     if is_manual_start(request)
         || matches!(
             request.start_request(),
-            Some(StartRequest::Retry(..) | StartRequest::RetryRun(..) | StartRequest::CatchUp { .. })
+            Some(
+                StartRequest::Retry(..)
+                    | StartRequest::RetryRun(..)
+                    | StartRequest::CatchUp { .. }
+                    | StartRequest::Backfill { .. }
+            )
         )
     {
         return true;

@@ -302,6 +302,7 @@ impl WheelActor {
     ) {
         let epoch = self.epoch;
         let logged = self.dependencies.machine.read(Replica::log_time);
+        let request = self.dependencies.machine.with_schedules(&Origin::Scheduler, request);
         let proposed = match self.dependencies.clocks.stamp(logged) {
             Ok(stamp) => {
                 self.dependencies.log.propose(Command { stamp, origin: Origin::Scheduler, request }.encode())

@@ -14,6 +14,7 @@ use escapement_domain::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_CO
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::task::trigger_values::with_schedules;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::expiries::Expiries;
@@ -88,6 +89,7 @@ impl VirtualLeader {
     /// Its rejection.
     pub fn apply(&mut self, origin: Origin, request: Request) -> Result<Accepted, Rejection> {
         self.index += 1;
+        let request = with_schedules(&self.replica, &origin, request);
         let (command, mut records) = (Command { stamp: self.now.into(), origin, request }, Vec::new());
         let response = self.replica.apply(self.index, &command, &mut records);
         self.upkeep.follow(&mut self.timers, &records, &self.replica);

@@ -84,6 +84,11 @@ fn add_extensions(schemas: &mut Value) {
             fields.extend(later);
         }
     }
+
+    let mut values = schemas["RunRequest"]["properties"]["parameters"].clone();
+    values["description"] =
+        "Values for the task's parameters. They take precedence over those of the schedules.".into();
+    schemas["BackfillRange"]["properties"]["parameters"] = values;
 }
 
 /// Adds the fields of [`escapement_responses::holds`].

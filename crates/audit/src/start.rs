@@ -3,12 +3,17 @@
 use escapement_domain::start::{StartEvent, StartedJob};
 use serde_json::{Value, json};
 
+use crate::definition::sealed_text;
+
 /// The fields of an event, other than the IDs of its task and its execution.
 pub(crate) fn start_data(event: &StartEvent) -> Value {
     match event {
         StartEvent::Calendar(name, state) => json!({ "calendar": name, "until": state.until.to_string() }),
         StartEvent::Overridden(_, _, reason) => json!({ "reason": reason }),
         StartEvent::CatchUp(_, backfill) => json!({ "backfill_id": backfill.to_string() }),
+        StartEvent::BackfillValues(_, backfill, values) => {
+            json!({ "backfill_id": backfill.to_string(), "parameters": values.given.as_ref().map(sealed_text) })
+        }
         StartEvent::HoldsApplied(Some(execution)) => json!({ "held_execution_id": execution.to_string() }),
         _ => Value::Null,
     }

@@ -83,6 +83,20 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     found
 }
 
+/// The first part of a trigger that an event matches.
+pub(super) fn first_match(definition: &Definition, name: &str, side: u64) -> Option<usize> {
+    definition.triggers().position(|(part, extension)| {
+        let Trigger::Event { name: wanted, filter } = part else { return false };
+        let is_satisfied = extension.filter.as_ref().is_none_or(|expression| {
+            FILTER_EXPRESSIONS.iter().any(|(text, sides)| *text == expression.text() && sides.contains(&side))
+        });
+        let side = side.to_string();
+        wanted == name
+            && is_satisfied
+            && filter.iter().all(|(place, value)| place[1..] == *FILTER_FIELD.0 && *value == side)
+    })
+}
+
 /// The tasks of the publisher's tenant that the event must trigger.
 fn expected(
     tasks: &BTreeMap<(TenantId, TaskId), Listener>,
@@ -93,14 +107,7 @@ fn expected(
     let at = record.header.at;
     let listens = |listener: &Listener| {
         let definition = &listener.definition;
-        let Trigger::Event { name: wanted, filter } = &definition.trigger else { return false };
-        let is_satisfied = definition.extension.filter.as_ref().is_none_or(|expression| {
-            FILTER_EXPRESSIONS.iter().any(|(text, sides)| *text == expression.text() && sides.contains(&side))
-        });
-        let side = side.to_string();
-        wanted == name
-            && is_satisfied
-            && filter.iter().all(|(place, value)| place[1..] == *FILTER_FIELD.0 && *value == side)
+        first_match(definition, name, side).is_some()
             && !listener.paused
             && definition.start_at.is_none_or(|start| start <= at)
             && definition.end_at.is_none_or(|end| at <= end)

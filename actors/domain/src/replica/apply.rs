@@ -14,12 +14,12 @@ use crate::command::Request::{self, JoinWorker};
 use crate::command::{Client, Command, ExecutionSelection, Origin};
 use crate::event::{CorrectionEvent, Event};
 use crate::execution::state::{Execution, Holder, Occurrence};
-use crate::extension::RequestExtension;
+use crate::extension::{BackfillExtension, RequestExtension};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
-use crate::start::Way;
+use crate::start::{FireKind, Way};
 use crate::task::state::Stream;
 use crate::timestamp::{Stamp, Timestamp};
 use crate::workflow::WorkflowRequest;
@@ -395,7 +395,7 @@ impl<'a> ApplyContext<'a> {
             Request::ChangeOccurrence { task, at, change } => self.change_occurrence(*task, *at, *change),
             Request::CancelExecution { execution } => self.cancel(*execution),
             Request::RetryExecution(reopening) => self.reopen(reopening),
-            Request::Fire(items) => self.fire(items),
+            Request::Fire(items) => self.fire(items, &[], FireKind::Due),
             Request::WaitsOver(waits) => self.waits_over(waits),
             JoinWorker { node, incarnation: id, slots, offers } => self.join(*node, *id, *slots, offers),
             Request::DrainWorker { node, incarnation } => self.drain(*node, *incarnation),
@@ -410,7 +410,7 @@ impl<'a> ApplyContext<'a> {
             Request::FireMoved(items) => self.fire_moved(items),
             Request::MissMoved(items) => self.miss_moved(items),
             Request::Backfill { task, instants, concurrency } => {
-                self.backfill(Way::Backfill, *task, instants, *concurrency)
+                self.backfill(Way::Backfill, *task, instants, *concurrency, &BackfillExtension::default())
             }
             Request::PublishEvent { name, payload } => self.publish(name, payload),
             Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
-use super::accounts::RUN_BYTES;
+use super::accounts::{RUN_BYTES, size_of_value};
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
 use super::evolve::not_handled;
@@ -21,12 +21,15 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
+use crate::extension::BackfillExtension;
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_PER_TASK_MAX};
 use crate::planted::Defect;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::start::{StartEvent, Way};
+use crate::task::parameters;
+use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
 /// One backfill that has not ended.
@@ -55,11 +58,31 @@ pub struct Backfill {
     /// Who started it.
     #[serde(with = "Since::<23>")]
     pub requested_by: Option<Arc<str>>,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: BackfillExtension,
 }
 
 impl Backfill {
     pub(super) fn bytes(&self) -> usize {
-        RUN_BYTES + self.total as usize * size_of::<Timestamp>()
+        let BackfillExtension { given, of_schedules, positions } = &self.extension;
+        let values: usize = of_schedules.iter().map(|values| size_of_value(values.as_ref())).sum();
+        RUN_BYTES
+            + self.total as usize * size_of::<Timestamp>()
+            + size_of_value(given.as_ref())
+            + values
+            + positions.len()
+    }
+
+    /// The values of its next instant: those of the request, and then those of the instant's schedule.
+    pub(super) fn next_values(&self) -> Option<Sealed> {
+        let BackfillExtension { given, of_schedules, positions } = &self.extension;
+        let position = positions.get((self.total as usize).saturating_sub(self.left.len()));
+        let of_schedule = position.and_then(|position| of_schedules.get(usize::from(*position))?.as_ref());
+
+        let mut values = parameters::by_name(of_schedule);
+        values.extend(parameters::by_name(given.as_ref()));
+        parameters::sealed(values)
     }
 }
 
@@ -107,6 +130,13 @@ impl Replica {
         self.remove_backfill(id);
         self.accounts.backfills.add(backfill.tenant, backfill.bytes());
         self.backfills.insert(id, backfill);
+    }
+
+    pub(super) fn set_backfill_values(&mut self, id: CommandId, values: &BackfillExtension) {
+        let Some(backfill) = self.backfills.get_mut(&id) else { return };
+        let before = backfill.bytes();
+        backfill.extension = values.clone();
+        self.accounts.backfills.replace(backfill.tenant, before, backfill.bytes());
     }
 
     fn remove_backfill(&mut self, id: CommandId) {
@@ -165,6 +195,7 @@ impl Replica {
                     correlation_id: record.header.correlation_id.clone(),
                     requested_by: (self.supports(Capability::DeferredRequesters))
                         .then(|| record.header.actor.clone()),
+                    extension: BackfillExtension::default(),
                 };
                 self.insert_backfill(*backfill, started);
                 self.fence_catch_ups(*task, record);
@@ -201,12 +232,13 @@ impl ApplyContext<'_> {
         instants: &[Timestamp],
         concurrency: u32,
         as_of: u64,
+        values: &BackfillExtension,
     ) -> Result<Accepted, Rejection> {
         let fence = self.replica.catch_ups.fences.get(&(self.tenant, task));
         if fence.is_some_and(|fence| *fence > as_of) && !Defect::RepeatedCatchUp.is_planted() {
             return Err(Rejection::Overtaken { since: Since });
         }
-        self.backfill(Way::CatchUp, task, instants, concurrency)
+        self.backfill(Way::CatchUp, task, instants, concurrency, values)
     }
 
     pub(super) fn backfill(
@@ -215,6 +247,7 @@ impl ApplyContext<'_> {
         task: TaskId,
         instants: &[Timestamp],
         concurrency: u32,
+        values: &BackfillExtension,
     ) -> Result<Accepted, Rejection> {
         check_limit("instants in one backfill", instants.len(), BACKFILL_INSTANTS_MAX)?;
         check_limit(
@@ -235,10 +268,18 @@ impl ApplyContext<'_> {
                 detail: "a backfill is of instants of the past, in order".into(),
             });
         }
+        if values.positions.is_empty() && self.own_task(task)?.definition_with_schedule_values().is_some() {
+            // Its schedules got values after this was proposed, so the proposer repeats it.
+            return Err(Rejection::Overdue { due: self.at });
+        }
+
         let instants = instants.to_vec();
         self.record(self.tenant, Event::BackfillStarted { slot, task, backfill, instants, concurrency });
         if way == Way::CatchUp {
             self.record(self.tenant, StartEvent::CatchUp(task, backfill).into());
+        }
+        if *values != BackfillExtension::default() {
+            self.record(self.tenant, StartEvent::BackfillValues(task, backfill, values.clone()).into());
         }
         self.continue_backfill(backfill);
         Ok(Accepted::Backfill { backfill, total })

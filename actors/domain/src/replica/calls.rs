@@ -61,8 +61,8 @@ impl Replica {
         let Some(task) = self.tasks.get(slot).filter(|_| self.has_start_rules()) else { return };
         let decisive = |sealed: &Sealed| {
             let definition = sealed.open_definition().ok()?;
-            let filter = definition.extension.filter.clone();
-            Some((definition.trigger, filter, definition.action, definition.parameters))
+            let triggers = definition.extension.triggers.clone();
+            Some((definition.trigger, triggers, definition.action, definition.parameters))
         };
         if decisive(&task.definition) != decisive(definition) {
             self.call_authors.insert((task.tenant, task.id), actor.clone());

@@ -345,6 +345,10 @@ impl Replica {
             Occurrence::Event(_) | Occurrence::After { .. } | Occurrence::Joined { .. } => {
                 if let Some(task) = self.tasks.get_mut(slot) {
                     task.count_runs(runs);
+                    // The last run that `max_runs` allows also ends the schedules beside an event.
+                    if task.rules.listens.is_some() {
+                        task.next = next;
+                    }
                 }
             }
             Occurrence::Manual(_)

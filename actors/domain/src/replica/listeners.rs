@@ -22,7 +22,8 @@ impl Listeners {
 
     /// Adds a listening task.
     pub(super) fn add(&mut self, task: &Task) {
-        if let Some(listening) = &task.rules.listens {
+        let Some(listens) = &task.rules.listens else { return };
+        for listening in listens.all() {
             let key = (task.tenant, listening.name.clone());
             self.0.entry(key).or_default().insert(task.id, task.slot);
         }
@@ -30,12 +31,14 @@ impl Listeners {
 
     /// Removes a task that listened under these rules.
     pub(super) fn remove(&mut self, tenant: TenantId, task: TaskId, rules: &Rules) {
-        let Some(listening) = &rules.listens else { return };
-        let key = (tenant, listening.name.clone());
-        let Some(tasks) = self.0.get_mut(&key) else { return };
-        tasks.remove(&task);
-        if tasks.is_empty() {
-            self.0.remove(&key);
+        let Some(listens) = &rules.listens else { return };
+        for listening in listens.all() {
+            let key = (tenant, listening.name.clone());
+            let Some(tasks) = self.0.get_mut(&key) else { continue };
+            tasks.remove(&task);
+            if tasks.is_empty() {
+                self.0.remove(&key);
+            }
         }
     }
 

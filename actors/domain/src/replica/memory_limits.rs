@@ -192,6 +192,7 @@ impl Replica {
                     | StartRequest::Retry(..)
                     | StartRequest::RetryRun(..)
                     | StartRequest::CatchUp { .. }
+                    | StartRequest::Backfill { .. }
             ),
             Request::UpdateTask { task, definition, .. } => enlarges(task, definition),
             Request::ChangeTasks(changes) => changes.items.iter().any(|(_, change)| match change {

@@ -314,10 +314,11 @@ impl ApplyContext<'_> {
             }
             dispatched.checked += 1;
             let Some(task) = self.replica.tasks.get(*slot) else { continue };
-            let listens = task.rules.listens.as_ref();
-            let filter = listens.map_or(0, |listens| listens.cost(&payload, publication.payload.size()));
-            self.charge(JSON_BYTE_COST * filter);
-            let decided = self.decide_event(task, event, at, &payload);
+            let Some(listens) = &task.rules.listens else { continue };
+            for filter in listens.all() {
+                self.charge(JSON_BYTE_COST * filter.cost(&payload, publication.payload.size()));
+            }
+            let decided = self.decide_event(task, event, &publication.name, at, &payload);
             dispatched.met += u32::from(!decided.is_empty());
             if let Some(Event::TaskScheduled { execution, .. }) = decided.last() {
                 dispatched.opened.push(*execution);

@@ -12,6 +12,7 @@ use crate::execution::state::CancelCause;
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, REPLANS_PER_COMMAND_MAX, TASKS_MAX};
 use crate::response::{Accepted, Rejection};
+use crate::start::FireKind;
 use crate::task::decide as task_rules;
 use crate::task::decide::OpenExecutions;
 use crate::task::rules::Rules;
@@ -155,16 +156,37 @@ impl ApplyContext<'_> {
         Ok(Accepted::Task { task, version })
     }
 
-    pub(super) fn fire(&mut self, items: &[Due]) -> Result<Accepted, Rejection> {
+    /// The arguments are those of [`StartRequest::Fire`](crate::start::StartRequest::Fire).
+    pub(super) fn fire(
+        &mut self,
+        items: &[Due],
+        positions: &[u8],
+        kind: FireKind,
+    ) -> Result<Accepted, Rejection> {
         check_limit("fires in one command", items.len(), FIRES_PER_COMMAND_MAX)?;
         let mut settled = Settled::default();
-        for item in items {
+        for (index, item) in items.iter().enumerate() {
             let decided = self.affordable_task(item.slot).map(|task| {
                 let revision = self.replica.revision(task);
-                let fire = |task: &Task, open: &OpenExecutions| {
-                    task_rules::fire(task, revision, open, item, self.at)
+                let fire = |task: &Task, open: &OpenExecutions| match kind {
+                    FireKind::Due => task_rules::fire(task, revision, open, item, self.at),
+                    _ if revision != item.revision => Vec::new(),
+                    FireKind::Moved => task_rules::fire_moved(task, open, item.due, self.at),
+                    FireKind::Missed => task_rules::miss_moved(task, item.due, self.at),
                 };
-                (task.tenant, self.decide_occurrence(task, item.next, fire))
+                let next = if kind == FireKind::Due { item.next } else { task.next };
+                let mut events = self.decide_occurrence(task, next, fire);
+
+                // A skipped occurrence has the values too, because it can be retried.
+                if let Some(position) = positions.get(index)
+                    && let Some(Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. }) =
+                        events.last_mut()
+                    && let Some(values) =
+                        task.definition_for_values().and_then(|it| it.values_of_trigger(*position))
+                {
+                    Arc::make_mut(binding.get_or_insert_default()).parameters = Some(values);
+                }
+                (task.tenant, events)
             });
             self.record_occurrence(item.slot, decided, &mut settled);
         }
@@ -172,7 +194,13 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn fire_moved(&mut self, items: &[(u32, Timestamp)]) -> Result<Accepted, Rejection> {
-        self.settle_moved(items, task_rules::fire_moved)
+        self.settle_moved(items, |task, open, at, now| {
+            // Its schedules got values after this was proposed. The wheel proposes it again.
+            if task.definition_with_schedule_values().is_some() {
+                return Vec::new();
+            }
+            task_rules::fire_moved(task, open, at, now)
+        })
     }
 
     pub(super) fn miss_moved(&mut self, items: &[(u32, Timestamp)]) -> Result<Accepted, Rejection> {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
-use crate::command::{RecalledRun, Reopening, Request};
+use crate::command::{Due, RecalledRun, Reopening, Request};
 use crate::event::Event;
-use crate::extension::{EventExtension, RejectionExtension, RequestExtension};
+use crate::extension::{BackfillExtension, EventExtension, RejectionExtension, RequestExtension};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
@@ -74,6 +74,18 @@ pub enum Hold {
     Calendar(Arc<str>, Timestamp),
 }
 
+/// What the items of a [`StartRequest::Fire`] are. For a moved occurrence, `due` is the original instant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum FireKind {
+    /// As in [`Request::Fire`].
+    Due,
+    /// As in [`Request::FireMoved`].
+    Moved,
+    /// As in [`Request::MissMoved`].
+    Missed,
+}
+
 /// A request about starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -117,6 +129,28 @@ pub enum StartRequest {
         /// The sequence through which the proposer has read the tenant's log. The request is rejected as
         /// [`Rejection::Overtaken`] if the task was restored, or a backfill of it started, after that.
         as_of: u64,
+        /// The values of its runs.
+        values: BackfillExtension,
+    },
+    /// As [`Request::Backfill`], with values.
+    Backfill {
+        /// The task.
+        task: TaskId,
+        /// The instants, in order. A node submits the two ends of the range, which the leader replaces.
+        instants: Vec<Timestamp>,
+        /// The maximum number of its open executions.
+        concurrency: u32,
+        /// The values of its runs.
+        values: BackfillExtension,
+    },
+    /// As [`Request::Fire`], with tasks whose [schedules give values](crate::task::trigger_values).
+    Fire {
+        /// The occurrences.
+        items: Vec<Due>,
+        /// For each of them, the position of its schedule. The last ones are left out if they get no values.
+        positions: Vec<u8>,
+        /// The request that it stands for.
+        kind: FireKind,
     },
 }
 
@@ -157,6 +191,8 @@ pub enum StartEvent {
     CatchUp(TaskId, CommandId),
     /// A change of holds was applied to this execution, or else to the next part of a large backlog.
     HoldsApplied(Option<ExecutionId>),
+    /// The backfill that has just started gives values to parameters.
+    BackfillValues(TaskId, CommandId, BackfillExtension),
 }
 
 impl StartEvent {
@@ -170,6 +206,7 @@ impl StartEvent {
             Self::Joined(..) => "TaskStartJoined",
             Self::DelayEnded(..) => "TaskDelayEnded",
             Self::Yielded(..) => "TaskYielded",
+            Self::BackfillValues(..) => "BackfillValuesGiven",
             Self::CatchUp(..) => "CatchUpStarted",
         }
     }
@@ -178,7 +215,7 @@ impl StartEvent {
     pub(crate) fn subject(&self) -> Option<(TaskId, Option<ExecutionId>)> {
         match *self {
             Self::Calendar(..) | Self::HoldsApplied(_) => None,
-            Self::Held(task) | Self::CatchUp(task, _) => Some((task, None)),
+            Self::Held(task) | Self::CatchUp(task, _) | Self::BackfillValues(task, ..) => Some((task, None)),
             Self::Overridden(task, execution, _)
             | Self::Joined(task, execution)
             | Self::DelayEnded(task, execution)

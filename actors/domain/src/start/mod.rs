@@ -5,7 +5,9 @@
 mod messages;
 mod table;
 
-pub use self::messages::{CalendarState, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob};
+pub use self::messages::{
+    CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob,
+};
 pub use self::table::{Effect, Rule, Way};
 use crate::timestamp::Span;
 

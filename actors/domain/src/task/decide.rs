@@ -345,7 +345,7 @@ pub fn skip_run(events: Vec<Event>, following: Option<Timestamp>, reason: SkipRe
     }]
 }
 
-fn is_last_run(task: &Task) -> bool {
+pub(crate) fn is_last_run(task: &Task) -> bool {
     task.rules.max_runs.is_some_and(|most| task.runs.saturating_add(1) >= most)
 }
 

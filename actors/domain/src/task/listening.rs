@@ -25,21 +25,43 @@ pub struct Listening {
     /// What must hold besides the filter.
     #[serde(with = "Since::<24>")]
     expression: Option<Expression>,
+    /// The further events of a list of triggers.
+    #[serde(with = "Since::<24>")]
+    others: Vec<Listening>,
 }
 
 impl Listening {
     /// The event filter of a definition; `None` if it has another trigger.
     #[must_use]
     pub fn of(definition: &Definition) -> Option<Self> {
-        let Trigger::Event { name, filter } = &definition.trigger else { return None };
-        let filter = filter.iter().map(|(pointer, value)| (pointer.as_str().into(), value.as_str().into()));
-        Some(Self {
-            name: name.as_str().into(),
-            filter: filter.collect(),
-            from: definition.start_at,
-            until: definition.end_at,
-            expression: definition.extension.filter.clone(),
-        })
+        let mut all = Vec::new();
+        for (part, extension) in definition.triggers() {
+            let Trigger::Event { name, filter } = part else { continue };
+            let filter =
+                filter.iter().map(|(pointer, value)| (pointer.as_str().into(), value.as_str().into()));
+            all.push(Self {
+                name: name.as_str().into(),
+                filter: filter.collect(),
+                from: definition.start_at,
+                until: definition.end_at,
+                expression: extension.filter.clone(),
+                others: Vec::new(),
+            });
+        }
+
+        let first = (!all.is_empty()).then(|| all.remove(0))?;
+        Some(Self { others: all, ..first })
+    }
+
+    /// This filter, and those of the task's further events.
+    pub fn all(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.others)
+    }
+
+    /// The position among [all](Self::all) of the first filter that an event matches.
+    #[must_use]
+    pub fn first_match(&self, name: &str, payload: &Json, published_at: Timestamp) -> Option<usize> {
+        self.all().position(|it| *it.name == *name && it.is_met_by(payload, published_at))
     }
 
     /// An estimate of the bytes that matching reads. Comparing two numbers reads all their digits, but quickly.

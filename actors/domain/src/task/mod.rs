@@ -24,3 +24,4 @@ pub mod script;
 pub mod sealed;
 pub mod state;
 pub mod trigger;
+pub mod trigger_values;

@@ -62,3 +62,17 @@ pub(crate) fn values_and_cost(
     }
     (Sealed::in_clear(Json::Object(values).to_string().into_bytes()), cost)
 }
+
+/// The fields of a JSON object with values.
+#[must_use]
+pub fn by_name(values: Option<&Sealed>) -> BTreeMap<String, Json> {
+    match values.and_then(Sealed::text).and_then(Json::parse) {
+        Some(Json::Object(fields)) => fields,
+        _ => BTreeMap::new(),
+    }
+}
+
+/// Values as a JSON object, unless there are none.
+pub(crate) fn sealed(values: BTreeMap<String, Json>) -> Option<Sealed> {
+    (!values.is_empty()).then(|| Sealed::in_clear(Json::Object(values).to_string().into_bytes()))
+}

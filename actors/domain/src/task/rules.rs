@@ -233,6 +233,7 @@ impl Rules {
                 Some(at) => Timing::Once { at, run_if_past: false },
                 None => Timing::Recurring,
             },
+            Trigger::Schedules { .. } if !definition.trigger.has_schedule() => Timing::Unscheduled,
             Trigger::Interval { .. } | Trigger::Rrule { .. } | Trigger::Schedules { .. } => Timing::Recurring,
             Trigger::Once { at, if_past } => Timing::Once { at: *at, run_if_past: *if_past == IfPast::Run },
             Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual | Trigger::Timer { .. } => {

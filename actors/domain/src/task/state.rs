@@ -132,7 +132,7 @@ impl Task {
     /// when it reaches `max_runs`. A pause takes effect again if an update gives the task new instants.
     #[must_use]
     pub fn phase(&self) -> Phase {
-        let scheduled = self.rules.timing != Timing::Unscheduled;
+        let scheduled = self.rules.timing != Timing::Unscheduled && self.rules.listens.is_none();
         let over = scheduled && self.next.is_none() && self.next_moved().is_none();
         if over || self.is_exhausted() {
             Phase::Finished

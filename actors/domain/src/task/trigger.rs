@@ -76,7 +76,7 @@ pub enum Trigger {
     },
     /// At the instants of several schedules. An instant that they share is due once.
     Schedules {
-        /// Triggers of the types `cron`, `rrule` and `interval`.
+        /// Triggers of the types `cron`, `rrule` and `interval`, and from format 24 `event`.
         schedules: Vec<Trigger>,
         /// The format version that added this trigger.
         since: Since<23>,
@@ -91,6 +91,20 @@ impl Trigger {
             Self::Schedules { schedules, .. } => schedules,
             _ => std::slice::from_ref(self),
         }
+    }
+
+    /// Whether one of its parts has instants.
+    #[must_use]
+    pub fn has_schedule(&self) -> bool {
+        self.parts().iter().any(|part| {
+            matches!(part, Self::Cron { .. } | Self::Rrule { .. } | Self::Interval { .. } | Self::Once { .. })
+        })
+    }
+
+    /// The first of its parts that is an event.
+    #[must_use]
+    pub fn event(&self) -> Option<&Self> {
+        self.parts().iter().find(|part| matches!(part, Self::Event { .. }))
     }
 
     /// The first of its parts that has a time zone, which also applies to its calendars and its deadline.

@@ -231,7 +231,11 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         priority: workflow.priority,
         resources: step.resources.clone(),
         author: workflow.author.clone(),
-        extension: DefinitionExtension { has_env: workflow.has_run_references(), filter: None }.into(),
+        extension: DefinitionExtension {
+            has_env: workflow.has_run_references(),
+            ..DefinitionExtension::default()
+        }
+        .into(),
         ..Definition::new(workflow.name.clone(), Trigger::Manual, action)
     }
 }

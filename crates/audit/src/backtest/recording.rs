@@ -251,6 +251,9 @@ impl Recording {
                 });
                 StartRequest::Hold(*task, terms.unwrap_or_default())
             }
+            StartEvent::BackfillValues(.., values) if values.given.is_some() => {
+                return self.omit("parameters of backfills");
+            }
             // Under a proposal, the first job may no longer be waiting.
             StartEvent::Joined(task, id) => {
                 let Some((_, jobs)) = self.start_of(*id) else { return };

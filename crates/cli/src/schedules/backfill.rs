@@ -15,12 +15,13 @@ use escapement_domain::identifier::CommandId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, TriggeredBy};
+use escapement_responses::received::Task;
 use escapement_responses::schedules::occurrence::Backfill;
 use escapement_responses::workflows::run::Run;
-use escapement_service::schedules::occurrence_input::BackfillRange;
 
 use crate::arguments::time_input::parse_instant;
 use crate::tasks::task::{ResolvedTask, TaskName};
+use crate::tasks::task_run::{by_name, parse_assignment, typed_values};
 
 /// Polling interval of `--follow`.
 const POLL: Duration = Duration::from_millis(250);
@@ -76,6 +77,9 @@ pub(crate) struct BackfillOptions {
     /// Number of concurrent runs, up to 100
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100))]
     concurrency: u32,
+    /// A value for a parameter, in place of the schedule's or the default
+    #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
+    parameters: Vec<(String, String)>,
     /// Show progress until the backfill ends
     #[arg(short, long)]
     follow: bool,
@@ -107,8 +111,15 @@ impl BackfillCommand {
 impl BackfillOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let task = self.task.find(client).await?;
-        let range = BackfillRange { from: self.from, to: self.to, concurrency: self.concurrency };
-        let request = Request::post(task.path(&["backfill"])).with_fresh_key()?.json(&range)?;
+        let given = by_name(&self.parameters)?;
+        let Self { from, to, concurrency, .. } = self;
+        let mut fields = format!(r#""from":"{from}","to":"{to}","concurrency":{concurrency}"#);
+        if !given.is_empty() {
+            let declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
+            fields += &format!(r#","parameters":{}"#, typed_values(&declared, &given));
+        }
+
+        let request = Request::post(task.path(&["backfill"])).with_fresh_key()?.body(format!("{{{fields}}}"));
         let response = client.execute(&request).await?;
         screen.response(&response, started)?;
         if self.follow { self.follow(client, task, &response.parse()?).await } else { Ok(()) }

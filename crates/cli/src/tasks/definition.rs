@@ -329,8 +329,17 @@ impl DefinitionOptions {
             }
         }
 
+        let mut values = None;
+        if given.is_some() && task.kind("trigger").is_some() {
+            task.within("trigger", |trigger| values = trigger.0.remove("parameters"));
+        }
         self.prepare_zoned_trigger(task);
         given.iter().for_each(|trigger| task.merge("trigger", trigger));
+        // The values outlive a change of the trigger's type. A type that takes none refuses them.
+        if let Some(values) = values {
+            task.within("trigger", |trigger| drop(trigger.0.insert("parameters".into(), values)));
+        }
+
         for (value, kinds, field, misplaced) in [
             (zone, &ZONED[..], "timezone", "--timezone requires --cron, --rrule or --at"),
             (self.start.as_ref(), &["rrule"][..], "start", "--start requires --rrule"),

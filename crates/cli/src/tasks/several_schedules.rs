@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 use super::definition::ZONED;
 
 /// The settings that a new schedule inherits, with the types of triggers that have them.
-const SETTINGS: [(&str, &[&str]); 5] = [
+const SETTINGS: [(&str, &[&str]); 6] = [
     ("timezone", &ZONED),
     ("dst", &ZONED),
     ("syntax", &["cron"]),
     ("start", &["rrule"]),
     ("anchor", &["interval"]),
+    ("parameters", &["cron", "rrule", "interval"]),
 ];
 
 /// The schedules of a task.
@@ -77,6 +78,6 @@ fn has_type(schedule: &Value, kinds: &[&str]) -> bool {
 }
 
 fn summary(schedule: &Value) -> String {
-    let parts = ["type", "expression", "rule", "every", "timezone"].into_iter();
+    let parts = ["type", "name", "expression", "rule", "every", "timezone"].into_iter();
     parts.filter_map(|name| schedule.get(name)).map(json_text).collect::<Vec<_>>().join(" ")
 }

@@ -165,6 +165,19 @@ fn trigger(trigger: &TriggerFields, names: &Names) -> String {
     }
 }
 
+fn trigger_with_values(fields: &TriggerFields, document: &Value, names: &Names) -> String {
+    let mut parts = Vec::new();
+    for (position, part) in fields.schedules.iter().enumerate() {
+        parts.push(trigger_with_values(part, &document["schedules"][position], names));
+    }
+
+    match document.get("parameters") {
+        Some(values) => format!("{} with {values}", trigger(fields, names)),
+        None if parts.is_empty() => trigger(fields, names),
+        None => parts.join("; "),
+    }
+}
+
 /// Summarizes a task's loan.
 fn loan(loan: &TaskLoan, zone: Zone) -> String {
     let mut parts = vec![format!("held by {} until {}", loan.host, short_time(&loan.until, zone))];
@@ -223,7 +236,7 @@ fn add_environment(sheet: &mut Sheet, env: &Value) {
     sheet.text("env", &lines.collect::<String>());
 }
 
-/// One task, a line for each field that is set. `document` is its response, for the fields that [`Task`] lacks.
+/// One task, a line for each field that is set. `document` is the whole response, for the fields that [`Task`] lacks.
 pub(crate) fn sheet(
     task: &Task,
     document: &Value,
@@ -245,7 +258,7 @@ pub(crate) fn sheet(
     if let Some(period) = ping_period(task) {
         sheet.line("trigger", ping_schedule(period));
     } else {
-        sheet.line("trigger", trigger(&definition.trigger, names));
+        sheet.line("trigger", trigger_with_values(&definition.trigger, &document["trigger"], names));
         sheet.line("next fire", exact_time(&task.next_fire_at, zone));
     }
     if let Some(monitor) = monitor {

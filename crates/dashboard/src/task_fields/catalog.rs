@@ -91,7 +91,7 @@ const TRIGGERS: &[(&str, &str)] = &[
     ("interval", "fixed interval"),
     ("once", "once"),
     ("rrule", "recurrence rule"),
-    ("schedules", "several schedules"),
+    ("schedules", "several schedules or events"),
     ("event", "on an event"),
     ("after", "after other tasks"),
     ("timer", "on timers"),
@@ -231,7 +231,7 @@ const TRIGGER: &[Field] = &[
     field(
         "trigger.schedules",
         Yaml,
-        "Schedules",
+        "Schedules and events",
         "One per line: `- {type: cron, expression: \"0 8 * * 1-5\"}`",
     )
     .of("schedules"),
@@ -252,6 +252,8 @@ const TRIGGER: &[Field] = &[
 ];
 
 const TRIGGER_OPTIONS: &[Field] = &[
+    field("trigger.parameters", Yaml, "Values from this trigger", "YAML, such as `region: north`")
+        .of("cron rrule interval once event"),
     field("trigger.syntax", Choice("crontab quartz"), "Cron syntax", "").of("cron"),
     field("trigger.dst.gap", Choice("cron skip shift"), "If a clock change skips the time", "")
         .of("cron rrule"),

@@ -312,7 +312,7 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
             (Some(at), _) => Ok(visitor.zone.relative(service.now(), at)),
             _ if task.state != TaskState::Active => Err(task.state.word()),
             (None, Trigger::Timer { .. }) => Err("by timer"),
-            (None, Trigger::Event { .. }) => Err("on event"),
+            (None, trigger) if trigger.event().is_some() => Err("on event"),
             (None, Trigger::After { .. }) => Err("in a chain"),
             (None, Trigger::Manual) => Err("manual"),
             (None, _) => Err("none"),

@@ -32,8 +32,8 @@ use super::rates::{self, PerKey};
 use super::trigger::{self, Trigger};
 use super::workspace::{self, TaskWorkspace};
 use super::{
-    Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, expression, http_call,
-    inputs, names, no_occurrence_error, program, task_env,
+    Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, http_call, inputs,
+    names, no_occurrence_error, program, task_env, trigger_values,
 };
 
 request_body! {
@@ -50,7 +50,7 @@ request_body! {
         description: String = optional(description) or String::new(),
         /// The kind of work. Default: `generic`.
         kind: domain::Kind as Kind = optional(Field::word) or domain::Kind::default(),
-        /// When it runs. A request may have a list, which is short for a trigger of type `schedules`, or none for a
+        /// When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
         /// manual task.
         trigger: task::trigger::Trigger as Trigger =
             required_among(|fields, errors| match fields.take("trigger") {
@@ -160,8 +160,8 @@ impl TaskDefinition {
     pub fn of(definition: Definition, state: Phase) -> Self {
         Self {
             env: task_env::of(&definition),
+            trigger: trigger_values::for_document(&definition),
             workspace: definition.workspace().cloned(),
-            trigger: expression::trigger_with_filter(&definition),
             name: definition.name,
             description: definition.description,
             kind: definition.kind,
@@ -272,7 +272,7 @@ pub(super) fn read(
     let env = body.env.take();
     let shared = body.workspace.take();
     let mut definition = body.into_definition();
-    expression::store_filter(&mut definition);
+    trigger_values::store_filters(&mut definition);
     if let Some(env) = env {
         task_env::inherit(&mut definition, &env, &context.rules.env_deny, field, errors);
     }
@@ -288,6 +288,7 @@ pub(super) fn read(
         workspace::check(&definition, field, context, errors);
         rates::check(&definition, field, errors);
         super::trigger_settings::check(&definition, field, errors);
+        trigger_values::read(&mut definition, field, context.now, errors);
         parameters::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);

@@ -72,42 +72,32 @@ fn check_filter(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Moves the expression from a trigger that was just read into its definition.
-pub(super) fn store_filter(definition: &mut Definition) {
-    if let Trigger::Event { filter, .. } = &mut definition.trigger
-        && let Some(text) = filter.remove(FILTER_KEY)
-    {
-        let expression = Expression::parse(&text, &FILTER_ROOTS).ok();
-        definition.extension.change(|extension| extension.filter = expression);
-    }
-}
-
-/// The trigger for the document of a definition.
-pub(super) fn trigger_with_filter(definition: &Definition) -> Trigger {
-    let mut trigger = definition.trigger.clone();
-    if let Trigger::Event { filter, .. } = &mut trigger
-        && let Some(expression) = &definition.extension.filter
-    {
-        filter.insert(FILTER_KEY.into(), expression.text().into());
-    }
-    trigger
+/// Takes the expression out of a trigger that was just read.
+pub(super) fn take_filter(trigger: &mut Trigger) -> Option<Expression> {
+    let Trigger::Event { filter, .. } = trigger else { return None };
+    Expression::parse(&filter.remove(FILTER_KEY)?, &FILTER_ROOTS).ok()
 }
 
 /// Warns of a filter that compares a value with a pattern such as `refs/tags/v*`.
 pub(super) fn pattern_warning(definition: &Definition) -> Option<String> {
-    let Trigger::Event { filter, .. } = &definition.trigger else { return None };
+    let place =
+        if matches!(definition.trigger, Trigger::Schedules { .. }) { "/trigger" } else { "/trigger/filter" };
+    definition.triggers().find_map(|(part, extension)| pattern_in(part, extension.filter.as_ref(), place))
+}
+
+fn pattern_in(trigger: &Trigger, expression: Option<&Expression>, place: &str) -> Option<String> {
+    let Trigger::Event { filter, .. } = trigger else { return None };
     let equalities = filter
         .iter()
         .filter_map(|(pointer, value)| steps(&format!("/event/payload{pointer}")).zip(Json::parse(value)));
 
-    let mut comparisons =
-        equalities.chain(definition.extension.filter.iter().flat_map(Expression::comparisons));
+    let mut comparisons = equalities.chain(expression.into_iter().flat_map(Expression::comparisons));
     comparisons.find_map(|(path, value)| {
         let Json::Text(pattern) = value else { return None };
         let advice = Expression::text_for_pattern(&path, &pattern)?;
         let pattern = shown(&pattern);
         Some(format!(
-            "/trigger/filter: `*` is not a wildcard, so `{pattern}` matches only itself; use the expression `{advice}`"
+            "{place}: `*` is not a wildcard, so `{pattern}` matches only itself; use the expression `{advice}`"
         ))
     })
 }

@@ -89,7 +89,11 @@ fn is_ancestor(other: &str, target: &str) -> bool {
 /// Checks that inputs and schedule restrictions are compatible with the trigger and the action.
 pub(super) fn check_compatibility(definition: &Definition, field: &Field<'_>, errors: &mut ValidationErrors) {
     let place = |name: &str| format!("{}/{name}", field.pointer);
-    let caused = matches!(definition.trigger, Trigger::Event { .. } | Trigger::After { .. });
+    let caused = definition
+        .trigger
+        .parts()
+        .iter()
+        .all(|part| matches!(part, Trigger::Event { .. } | Trigger::After { .. }));
     if caused && definition.jitter != Span::ZERO {
         errors.add(
             place("jitter"),
@@ -120,7 +124,11 @@ pub(super) fn check_compatibility(definition: &Definition, field: &Field<'_>, er
         return;
     }
     if !caused {
-        let detail = "inputs come from an execution's cause: they are only allowed with a trigger of type `event` or `after`";
+        let detail = if definition.trigger.event().is_some() {
+            "a scheduled run has no event to take inputs from; declare `parameters` with `from` and `default` instead"
+        } else {
+            "inputs come from an execution's cause: they are only allowed with a trigger of type `event` or `after`"
+        };
         errors.add(place("inputs"), detail);
         return;
     }

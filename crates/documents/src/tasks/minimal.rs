@@ -37,16 +37,7 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
         }
     }
     fields.get_mut("per_key").into_iter().for_each(shorten);
-    if let Some(trigger) = fields.get_mut("trigger") {
-        trigger.get_mut("schedules").and_then(Value::as_array_mut).into_iter().flatten().for_each(shorten);
-        shorten(trigger);
-        if trigger["type"] == "event"
-            && trigger["filter"].is_null()
-            && let Some(expression) = trigger.as_object_mut().and_then(|fields| fields.remove("expression"))
-        {
-            trigger["filter"] = expression;
-        }
-    }
+    fields.get_mut("trigger").into_iter().for_each(shorten_trigger);
     shorten_action(&mut fields);
     if let Some(mut steps) =
         fields.get_mut("action").and_then(|action| action.get_mut("steps")).map(Value::take)
@@ -56,6 +47,22 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
         fields.insert("steps".into(), steps);
     }
     fields
+}
+
+fn shorten_trigger(trigger: &mut Value) {
+    trigger
+        .get_mut("schedules")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+        .for_each(shorten_trigger);
+    shorten(trigger);
+    if trigger["type"] == "event"
+        && trigger["filter"].is_null()
+        && let Some(expression) = trigger.as_object_mut().and_then(|fields| fields.remove("expression"))
+    {
+        trigger["filter"] = expression;
+    }
 }
 
 /// Moves the `finally` steps of a [minimal](minimal_fields) document to the task's `finally`, as people write them.

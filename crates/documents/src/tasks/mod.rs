@@ -8,6 +8,7 @@
 
 mod action;
 mod call;
+mod coincidence;
 mod condition_warnings;
 mod container;
 mod definition;
@@ -43,6 +44,7 @@ mod tests;
 mod text_warnings;
 mod trigger;
 mod trigger_settings;
+mod trigger_values;
 mod unreachable_steps;
 mod warnings;
 mod without_cluster;
@@ -75,7 +77,7 @@ pub use self::names::check_name;
 pub use self::names::is_worker_name;
 pub use self::names::worker_name;
 pub use self::overlap_warning::SKIPPED_STEP_WARNING;
-pub use self::parameters::{is_required_parameter, parameter_values, typed_value};
+pub use self::parameters::{given_values, is_required_parameter, parameter_values, typed_value};
 pub use self::predecessors::TaskNames;
 pub use self::predecessors::predecessor_names;
 pub use self::predecessors::written_name;

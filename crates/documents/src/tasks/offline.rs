@@ -6,7 +6,6 @@ use std::ops::RangeInclusive;
 
 use escapement_domain::agent::is_node_host;
 use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, ValidationErrors};
 
@@ -51,16 +50,17 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
 }
 
 fn unmet_requirements(definition: &Definition) -> impl Iterator<Item = &'static str> {
-    let is_scheduled = !matches!(
-        definition.trigger,
-        Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual | Trigger::Timer { .. }
-    );
+    let is_scheduled = definition.trigger.has_schedule();
     let hosts = definition.hosts.as_deref();
     let names = hosts.map(|hosts| &hosts.selector.names);
     let host = names.filter(|names| names.len() == 1).and_then(|names| names.first());
     let is_one_action = definition.action.steps().is_empty() && definition.action.runs_on_hosts();
     [
         (is_scheduled, "a trigger of type `cron`, `interval`, `rrule` or `once`"),
+        (
+            !is_scheduled || definition.trigger.event().is_none(),
+            "a `trigger` without events, which only the cluster receives",
+        ),
         (is_one_action, "an action of type `http`, `process` or `container`, and no steps"),
         (host.is_some(), "exactly one agent in `hosts.names`"),
         (host.is_none_or(|name| !is_node_host(name)), "an agent in `hosts.names`, not a node"),

@@ -11,7 +11,7 @@ const SKIPPED_EVENT_WARNING: &str = "/overlap: with `skip` (the default), an eve
 
 /// The warning for a task that events or other tasks start, and that skips overlapping starts.
 pub(super) fn of_overlap(definition: &Definition) -> Option<String> {
-    match (&definition.trigger, definition.overlap) {
+    match (definition.trigger.event().unwrap_or(&definition.trigger), definition.overlap) {
         (Trigger::Event { .. }, Overlap::Skip) => Some(SKIPPED_EVENT_WARNING.into()),
         (Trigger::After { .. }, Overlap::Skip) => Some(SKIPPED_STEP_WARNING.into()),
         _ => None,

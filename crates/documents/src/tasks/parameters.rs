@@ -8,10 +8,11 @@ use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POIN
 use escapement_domain::run_values;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 use escapement_executor::{ParameterSchema, check_schema_cost, count_patterns};
 use escapement_formats::json::{
-    Encode, Field, Node, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
+    Encode, Field, Node, Shape, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -141,11 +142,6 @@ pub(super) fn check(
             }
             Some(Ok(from)) => parameter.from = Some(from),
             Some(Err(detail)) => errors.add(format!("{place}/from"), detail),
-            None if parameter.default.is_none()
-                && !matches!(definition.trigger, Trigger::Manual | Trigger::Timer { .. }) =>
-            {
-                errors.add(place, "this task starts by itself, so each parameter needs `default` or `from`");
-            }
             None => {}
         }
     }
@@ -197,6 +193,7 @@ fn accepts_text(parameter: &Parameter) -> bool {
 
 /// Checks a `from`, and returns it as it is stored.
 fn source(from: &str, trigger: &Trigger, task_names: &TaskNames) -> Result<String, String> {
+    let trigger = trigger.event().unwrap_or(trigger);
     let path = steps(from).unwrap_or_default();
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match (&path[..], trigger) {
@@ -230,6 +227,26 @@ pub fn parameter_values(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
 ) -> Result<Option<String>, Vec<ValidationError>> {
+    read_values(parameters, values, true)
+}
+
+/// As [`parameter_values`] for a trigger or a backfill, which need not give every value.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn given_values(
+    parameters: &BTreeMap<String, Parameter>,
+    values: Node<'_>,
+) -> Result<Option<Sealed>, Vec<ValidationError>> {
+    let values = Some(values).filter(|values| values.shape() != Shape::Null);
+    Ok(read_values(parameters, values, false)?.map(|values| Sealed::in_clear(values.into_bytes())))
+}
+
+fn read_values(
+    parameters: &BTreeMap<String, Parameter>,
+    values: Option<Node<'_>>,
+    must_be_complete: bool,
+) -> Result<Option<String>, Vec<ValidationError>> {
     let mut errors = ValidationErrors::default();
     let field = values.map(|values| Field::new(values, "/parameters"));
     let entries = field.and_then(|field| field.entries_up_to(PARAMETERS_MAX, "parameters", &mut errors));
@@ -242,7 +259,7 @@ pub fn parameter_values(
         errors.add("/parameters", too_long(bytes));
     }
     if errors.is_empty() {
-        check_values(parameters, &given, &mut errors);
+        check_values(parameters, &given, must_be_complete, &mut errors);
     }
     if !errors.is_empty() {
         return Err(errors.into_vec());
@@ -297,6 +314,7 @@ fn with_plain_integers(schema: &str, value: &str) -> Option<String> {
 fn check_values(
     parameters: &BTreeMap<String, Parameter>,
     given: &BTreeMap<String, String>,
+    must_be_complete: bool,
     errors: &mut ValidationErrors,
 ) {
     let names: Vec<&str> = parameters.keys().map(String::as_str).collect();
@@ -316,7 +334,7 @@ fn check_values(
         }
     }
     for (name, parameter) in parameters {
-        if is_required_parameter(parameter) && !given.contains_key(name) {
+        if must_be_complete && is_required_parameter(parameter) && !given.contains_key(name) {
             errors.add(
                 format!("/parameters/{name}"),
                 "a value is required, because this parameter has no default",

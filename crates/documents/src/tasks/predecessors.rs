@@ -63,7 +63,7 @@ pub(super) fn resolve_inputs(
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) {
-    let predecessors = match &definition.trigger {
+    let predecessors = match definition.trigger.event().unwrap_or(&definition.trigger) {
         Trigger::After { tasks, .. } => tasks.as_slice(),
         Trigger::Event { .. } => &[],
         _ => return,

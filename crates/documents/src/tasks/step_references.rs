@@ -49,7 +49,7 @@ pub(super) fn check(
     for (place, step) in placed_steps(task, steps) {
         let scope = StepScope {
             parameters: &definition.parameters,
-            trigger: &definition.trigger,
+            trigger: definition.trigger.event().unwrap_or(&definition.trigger),
             task_names,
             steps,
             ancestors: &ancestors[step.name.as_str()],

@@ -9,6 +9,7 @@ mod programs;
 mod rates;
 mod scripts;
 mod step_order;
+mod trigger_values;
 mod workflows;
 mod workspaces;
 

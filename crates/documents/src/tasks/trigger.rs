@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::expression::FILTER_KEY;
-use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors};
+use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors, trigger_values};
 
 const AVAILABLE: [&str; 9] =
     ["cron", "interval", "once", "event", "after", "manual", "rrule", "timer", "schedules"];
@@ -41,6 +41,10 @@ pub(crate) enum Trigger {
         /// The syntax of the expression. Default: `crontab`.
         #[serde(default, skip_serializing_if = "Syntax::is_default")]
         syntax: Syntax,
+        /// Values for the task's parameters, in the runs that this trigger starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        parameters: Option<Box<RawValue>>,
     },
     /// At a fixed interval, counted from an anchor.
     Interval {
@@ -50,6 +54,10 @@ pub(crate) enum Trigger {
         /// Any one time of the series. Default: the task's creation time.
         #[serde(default)]
         anchor: Option<String>,
+        /// Values for the task's parameters, in the runs that this trigger starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        parameters: Option<Box<RawValue>>,
     },
     /// Once, at a given time.
     Once {
@@ -58,6 +66,10 @@ pub(crate) enum Trigger {
         /// What to do if the time has already passed. Default: `refuse`.
         #[serde(default)]
         if_past: IfPast,
+        /// Values for the task's parameters, in the runs that this trigger starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        parameters: Option<Box<RawValue>>,
     },
     /// When an event with this name is published and its payload matches the filter.
     Event {
@@ -74,6 +86,10 @@ pub(crate) enum Trigger {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(max_length = 2048, example = "event.payload.ref.startsWith('refs/tags/v')")]
         expression: Option<String>,
+        /// Values for the task's parameters, in the runs that this trigger starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        parameters: Option<Box<RawValue>>,
     },
     /// When other tasks end.
     After {
@@ -102,12 +118,16 @@ pub(crate) enum Trigger {
         /// How daylight saving time changes are handled.
         #[serde(default)]
         dst: Dst,
+        /// Values for the task's parameters, in the runs that this trigger starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        parameters: Option<Box<RawValue>>,
     },
     /// When one of its timers is due. Clients set them under `/timers` of the task.
     Timer,
-    /// At the times of several schedules. A time that they share fires once.
+    /// At the times of several schedules, and on events. A time that schedules share fires once, and an event starts one run.
     Schedules {
-        /// 1 to 16 triggers of the types `cron`, `rrule` and `interval`.
+        /// 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`.
         #[schema(value_type = Vec<Object>)]
         schedules: Vec<Trigger>,
     },
@@ -132,20 +152,26 @@ request_body! {
 
 impl From<domain::Trigger> for Trigger {
     fn from(trigger: domain::Trigger) -> Self {
+        let (trigger, parameters) = match trigger_values::unpaired(&trigger) {
+            Some((trigger, values)) => (trigger.clone(), json::raw(values)),
+            None => (trigger, None),
+        };
         match trigger {
             domain::Trigger::Cron { expression, timezone, dst, syntax } => {
-                Self::Cron { expression, timezone, dst: dst.into(), syntax: Syntax(syntax) }
+                Self::Cron { expression, timezone, dst: dst.into(), syntax: Syntax(syntax), parameters }
             }
-            domain::Trigger::Interval { every, anchor } => {
-                Self::Interval { every: every.to_string(), anchor: anchor.map(|anchor| anchor.to_string()) }
-            }
+            domain::Trigger::Interval { every, anchor } => Self::Interval {
+                every: every.to_string(),
+                anchor: anchor.map(|anchor| anchor.to_string()),
+                parameters,
+            },
             domain::Trigger::Once { at, if_past } => {
-                Self::Once { at: at.to_string(), if_past: IfPast(if_past) }
+                Self::Once { at: at.to_string(), if_past: IfPast(if_past), parameters }
             }
             domain::Trigger::Event { name, mut filter } => {
                 let expression = filter.remove(FILTER_KEY);
                 let filter = filter.into_iter().filter_map(|(at, value)| Some((at, json::raw(&value)?)));
-                Self::Event { name, filter: filter.collect(), expression }
+                Self::Event { name, filter: filter.collect(), expression, parameters }
             }
             domain::Trigger::After { tasks, condition } => Self::After {
                 tasks: tasks.iter().map(ToString::to_string).collect(),
@@ -157,7 +183,7 @@ impl From<domain::Trigger> for Trigger {
             }
             domain::Trigger::Timer { .. } => Self::Timer,
             domain::Trigger::Rrule { rule, start, timezone, dst, .. } => {
-                Self::Rrule { rule, start, timezone, dst: dst.into() }
+                Self::Rrule { rule, start, timezone, dst: dst.into(), parameters }
             }
         }
     }
@@ -200,6 +226,10 @@ pub(super) fn read(
             return None;
         }
     };
+    if matches!(name.as_str(), "cron" | "rrule" | "interval" | "once" | "event") {
+        // `trigger_values` reads them, when the task's parameters are known.
+        fields.take("parameters");
+    }
     fields.finish(&format!("a trigger of type {name}"), errors);
     let trigger = trigger.filter(|_| errors.len() == before)?;
     compiled(&trigger, field, context, errors).then_some(trigger)
@@ -217,12 +247,12 @@ fn schedules(
     let mut schedules = Vec::new();
     for element in elements {
         match element.node.field("type").and_then(Node::string).as_deref() {
-            Some("cron" | "rrule" | "interval") => {
+            Some("cron" | "rrule" | "interval" | "event") => {
                 schedules.extend(read(&element, context, &TaskNames::new(), errors))
             }
             _ => errors.add(
                 &element.pointer,
-                "one of several schedules must have the type `cron`, `rrule` or `interval`",
+                "a trigger in a list must have the type `cron`, `rrule`, `interval` or `event`",
             ),
         }
     }

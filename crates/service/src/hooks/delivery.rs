@@ -287,7 +287,11 @@ impl<'a> HookService<'a> {
         for (rules, definition) in listeners {
             let definition = definition.open_definition()?;
             pointers.extend(filter_pointers(&definition));
-            if rules.listens.as_ref().is_some_and(|listening| listening.is_met_by(body, now)) {
+            if rules
+                .listens
+                .as_ref()
+                .is_some_and(|listening| listening.first_match(event, body, now).is_some())
+            {
                 pointers.extend(execution_pointers(&definition));
             }
         }

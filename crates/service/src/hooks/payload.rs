@@ -14,9 +14,12 @@ use escapement_formats::json::escaped;
 
 /// The pointers into the payload that a task's filter compares.
 pub(super) fn filter_pointers(definition: &Definition) -> Vec<String> {
-    let Trigger::Event { filter, .. } = &definition.trigger else { return Vec::new() };
-    let mut pointers = Vec::from_iter(filter.keys().cloned());
-    pointers.extend(definition.extension.filter.iter().flat_map(expression_pointers));
+    let mut pointers = Vec::new();
+    for (part, extension) in definition.triggers() {
+        let Trigger::Event { filter, .. } = part else { continue };
+        pointers.extend(filter.keys().cloned());
+        pointers.extend(extension.filter.iter().flat_map(expression_pointers));
+    }
     pointers
 }
 

@@ -2,12 +2,16 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_documents::tasks::given_values;
+use escapement_domain::capability::Capability;
 use escapement_domain::command::Request;
+use escapement_domain::extension::BackfillExtension;
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::replica::backfills::Backfill;
 use escapement_domain::response::Accepted;
-use escapement_domain::start::Way;
+use escapement_domain::start::{StartRequest, Way};
 use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::Node;
 use escapement_security::Permission;
 
 use super::ScheduleService;
@@ -50,9 +54,47 @@ impl<'a> ScheduleService<'a> {
         task: TaskId,
         range: BackfillRange,
     ) -> Result<BackfillView, ServiceError> {
+        self.backfill_with(caller, task, range, None).await
+    }
+
+    /// As [`ScheduleService::backfill`], with the `parameters` of the request.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if a value is unknown or rejected by its schema.
+    #[boxed('a)]
+    pub async fn backfill_with(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        range: BackfillRange,
+        parameters: Option<Node<'_>>,
+    ) -> Result<BackfillView, ServiceError> {
         let BackfillRange { from, to, concurrency } = range;
-        caller.may_start(Way::Backfill, &self.task_service().require_task(caller, task).await?)?;
-        let committed = self.execute(caller, Intent::Backfill { task, from, to, concurrency }).await?;
+        if parameters.is_some() {
+            // This node may not have applied the change that declared a parameter yet.
+            self.barrier().await?;
+        }
+        let current = self.task_service().require_task(caller, task).await?;
+        caller.may_start(Way::Backfill, &current)?;
+
+        let mut values = BackfillExtension::default();
+        if let Some(parameters) = parameters {
+            let declared = current.definition.open_definition()?.parameters;
+            let given =
+                self.validate(caller, parameters, true, move |node| given_values(&declared, node)).await;
+            values.given = given.map_err(|faults| ServiceError::Invalid { faults })?;
+        }
+        let intent = if values.given.is_some() {
+            self.require(Capability::TriggerValues, "backfills with `parameters`").await?;
+            Intent::OfTask(
+                task,
+                StartRequest::Backfill { task, instants: vec![from, to], concurrency, values }.into(),
+            )
+        } else {
+            Intent::Backfill { task, from, to, concurrency }
+        };
+
+        let committed = self.execute(caller, intent).await?;
         let Accepted::Backfill { backfill: id, total } = committed.accepted else {
             return Err(ServiceError::internal("unexpected response to a backfill command"));
         };

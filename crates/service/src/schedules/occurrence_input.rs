@@ -65,7 +65,7 @@ string_enum! {
 request_body! {
     /// A past time range to run.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, ToSchema)]
-    pub struct BackfillRange("a backfill", now: Timestamp) {
+    pub struct BackfillRange("a backfill", now: Timestamp) ignoring ["parameters"] {
         /// The start of the range (inclusive).
         #[schema(example = "2026-03-01T00:00:00Z")]
         from: Timestamp as String = required(Field::instant, TIMESTAMP_FORMAT),
@@ -138,7 +138,7 @@ fn check_move(
     }
 }
 
-/// Parses a backfill request.
+/// Parses a backfill request, except for its `parameters`, which depend on the task.
 ///
 /// # Errors
 /// All validation errors, at least one.

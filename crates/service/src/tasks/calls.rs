@@ -6,7 +6,7 @@ use escapement_documents::tasks::TaskNames;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::task::listening::Listening;
 use escapement_domain::workflow::{Approval, Call, Step};
 use escapement_formats::json::{ValidationError, escaped};
 
@@ -93,7 +93,7 @@ impl TaskService<'_> {
 
     /// Warns that `not_requester` cannot work, because a hook that starts the task does not name its sender.
     pub(crate) fn requester_warning(self, caller: &Caller, definition: &Definition) -> Option<String> {
-        let Trigger::Event { name: event, .. } = &definition.trigger else { return None };
+        let listening = Listening::of(definition)?;
         let step = definition
             .action
             .steps()
@@ -101,7 +101,10 @@ impl TaskService<'_> {
             .find(|step| self.leads_to_approval(caller, step, |it| it.not_requester))?;
         let hook = self.deps.machine.read(|replica| {
             let mut hooks = replica.hooks().of(replica.tenant_number(caller.tenant())?);
-            let blind = hooks.find(|(_, it)| it.hook.sender.is_none() && may_publish(&it.hook.event, event));
+            let blind = hooks.find(|(_, it)| {
+                it.hook.sender.is_none()
+                    && listening.all().any(|event| may_publish(&it.hook.event, &event.name))
+            });
             blind.map(|(name, _)| name.clone())
         })?;
         Some(blind_approval(&step.name, &hook))

@@ -131,7 +131,8 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
             Wait::of_task("after", format!("waiting for {many} to end"))
         }
         (Phase::Active, None) if let Some(listening) = &task.rules.listens => {
-            Wait::of_task("event", format!("waiting for an event `{}`", listening.name))
+            let names = Vec::from_iter(listening.all().map(|event| &*event.name));
+            Wait::of_task("event", format!("waiting for an event `{}`", names.join("` or `")))
         }
         (Phase::Active, None) if task.rules.has_timers => {
             Wait::of_task("trigger", "it runs when one of its timers is due")

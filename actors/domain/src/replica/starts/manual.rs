@@ -41,9 +41,13 @@ impl ApplyContext<'_> {
             StartRequest::Override(id, reason) => {
                 self.overriding(Some(reason), &|step| step.override_open(*id))
             }
-            StartRequest::CatchUp { task, instants, concurrency, as_of } => {
-                self.catch_up(*task, instants, *concurrency, *as_of)
+            StartRequest::CatchUp { task, instants, concurrency, as_of, values } => {
+                self.catch_up(*task, instants, *concurrency, *as_of, values)
             }
+            StartRequest::Backfill { task, instants, concurrency, values } => {
+                self.backfill(Way::Backfill, *task, instants, *concurrency, values)
+            }
+            StartRequest::Fire { items, positions, kind } => self.fire(items, positions, *kind),
             StartRequest::Hold(task, terms) => self.hold_task(*task, terms),
             StartRequest::PlanCalendar { tenant, name, version, state } => {
                 self.plan_calendar(*tenant, name, *version, *state);

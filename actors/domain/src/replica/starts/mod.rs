@@ -183,6 +183,7 @@ impl Replica {
         let header = &record.header;
         match event {
             StartEvent::CatchUp(_, backfill) => self.catch_ups.mark(header.tenant, *backfill),
+            StartEvent::BackfillValues(_, backfill, values) => self.set_backfill_values(*backfill, values),
             StartEvent::HoldsApplied(None) => self.review_parking(header.tenant),
             StartEvent::HoldsApplied(Some(id)) => self.update_parking(*id),
             StartEvent::Held(task) => self.set_held((header.tenant, *task), true),

@@ -11,6 +11,7 @@ use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
 use crate::replica::apply::ApplyContext;
+use crate::replica::backfills::Backfill;
 use crate::replica::backlog::LISTED_JOBS_MAX;
 use crate::start::{StartEvent, Way};
 use crate::task::decide::{self as task_rules, OpenExecutions};
@@ -55,6 +56,7 @@ impl ApplyContext<'_> {
         &self,
         task: &Task,
         event: CommandId,
+        name: &str,
         at: Timestamp,
         payload: &Json,
     ) -> Vec<Event> {
@@ -69,10 +71,22 @@ impl ApplyContext<'_> {
             return self.skip_if_blocked(task, events, task.next);
         }
 
-        if !task.rules.listens.as_ref().is_some_and(|listening| listening.is_met_by(payload, at)) {
+        let Some(matched) = task.rules.listens.as_ref().and_then(|it| it.first_match(name, payload, at))
+        else {
             return Vec::new();
+        };
+
+        let mut start = Start::new(Way::Event, task, Occurrence::Event(event), at);
+        if let Some(definition) = task.definition_for_values() {
+            self.charge(task.definition.size());
+            if let Some(values) = definition.values_of_event(matched) {
+                start.binding_mut().parameters = Some(values);
+            }
         }
-        self.decide_start(task, Start::new(Way::Event, task, Occurrence::Event(event), at)).into_events()
+        if task_rules::is_last_run(task) {
+            start.next_after_run = None;
+        }
+        self.decide_start(task, start).into_events()
     }
 
     /// Decides a due step of a chain. `unmet` says why its condition does not hold.
@@ -106,6 +120,9 @@ impl ApplyContext<'_> {
         }
 
         let mut start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
+        if let Some(values) = self.replica.backfills.get(&backfill).and_then(Backfill::next_values) {
+            start.binding_mut().parameters = Some(values);
+        }
         if way == Way::CatchUp {
             start.binding_mut().extension.change(|options| options.is_catch_up = true);
         }

@@ -4,6 +4,7 @@ use super::*;
 use crate::change::{ChangeEvent, SavedTask};
 use crate::codec::Since;
 use crate::command::{Change, TaskChange, TaskChanges};
+use crate::extension::BackfillExtension;
 use crate::replica::backfills::CatchUps;
 use crate::start::{NewJob, StartRequest};
 use crate::task::state::PauseTerms;
@@ -16,7 +17,10 @@ fn head(world: &World) -> u64 {
 
 fn catch_up(world: &mut World, task: TaskId, as_of: u64) -> Result<Accepted, Rejection> {
     let instants = vec![Timestamp(1_000), Timestamp(2_000)];
-    world.client(StartRequest::CatchUp { task, instants, concurrency: 1, as_of }.into())
+    world.client(
+        StartRequest::CatchUp { task, instants, concurrency: 1, as_of, values: BackfillExtension::default() }
+            .into(),
+    )
 }
 
 fn delete(world: &mut World, task: TaskId) -> SavedTask {

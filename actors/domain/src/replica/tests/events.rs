@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::Reopening;
 use crate::execution::state::Occurrence;
+use crate::extension::TriggerExtension;
 use crate::limits::LISTENERS_PER_COMMAND_MAX;
 
 /// A trigger on `build.finished` with this filter.
@@ -59,7 +60,8 @@ fn through_a_snapshot(world: &mut World) {
 fn listener_if(text: &str) -> Definition {
     let expression = crate::expression::Expression::parse(text, &["event"]).expect("valid");
     let mut definition = listener(&[]);
-    definition.extension.change(|extension| extension.filter = Some(expression));
+    let trigger = TriggerExtension { filter: Some(expression), parameters: None };
+    definition.extension.change(|extension| extension.triggers = vec![trigger]);
     definition
 }
 

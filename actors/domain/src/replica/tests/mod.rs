@@ -59,6 +59,7 @@ mod starts;
 mod tenants;
 mod test_histories;
 mod timers;
+mod trigger_values;
 mod unattended;
 mod window;
 mod workflows;

@@ -5,6 +5,7 @@ use super::starts::{calling, enforce, hold, plan_freeze, reopening, set_quota};
 use super::*;
 use crate::codec::Since;
 use crate::execution::state::Stage;
+use crate::extension::BackfillExtension;
 use crate::extension::RequestExtension;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::memory::MemoryRequest;
@@ -77,9 +78,16 @@ impl Case {
             Way::Call => Some(Request::RunTask { task: OTHER }),
             Way::Retry => Some(Request::RunTask { task: TASK }),
             Way::Backfill => Some(Request::Backfill { task: TASK, instants, concurrency: 1 }),
-            Way::CatchUp => {
-                Some(StartRequest::CatchUp { task: TASK, instants, concurrency: 1, as_of: u64::MAX }.into())
-            }
+            Way::CatchUp => Some(
+                StartRequest::CatchUp {
+                    task: TASK,
+                    instants,
+                    concurrency: 1,
+                    as_of: u64::MAX,
+                    values: BackfillExtension::default(),
+                }
+                .into(),
+            ),
         };
         world.create(TASK.0, &target, (way == Way::Schedule).then_some(DUE));
         if way == Way::Call {

@@ -71,8 +71,9 @@ pub(crate) async fn backfill(call: Call, body: Content) -> HandlerResult {
     let caller = call.writer(Some(node))?;
     let id = call.task()?;
     let range = backfill_range(node, call.service.now()).map_err(Problem::invalid)?;
-    Ok(HttpResponse::Ok()
-        .json(Backfill::from(call.service.schedule_service().backfill(&caller, id, range).await?)))
+    let started =
+        call.service.schedule_service().backfill_with(&caller, id, range, node.field("parameters")).await?;
+    Ok(HttpResponse::Ok().json(Backfill::from(started)))
 }
 
 /// Lists a task's unfinished backfills.

@@ -127,9 +127,12 @@ pub(crate) fn warn_of_blind_approvals(plan: &Plan) {
 pub(super) fn blind_approvals(task: &Value, settings: &mut dyn Iterator<Item = &Setting>) -> Vec<String> {
     let mut warnings = Vec::new();
     let approval = steps_of(task).find(|(_, step)| step["approval"]["not_requester"] == true);
-    let Some(((step, _), event)) = approval.zip(task["trigger"]["name"].as_str()) else { return warnings };
+    let Some((step, _)) = approval else { return warnings };
+    let trigger = task["trigger"].get("schedules").unwrap_or(&task["trigger"]);
+    let parts = trigger.as_array().map_or(std::slice::from_ref(trigger), Vec::as_slice);
     for hook in settings.filter(|it| it.id.kind == SettingKind::Hook && it.body["sender"].is_null()) {
-        if hook.body["event"].as_str().is_some_and(|published| may_publish(published, event)) {
+        let Some(published) = hook.body["event"].as_str() else { continue };
+        if parts.iter().any(|part| part["name"].as_str().is_some_and(|event| may_publish(published, event))) {
             warnings.push(blind_approval(step, &hook.id.name));
         }
     }

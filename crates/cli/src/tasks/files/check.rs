@@ -131,7 +131,7 @@ fn counted(count: usize, noun: &str) -> String {
 }
 
 /// An id that stands in for the one that the cluster gives to the task with this name.
-pub(super) fn assumed_id(name: &str) -> TaskId {
+pub(crate) fn assumed_id(name: &str) -> TaskId {
     TaskId(u128::from_be_bytes(Hash::of(name.as_bytes()).0.first_chunk().copied().unwrap_or_default()))
 }
 

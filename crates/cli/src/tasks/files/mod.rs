@@ -22,6 +22,7 @@ pub(crate) mod setting_hooks;
 mod variables;
 
 pub use self::check::CheckCommand;
+pub(crate) use self::check::assumed_id;
 pub use self::loading::load_files;
 pub use self::manifest::{Definitions, Manifest};
 pub use self::variables::VariableOptions;

@@ -25,6 +25,9 @@ use escapement_client::zone::Zone;
 use escapement_documents::tasks::typed_value;
 use escapement_domain::json::Json;
 use escapement_domain::schedule::LocalClock;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::Workspace;
 use escapement_formats::json::suggestion;
@@ -35,7 +38,7 @@ use self::following::{Follower, Signals};
 pub use self::node::{NodeEvent, StartNode, TemporaryNode};
 use self::recorded_run::RecordedRun;
 use self::single_step::SingleStep;
-use super::files::{Definitions, Manifest, VariableOptions, load_files};
+use super::files::{Definitions, Manifest, VariableOptions, assumed_id, load_files};
 use super::task_run::{by_name, parse_assignment};
 use crate::arguments::time_input::parse_instant_in;
 use crate::executions::execution_ref::ExecutionRef;
@@ -140,7 +143,7 @@ impl TryCommand {
         // A date must become the date of the run, which is that of the task's zone.
         let zone = LocalClock::of(&task.definition.trigger).name().parse().map_or(screen.zone, Zone);
         let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
-        let parameters = self.values(&task, recorded.as_ref())?;
+        let parameters = self.values(&task, recorded.as_ref(), at)?;
         if let Some(run) = recorded.as_ref().filter(|_| task.document["workspace"]["git"].is_string()) {
             take_commit(run, &mut task).await?;
         }
@@ -206,8 +209,13 @@ impl TryCommand {
         })
     }
 
-    /// The values of the run's parameters: those of `--param`, and then those of the recorded run.
-    fn values(&self, task: &TrialTask, recorded: Option<&RecordedRun>) -> Result<Json, Failure> {
+    /// The values of the run's parameters: those of `--param`, then those of the recorded run, and then those of the trigger.
+    fn values(
+        &self,
+        task: &TrialTask,
+        recorded: Option<&RecordedRun>,
+        at: Option<Timestamp>,
+    ) -> Result<Json, Failure> {
         let declared = &task.document["parameters"];
         let mut values = BTreeMap::new();
         for (name, text) in by_name(&self.parameters)? {
@@ -216,8 +224,32 @@ impl TryCommand {
         if let Some(recorded) = recorded {
             recorded.add_parameters(&mut values, task, self.at.is_some());
         }
-        Ok(Json::Object(values))
+
+        let at = at.or(recorded.map(RecordedRun::scheduled_at).transpose()?);
+        let mut all = trigger_values(&task.definition, at);
+        all.extend(values);
+        Ok(Json::Object(all))
     }
+}
+
+/// The values of the only trigger, or of the schedule that is due at a time.
+fn trigger_values(definition: &Definition, at: Option<Timestamp>) -> BTreeMap<String, Json> {
+    let parts = definition.trigger.parts().len();
+    let position = match at {
+        _ if parts == 1 => 0,
+        Some(at) => definition.schedules_at(assumed_id(&definition.name), Timestamp::MIN, &[at])[0],
+        None => u8::MAX,
+    };
+
+    let values = definition.values_of_trigger(position);
+    if let Some(values) = values.as_ref().and_then(Sealed::text) {
+        note(&visible(&format!("the trigger gives the parameters {values}")));
+    } else if usize::from(position) >= parts && definition.triggers().any(|(_, it)| it.parameters.is_some()) {
+        note(
+            "no trigger's `parameters` apply; give the exact time of a schedule with --at, or values with --param",
+        );
+    }
+    parameters::by_name(values.as_ref())
 }
 
 async fn start(task: &str, parameters: Json, client: &Client) -> Result<Execution, Failure> {

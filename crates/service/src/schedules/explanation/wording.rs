@@ -6,8 +6,10 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_domain::schedule::{LocalClock, Schedule, describe, jitter_of};
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_formats::json::shown;
 
 use super::TaskHistory;
 use crate::read_models::ExecutionRow;
@@ -19,15 +21,24 @@ pub fn schedule(
     mode: impl Fn(&str) -> Option<CalendarMode>,
     name: impl Fn(TaskId) -> Option<String>,
 ) -> String {
-    let mut sentence = match &definition.trigger {
-        Trigger::After { tasks, condition } => {
-            let named = |task: &TaskId| name(*task).unwrap_or_else(|| task.to_string());
-            after(&tasks.iter().map(named).collect::<Vec<_>>(), *condition)
+    let mut sentence = String::new();
+    for (part, extension) in definition.triggers() {
+        if !sentence.is_empty() {
+            sentence += "; and ";
         }
-        trigger => describe(trigger),
-    };
-    if let Some(expression) = &definition.extension.filter {
-        sentence += &format!(", if `{}`", expression.one_line());
+        sentence += &match part {
+            Trigger::After { tasks, condition } => {
+                let named = |task: &TaskId| name(*task).unwrap_or_else(|| task.to_string());
+                after(&tasks.iter().map(named).collect::<Vec<_>>(), *condition)
+            }
+            trigger => describe(trigger),
+        };
+        if let Some(expression) = &extension.filter {
+            sentence += &format!(", if `{}`", expression.one_line());
+        }
+        if let Some(values) = extension.parameters.as_ref().and_then(Sealed::text) {
+            sentence += &format!(", with `{}`", shown(values));
+        }
     }
     for name in &definition.calendars {
         sentence += match mode(name) {

@@ -8,6 +8,7 @@ use crate::json::{Json, quoted};
 use crate::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::replica::Replica;
 use crate::task::parameters::Parameter;
+use crate::task::rules::Timing;
 use crate::task::sealed::Sealed;
 use crate::workflow::PlannedStep;
 
@@ -75,6 +76,10 @@ impl Replica {
             Some(Json::Object(fields)) => fields,
             _ => BTreeMap::new(),
         };
+        // With schedules beside events, `has(event.name)` tells their runs apart.
+        if fields.is_empty() && whole.rules.listens.is_some() && whole.rules.timing == Timing::Recurring {
+            fields.insert("event".into(), Json::Object(BTreeMap::new()));
+        }
         let steps = run.steps_document(&planned.decision_reads);
         for (name, text) in [("parameters", whole.parameters().unwrap_or("{}")), ("steps", &steps)] {
             bytes += text.len();
