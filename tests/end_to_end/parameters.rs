@@ -226,3 +226,24 @@ fn schedules_and_backfills_give_values() {
         assert_eq!(execution["parameters"], json!({ "database": database, "days": days }));
     }
 }
+
+#[test]
+fn a_retried_workflow_passes_the_result_of_a_kept_step_to_the_next_run() {
+    let development = Development::start();
+    let api = development.api();
+    let directory = tempfile::tempdir().expect("a directory");
+    let task = api.create(&json!({
+        "name": "load",
+        "parameters": { "since": { "type": "integer", "default": 0, "from": "/previous/result/copy/last" } },
+        "steps": [
+            { "name": "copy", "script": r#"echo "last=$((PARAM_SINCE + 10))" >> "$ESCAPEMENT_RESULT_FILE""# },
+            { "name": "fails-once", "script": format!("! mkdir {}/once", directory.path().display()) },
+        ],
+    }));
+
+    let first = run(&api, &task);
+    await_status(&api, &first, "failed");
+    run_cli(&api, &["run", "retry", &first], None).expect(0);
+    assert_eq!(await_status(&api, &first, "succeeded")["parameters"], json!({ "since": 0 }));
+    assert_eq!(await_status(&api, &run(&api, &task), "succeeded")["parameters"], json!({ "since": 10 }));
+}

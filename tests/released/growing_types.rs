@@ -18,6 +18,7 @@ macro_rules! exhaustive {
     (escapement_domain::task::action::ContainerAction, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::task::definition::Definition, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::task::rules::Requirement, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::task::state::Activity, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::workflow::Step, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::response::Accepted, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::response::Rejection, $($pattern:tt)*) => { extended!($($pattern)*) };

@@ -122,6 +122,9 @@ pub struct Lineage {
     /// Who last changed when it calls what, unless that was its creator.
     #[serde(with = "Since::<24>")]
     pub call_author: Option<Arc<str>>,
+    /// The values that its parameters take from earlier results.
+    #[serde(with = "Since::<24>")]
+    pub watermarks: Option<Sealed>,
 }
 
 /// An event about a change.

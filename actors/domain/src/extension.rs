@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::execution::binding::Binding;
+use crate::identifier::ExecutionId;
 use crate::memory::{MemoryEvent, MemoryPressure, MemoryRequest};
 use crate::schedule::calendar::DatedWindow;
 use crate::sparse_box::Sparse;
@@ -110,6 +111,19 @@ pub struct DefinitionExtension {
     pub has_env: bool,
     /// The later fields of each part of its trigger. It may be empty, unless a list has an event.
     pub triggers: Vec<TriggerExtension>,
+    /// Whether a parameter comes from the [previous result](crate::task::parameters::PREVIOUS_RESULT).
+    pub reads_previous: bool,
+}
+
+/// Later fields of [`Activity`](crate::task::state::Activity).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ActivityExtension {
+    /// The values that parameters take from earlier results, as a JSON object by pointer. `null` stands for one that
+    /// was too long.
+    pub watermarks: Option<Sealed>,
+    /// The run whose success moves them.
+    pub latest_run: Option<ExecutionId>,
 }
 
 /// Later fields of a schedule or an event in a [`Trigger`](crate::task::trigger::Trigger).
@@ -182,7 +196,8 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false, triggers: Vec::new() }
+    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false }
+    ActivityExtension { watermarks: None, latest_run: None }
     StepExtension {
         description: String::new(),
         is_join: false,
@@ -201,6 +216,8 @@ sparse! {
         override_reason: None,
         is_returned: false,
         number: None,
+        awaits_watermarks: false,
+        moves_watermarks: false,
         is_whole_task: false,
     }
 }
@@ -233,6 +250,10 @@ pub struct BindingExtension {
     pub is_returned: bool,
     /// Its number among the runs of its task, if an attempt [may need it](crate::run_values).
     pub number: Option<u64>,
+    /// Whether its start will complete its parameters from the previous result.
+    pub awaits_watermarks: bool,
+    /// Whether that start makes it the run whose result the next one reads.
+    pub moves_watermarks: bool,
     /// Whether it is the step that stands for the action of a task with a workspace but no steps.
     pub is_whole_task: bool,
 }

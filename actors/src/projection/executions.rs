@@ -19,6 +19,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
@@ -84,6 +85,14 @@ struct Entry {
 }
 
 impl Entry {
+    fn evolve(&mut self, record: &Record) {
+        // The record that created it no longer has all of its parameters.
+        if let Some(StartEvent::PreviousRead(..)) = record.event.start_event() {
+            self.parameters_record = None;
+        }
+        Arc::make_mut(&mut self.row).evolve(record);
+    }
+
     fn new(row: ExecutionRow, stored: Option<Status>) -> Self {
         let parameters_record = row.parameters_record();
         Self { row: Arc::new(row), stored, indexed: stored.is_some(), is_deferred: false, parameters_record }
@@ -220,7 +229,7 @@ impl Executions {
         }
         let before = Some(ExecutionMetrics::of(&entry.row));
         let queue_time_before = entry.row.queue_time_ms();
-        Arc::make_mut(&mut entry.row).evolve(record);
+        entry.evolve(record);
         let transition = Transition::to(&entry.row, before, queue_time_before);
         let after = &transition.after;
         if !entry.is_deferred || after.status.is_final() {
@@ -315,7 +324,7 @@ impl Executions {
         } else if !matches!(record.event, Event::TaskResultRefused { .. } | Event::Deadline(_))
             && let Some(entry) = self.open.get_mut(&key)
         {
-            Arc::make_mut(&mut entry.row).evolve(record);
+            entry.evolve(record);
         }
         Ok(())
     }

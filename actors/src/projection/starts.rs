@@ -52,6 +52,12 @@ impl ExecutionRow {
                 let first = self.requested_by.clone();
                 self.binding_mut().requesters.extend(first.into_iter().chain([header.actor.clone()]));
             }
+            StartEvent::PreviousRead(_, _, read) => {
+                let binding = self.binding_mut();
+                binding.parameters.clone_from(&read.parameters);
+                binding.title.clone_from(&read.title);
+                binding.extension.change(|options| options.awaits_watermarks = false);
+            }
             StartEvent::Overridden(_, _, reason) => {
                 self.binding_mut().extension.change(|options| options.override_reason = Some(reason.clone()));
             }

@@ -14,6 +14,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::CALL_DEPTH_MAX;
 use escapement_domain::record::{Hash, Record};
+use escapement_domain::start::StartEvent;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{ApprovalSubject, KeptStep, Plan, WorkflowEvent};
 use serde::{Deserialize, Serialize};
@@ -213,6 +214,11 @@ impl RunHistory {
                     // A retried step continues its call, which keeps the steps that succeeded.
                     self.executions.entry(callee).or_default();
                 }
+            }
+            _ if let Some(StartEvent::PreviousRead(_, run, binding)) = event.start_event()
+                && *run == decision.run =>
+            {
+                self.parameters = binding.parameters.as_ref().and_then(Sealed::text).map(str::to_owned);
             }
             Event::TaskStarted { execution, .. } => self.set_artifacts(*execution, &[]),
             Event::TaskRetry { execution, ended, .. }

@@ -14,6 +14,9 @@ pub(crate) fn start_data(event: &StartEvent) -> Value {
         StartEvent::BackfillValues(_, backfill, values) => {
             json!({ "backfill_id": backfill.to_string(), "parameters": values.given.as_ref().map(sealed_text) })
         }
+        StartEvent::PreviousRead(_, _, binding) => {
+            json!({ "parameters": binding.parameters.as_ref().map(sealed_text) })
+        }
         StartEvent::HoldsApplied(Some(execution)) => json!({ "held_execution_id": execution.to_string() }),
         _ => Value::Null,
     }

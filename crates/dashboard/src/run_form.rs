@@ -55,10 +55,13 @@ fn schema_of(parameter: &Parameter) -> Value {
     schema
 }
 
-/// The text that the form starts with. It is empty if the scheduled time takes precedence over the default.
+/// The text that the form starts with. It is empty if the scheduled time or the previous result takes precedence over the default.
 fn initial_text(parameter: &Parameter) -> Option<String> {
     let is_scheduled_time = parameter.from.as_deref() == Some("/scheduled_at");
-    schema_of(parameter).get("default").filter(|_| !is_scheduled_time).map(typed_text)
+    schema_of(parameter)
+        .get("default")
+        .filter(|_| !is_scheduled_time && parameter.previous_pointer().is_none())
+        .map(typed_text)
 }
 
 impl ParameterInput {
@@ -78,11 +81,15 @@ impl ParameterInput {
         };
         let is_json = schema["type"] == "array" || schema["type"] == "object";
         let is_required = is_required_parameter(parameter);
+        let fallback = match parameter.previous_pointer() {
+            Some(_) => "Default: from the last successful run",
+            None => "Default: the current time",
+        };
         let hints = [
             schema["description"].as_str().or(schema["title"].as_str()),
             is_json.then_some("JSON"),
             is_required.then_some("Required"),
-            (!is_required && initial_text(parameter).is_none()).then_some("Default: the current time"),
+            (!is_required && initial_text(parameter).is_none()).then_some(fallback),
         ];
         let pointer = format!("/parameters/{name}");
         let is_own = |error: &ValidationError| {

@@ -15,6 +15,7 @@ use crate::identifier::{TaskId, TenantId};
 use crate::memory::MemoryUsage;
 use crate::planted::Defect;
 use crate::task::sealed::Sealed;
+use crate::task::state::Task;
 
 pub(super) const TASK_BYTES: usize = 400;
 const EXECUTION_BYTES: usize = 1_000;
@@ -77,6 +78,10 @@ pub(super) struct Accounts {
 
 pub(super) fn size_of_value(value: Option<&Sealed>) -> usize {
     value.map_or(0, Sealed::size)
+}
+
+pub(super) fn bytes_of_task(task: &Task) -> usize {
+    TASK_BYTES + task.definition.size() + size_of_value(task.activity.extension.watermarks.as_ref())
 }
 
 fn bytes_of(open: &Execution) -> usize {
@@ -152,7 +157,7 @@ impl Replica {
     pub(super) fn with_accounts(mut self) -> Self {
         let accounts = &mut self.accounts;
         for task in self.tasks.iter() {
-            accounts.tasks.add(task.tenant, TASK_BYTES + task.definition.size());
+            accounts.tasks.add(task.tenant, bytes_of_task(task));
         }
         self.executions.values().for_each(|open| accounts.opened(open));
         self.bulks.values().for_each(|bulk| accounts.bulks.add(bulk.tenant, bulk.bytes()));

@@ -246,6 +246,7 @@ impl<'a> ApplyContext<'a> {
         attempt: u32,
         holder: Holder,
     ) {
+        self.read_watermarks(execution);
         let token_offset = self.replica.token_offset(tenant);
         self.record(tenant, Event::TaskStarted { task, execution, attempt, holder, token_offset });
     }

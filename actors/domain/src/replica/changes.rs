@@ -57,6 +57,7 @@ impl Replica {
         };
         if self.has_start_rules() {
             lineage.pause.clone_from(&task.activity.pause);
+            lineage.watermarks.clone_from(&task.activity.extension.watermarks);
             lineage.is_held = self.is_held(task);
             lineage.call_author = self.call_authors.get(&(task.tenant, task.id)).cloned();
             lineage.overrides = Some(BTreeMap::clone(&task.activity.overrides));
@@ -92,6 +93,8 @@ impl Replica {
                 task.change_overrides(|overrides| overrides.insert(*at, *change));
             }
         }
+        let slot = task.slot;
+        self.set_watermarks(slot, lineage.watermarks.clone());
         if let Some((generation, digests)) = &lineage.ping_keys {
             self.monitors.restore_keys(tenant, *id, *generation, digests);
         }

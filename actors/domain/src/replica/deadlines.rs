@@ -304,7 +304,7 @@ impl Replica {
     }
 
     /// Whether a call has the past scheduled time of a backfill.
-    fn is_called_by_backfill(&self, binding: &Binding) -> bool {
+    pub(super) fn is_called_by_backfill(&self, binding: &Binding) -> bool {
         self.has_start_rules()
             && self.callers_from(binding.caller.as_deref()).any(|run| {
                 matches!(run.occurrence, Occurrence::Backfill { .. })

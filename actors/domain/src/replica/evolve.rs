@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::accounts::TASK_BYTES;
+use super::accounts::bytes_of_task;
 use super::corrections::same_trigger;
 use super::window::{CommandTimes, Window};
 use super::{Replica, Tenant};
@@ -240,7 +240,7 @@ impl Replica {
         self.named_hosts.add(task.tenant, &task.named_hosts());
         self.index.insert(task.tenant, task.id, task.slot);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
-        self.accounts.tasks.add(task.tenant, TASK_BYTES + task.definition.size());
+        self.accounts.tasks.add(task.tenant, bytes_of_task(&task));
         self.tasks.put(task.slot, task);
     }
 

@@ -84,6 +84,7 @@ mod timers;
 pub mod unattended;
 mod users;
 mod wait_notes;
+mod watermarks;
 pub mod window;
 mod workers;
 

@@ -17,6 +17,12 @@ use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::template;
 
+/// The title of a run with these values.
+pub(super) fn title_of(title: &str, values: &Sealed) -> Arc<str> {
+    let values = values.text().and_then(Json::parse).unwrap_or_else(Json::null);
+    template::title(title, &Json::Object([("parameters".into(), values)].into())).into()
+}
+
 impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
     /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.
@@ -39,7 +45,9 @@ impl Replica {
             (task.rules.has_parameters || task.rules.has_title).then(|| task.definition.open_definition());
         let Ok(definition) = definition.transpose() else { return 0 };
         let mut work = definition.as_ref().map_or(0, |_| task.definition.size());
-        let (parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
+        let reads_previous = definition.as_ref().is_some_and(|it| it.extension.reads_previous);
+        let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
+        let (mut parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
         let mut cause = Json::Object([].into());
         if parameters.values().any(|parameter| parameter.from.is_some()) {
             let text = match (&*event, occurrence) {
@@ -62,6 +70,16 @@ impl Replica {
             return work;
         };
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));
+
+        // These are read when the run starts. A retry has them already, unless they were declared since.
+        let mut awaits_watermarks = reads_previous && occurrence.is_some();
+        for (name, parameter) in &mut parameters {
+            if reads_previous && parameter.previous_pointer().is_some() {
+                parameter.default = None;
+                awaits_watermarks |= given.as_ref().and_then(|given| given.field(name)).is_none();
+            }
+        }
+
         let (values, bytes) = parameters::values_and_cost(&parameters, given.as_ref(), &cause);
         let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
         let mut requesters = BTreeSet::new();
@@ -80,12 +98,17 @@ impl Replica {
         let title = title.map(|title| {
             // A title has few references, each of which may be to all values.
             work += JSON_BYTE_COST * bytes * title.matches("{{").count();
-            let values = values.text().and_then(Json::parse).unwrap_or_else(Json::null);
-            template::title(&title, &Json::Object([("parameters".into(), values)].into())).into()
+            title_of(&title, &values)
         });
         let caller = binding.as_ref().and_then(|binding| binding.caller.clone());
         let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
-        let extension = binding.as_ref().map(|binding| binding.extension.clone()).unwrap_or_default();
+        let mut extension = binding.as_ref().map(|binding| binding.extension.clone()).unwrap_or_default();
+        if reads_previous {
+            extension.change(|options| {
+                options.awaits_watermarks |= awaits_watermarks;
+                options.moves_watermarks = moves_watermarks;
+            });
+        }
         *binding = Some(Arc::new(Binding {
             extension,
             parameters: Some(values),

@@ -164,6 +164,9 @@ impl Replica {
             let status = if is_skip { Status::Skipped } else { status };
             return self.step_ended(&open, status, &record.event);
         }
+        if status == Status::Succeeded {
+            self.move_watermarks(&open, result_in(&record.event));
+        }
         self.callee_ended(&open, status, &record.event);
         if open.rules.is_workflow() {
             self.workflows.forget(id);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::accounts::TASK_BYTES;
+use super::accounts::bytes_of_task;
 use super::apply::ApplyContext;
 use super::{CLUSTER_TENANT, Replica};
 use crate::codec::Since;
@@ -80,7 +80,7 @@ impl Replica {
         self.monitors.forget(tenant, Some(task));
         if let Some(gone) = self.tasks.take(slot) {
             self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
-            self.accounts.tasks.remove(tenant, TASK_BYTES + gone.definition.size());
+            self.accounts.tasks.remove(tenant, bytes_of_task(&gone));
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);
             self.named_hosts.release(tenant, &gone.named_hosts());

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::Since;
 use crate::command::{Due, RecalledRun, Reopening, Request};
 use crate::event::Event;
+use crate::execution::binding::Binding;
 use crate::extension::{BackfillExtension, EventExtension, RejectionExtension, RequestExtension};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::response::Rejection;
@@ -193,6 +194,8 @@ pub enum StartEvent {
     HoldsApplied(Option<ExecutionId>),
     /// The backfill that has just started gives values to parameters.
     BackfillValues(TaskId, CommandId, BackfillExtension),
+    /// A run that is about to start got its parameters from the previous result.
+    PreviousRead(TaskId, ExecutionId, Arc<Binding>),
 }
 
 impl StartEvent {
@@ -207,6 +210,7 @@ impl StartEvent {
             Self::DelayEnded(..) => "TaskDelayEnded",
             Self::Yielded(..) => "TaskYielded",
             Self::BackfillValues(..) => "BackfillValuesGiven",
+            Self::PreviousRead(..) => "TaskPreviousResultRead",
             Self::CatchUp(..) => "CatchUpStarted",
         }
     }
@@ -218,6 +222,7 @@ impl StartEvent {
             Self::Held(task) | Self::CatchUp(task, _) | Self::BackfillValues(task, ..) => Some((task, None)),
             Self::Overridden(task, execution, _)
             | Self::Joined(task, execution)
+            | Self::PreviousRead(task, execution, _)
             | Self::DelayEnded(task, execution)
             | Self::Yielded(task, execution) => Some((task, Some(execution))),
         }

@@ -11,6 +11,9 @@ use super::sealed::Sealed;
 use crate::json::Json;
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
 
+/// The start of a `from` that points into the result of the task's last successful run.
+pub const PREVIOUS_RESULT: &str = "/previous/result";
+
 /// One parameter of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parameter {
@@ -20,6 +23,20 @@ pub struct Parameter {
     pub default: Option<String>,
     /// A JSON Pointer into the cause, which also has `/scheduled_at`.
     pub from: Option<String>,
+}
+
+impl Parameter {
+    /// Its pointer within the previous result, if it comes from there.
+    #[must_use]
+    pub fn previous_pointer(&self) -> Option<&str> {
+        self.from.as_deref()?.strip_prefix(PREVIOUS_RESULT)
+    }
+
+    /// The step of a workflow whose previous result it reads.
+    #[must_use]
+    pub fn previous_step(&self) -> Option<&str> {
+        self.previous_pointer()?.split('/').nth(1)
+    }
 }
 
 /// Returns the values of an execution as a JSON object. A given value takes precedence over one from the

@@ -12,6 +12,7 @@ use crate::agent::loan::LentWindow;
 use crate::codec::Since;
 use crate::event::PauseCause;
 use crate::execution::state::Status;
+use crate::extension::ActivityExtension;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
 use crate::sparse_box::{Sparse, SparseBox};
@@ -92,6 +93,9 @@ pub struct Activity {
     /// The history of its test results, once an attempt has kept any.
     #[serde(with = "Since::<23>")]
     pub tests: Option<Box<crate::test_history::TestHistoryHead>>,
+    /// The fields that were added after release 0.3.0.
+    #[serde(with = "Since::<24>")]
+    pub extension: SparseBox<ActivityExtension>,
 }
 
 /// The duration and reason of a task's pause.
@@ -120,6 +124,7 @@ impl Sparse for Activity {
         moved_by: SparseBox::NONE,
         last_number: 0,
         tests: None,
+        extension: SparseBox::NONE,
     };
 
     fn is_none(&self) -> bool {

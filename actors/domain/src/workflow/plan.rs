@@ -45,7 +45,7 @@ pub struct PlannedStep {
     /// The parameters that may be invalid when it runs: an error in one must not prevent a clean-up that does not
     /// use it.
     pub unchecked_parameters: BTreeSet<String>,
-    /// Whether a later step refers to it, so that its results are kept.
+    /// Whether a later step or the next run refers to it, so that its results are kept.
     pub is_read: bool,
     /// Whether a matrix comes from its result, which may then be longer.
     pub feeds_matrix: bool,
@@ -137,7 +137,22 @@ impl Plan {
                 definition: Sealed::definition(&own),
             });
         }
-        Self { steps, parameters: definition.parameters.clone() }
+
+        let mut plan = Self { steps, parameters: definition.parameters.clone() };
+        for step in plan.read_by_next_run() {
+            plan.steps[step].is_read = true;
+        }
+        plan
+    }
+
+    /// The steps from whose results the next run takes parameters.
+    #[must_use]
+    pub fn read_by_next_run(&self) -> BTreeSet<usize> {
+        let mut steps = BTreeSet::new();
+        for parameter in self.parameters.values() {
+            steps.extend(parameter.previous_step().and_then(|name| self.position(name)));
+        }
+        steps
     }
 
     /// As [`Plan::of`]. An unreadable definition has no steps.

@@ -289,6 +289,7 @@ pub(super) fn read(
         rates::check(&definition, field, errors);
         super::trigger_settings::check(&definition, field, errors);
         trigger_values::read(&mut definition, field, context.now, errors);
+        super::watermarks::check(&mut definition, field, errors);
         parameters::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);

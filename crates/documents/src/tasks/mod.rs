@@ -47,6 +47,7 @@ mod trigger_settings;
 mod trigger_values;
 mod unreachable_steps;
 mod warnings;
+mod watermarks;
 mod without_cluster;
 mod workspace;
 

@@ -34,7 +34,7 @@ const SCHEDULED_AT: &str = "/scheduled_at";
 
 /// Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
 /// `default`, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
-/// `/event/payload/commit`.
+/// `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`.
 #[derive(Debug, ToSchema)]
 #[schema(value_type = BTreeMap<String, Object>)]
 pub(crate) struct TaskParameters(#[expect(dead_code, reason = "only its schema is used")] Value);
@@ -197,7 +197,7 @@ fn source(from: &str, trigger: &Trigger, task_names: &TaskNames) -> Result<Strin
     let path = steps(from).unwrap_or_default();
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match (&path[..], trigger) {
-        (["scheduled_at"], _)
+        (["scheduled_at"] | ["previous", "result", ..], _)
         | (["event"] | ["event", "name" | "at"] | ["event", "payload", ..], Trigger::Event { .. }) => {
             Ok(from.to_owned())
         }
@@ -212,7 +212,7 @@ fn source(from: &str, trigger: &Trigger, task_names: &TaskNames) -> Result<Strin
                 _ => "",
             };
             Err(format!(
-                "the cause has no `{}`; with this trigger it has only `{SCHEDULED_AT}`{others}",
+                "the cause has no `{}`; with this trigger it has only `{SCHEDULED_AT}`, `/previous/result/…`{others}",
                 shown(from)
             ))
         }

@@ -48,6 +48,7 @@ pub(super) fn warnings_on(definition: &Definition, node: Option<(&str, &ProcessR
         .chain(super::unreachable_steps::warnings(definition))
         .chain(super::condition_warnings::warnings(definition))
         .chain(of_deadline(definition))
+        .chain(super::watermarks::warning(definition))
         .chain(of_monitor(definition))
         .chain(of_inputs(definition))
         .collect()

@@ -397,7 +397,7 @@ fn ended_steps(
     is_called: bool,
 ) -> Vec<KeptStep> {
     let mut repeated = BTreeSet::new();
-    let mut read = BTreeSet::<usize>::new();
+    let mut read = plan.read_by_next_run();
     let mut ended = Vec::new();
     for (position, (planned, step)) in
         plan.steps.iter().zip(steps).enumerate().skip(plan.has_workspace().into())

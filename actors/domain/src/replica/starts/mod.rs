@@ -184,6 +184,7 @@ impl Replica {
         match event {
             StartEvent::CatchUp(_, backfill) => self.catch_ups.mark(header.tenant, *backfill),
             StartEvent::BackfillValues(_, backfill, values) => self.set_backfill_values(*backfill, values),
+            StartEvent::PreviousRead(_, id, binding) => self.evolve_previous_read(*id, binding),
             StartEvent::HoldsApplied(None) => self.review_parking(header.tenant),
             StartEvent::HoldsApplied(Some(id)) => self.update_parking(*id),
             StartEvent::Held(task) => self.set_held((header.tenant, *task), true),

@@ -61,6 +61,7 @@ mod test_histories;
 mod timers;
 mod trigger_values;
 mod unattended;
+mod watermarks;
 mod window;
 mod workflows;
 

@@ -155,6 +155,17 @@ fn the_hash_chain_continues_there_and_back_and_a_deletion_covers_the_copy() {
 }
 
 #[test]
+fn a_watermark_moves_with_its_tenant() {
+    let mut source = watermarks::loaded();
+    let (_, mut target) = clusters();
+    steps(&mut target, 1, hand_over(&mut source, 1));
+    relay(&mut source, &mut target, 1);
+
+    watermarks::start(&mut target);
+    watermarks::finish(&mut target, 5, "{}");
+}
+
+#[test]
 fn an_attempt_is_lost_with_its_worker_on_the_source() {
     let (mut source, mut target) = clusters();
     steps(&mut target, 1, hand_over(&mut source, 1));

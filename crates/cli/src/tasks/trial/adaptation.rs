@@ -224,6 +224,12 @@ impl<'a> Adaptation<'a> {
         if document["trigger"]["type"] == "once" {
             document["trigger"] = json!({ "type": "manual" });
         }
+        // There is no previous run, and `--step` may have removed the step that is named.
+        for (name, parameter) in &task.definition.parameters {
+            if parameter.previous_pointer().is_some() {
+                remove(&mut document["parameters"][name], "from");
+            }
+        }
         self.drop_missing_pools(document);
 
         // Only a step can have the matrix that stands in for the hosts.

@@ -135,3 +135,25 @@ fn text_is_typed_by_the_schema() {
         assert_eq!(typed_value(&schema, text), expected, "{schema}");
     }
 }
+
+#[test]
+fn a_previous_result_needs_a_default_a_step_and_runs_that_do_not_overlap() {
+    let mut task = with("/parameters", json!({ "since": { "from": "/previous/result/last" } }));
+    refused(&task, "/parameters/since", "`default`");
+    task["parameters"]["since"]["default"] = 0.into();
+    assert_eq!(escapement_domain::codec::encode(&accepted(&task))[0], 24);
+
+    for (field, value, pointer) in [
+        ("overlap", json!("allow"), "/overlap"),
+        ("trigger", json!({ "type": "timer" }), "/trigger"),
+        (
+            "action",
+            json!({ "type": "workflow", "steps": { "load": { "action": task["action"] } } }),
+            "/parameters/since/from",
+        ),
+    ] {
+        let mut task = task.clone();
+        task[field] = value;
+        refused(&task, pointer, "/previous/result");
+    }
+}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::run::{StepState, WorkflowRun};
-use crate::execution::state::{Execution, Occurrence};
+use crate::execution::state::{Execution, Occurrence, Status};
 use crate::json::{Json, quoted};
 use crate::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::replica::Replica;
@@ -106,6 +106,19 @@ impl WorkflowRun {
             }
         }
         self.is_called.then(|| Sealed::in_clear(format!("{{{}}}", fields.join(",")).into_bytes()))
+    }
+
+    /// The results that the next run reads, by step. An allowed failure has none.
+    pub(in crate::replica) fn result_for_next_run(&self) -> Json {
+        let mut results = BTreeMap::new();
+        for step in self.plan.read_by_next_run() {
+            if self.steps[step].status == Some(Status::Succeeded)
+                && let Some(result) = self.steps[step].result().as_deref().and_then(Json::parse)
+            {
+                results.insert(self.plan.steps[step].name.to_string(), result);
+            }
+        }
+        Json::Object(results)
     }
 
     fn steps_document(&self, steps: &BTreeSet<usize>) -> String {

@@ -1,0 +1,98 @@
+//! Parameters from the previous result.
+
+use super::*;
+use crate::command::Reopening;
+use crate::task::parameters::Parameter;
+
+const TASK: TaskId = TaskId(1);
+
+/// A task whose first run has returned 5.
+pub(super) fn loaded() -> World {
+    let mut definition = Definition { overlap: Overlap::QueueAll, ..definition() };
+    let since = Parameter {
+        schema: "{}".into(),
+        default: Some("0".into()),
+        from: Some("/previous/result/last".into()),
+    };
+    definition.parameters.insert("since".into(), since);
+    definition.extension.change(|extension| extension.reads_previous = true);
+
+    let mut world = World::with_worker(4);
+    world.create(TASK.0, &definition, None);
+    start(&mut world);
+    finish(&mut world, 0, r#"{"last":5}"#);
+    world
+}
+
+pub(super) fn start(world: &mut World) {
+    world.client(Request::RunTask { task: TASK }).expect("started");
+}
+
+/// Checks what the running execution has read, and lets it succeed on a restored state.
+#[track_caller]
+pub(super) fn finish(world: &mut World, since: u8, result: &str) {
+    world.replica = restored(&world.replica);
+    let open = world.open().into_iter().find(|open| open.grant().is_some()).expect("one runs");
+    assert_eq!(open.parameters(), Some(&*format!(r#"{{"since":{since}}}"#)));
+    world
+        .report(open.id, AttemptOutcome::Succeeded(Some(Sealed::in_clear(result.into()))))
+        .expect("accepted");
+}
+
+/// Lets a run fail, and returns the request to retry it.
+fn fail(world: &mut World) -> Request {
+    start(world);
+    let open = world.only_open();
+    world.report(open.id, failed()).expect("accepted");
+    Request::RetryExecution(Box::new(Reopening {
+        execution: open.id,
+        task: TASK,
+        occurrence: open.occurrence,
+        scheduled_at: open.scheduled_at,
+        status: Status::Failed,
+        attempts: 1,
+        retry_items: None,
+        cause: None,
+        as_of: u64::MAX,
+        run: None,
+        binding: open.binding.clone(),
+        workflow: None,
+        skip: None,
+    }))
+}
+
+#[test]
+fn a_queued_run_reads_the_watermark_when_it_starts() {
+    let mut world = loaded();
+    start(&mut world);
+    start(&mut world);
+    finish(&mut world, 5, r#"{"last":6}"#);
+    finish(&mut world, 6, "{}");
+}
+
+#[test]
+fn backfills_and_missing_results_do_not_move_a_watermark() {
+    let mut world = loaded();
+    world
+        .client(Request::Backfill { task: TASK, instants: vec![Timestamp(1)], concurrency: 1 })
+        .expect("started");
+    finish(&mut world, 5, r#"{"last":1}"#);
+    for result in ["{}", r#"{"last":null}"#, r#"{"last":""}"#, "7", "{}"] {
+        start(&mut world);
+        finish(&mut world, 5, result);
+    }
+}
+
+#[test]
+fn a_retry_keeps_its_value_and_moves_the_watermark_only_if_it_is_the_latest_run() {
+    let mut world = loaded();
+    let older = fail(&mut world);
+    let latest = fail(&mut world);
+    world.client(latest).expect("retried");
+    finish(&mut world, 5, r#"{"last":9}"#);
+    world.client(older).expect("retried");
+    finish(&mut world, 5, r#"{"last":6}"#);
+
+    start(&mut world);
+    finish(&mut world, 9, "{}");
+}

@@ -1,0 +1,127 @@
+//! Watermarks: the values that parameters take `from: /previous/result/…`.
+//!
+//! A run lacks these parameters until it starts, because the run before it may still move them. Its retries keep them.
+//!
+//! Invariant: a watermark moves only to a value in the result of the successful run that started last. Backfills and
+//! retries of older runs do not count as starts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Replica;
+use super::accounts::size_of_value;
+use super::apply::ApplyContext;
+use super::budget::JSON_BYTE_COST;
+use super::parameters::title_of;
+use crate::event::Event;
+use crate::execution::binding::Binding;
+use crate::execution::state::{Execution, Occurrence};
+use crate::extension::BindingExtension;
+use crate::identifier::ExecutionId;
+use crate::json::Json;
+use crate::limits::PARAMETER_VALUES_BYTES_MAX;
+use crate::start::StartEvent;
+use crate::task::parameters::{self, Parameter};
+use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+
+impl ApplyContext<'_> {
+    /// Completes the parameters of an execution that is about to start.
+    pub(super) fn read_watermarks(&mut self, id: ExecutionId) {
+        let Some(open) = self.replica.executions.get(&id).filter(|open| open.options().awaits_watermarks)
+        else {
+            return;
+        };
+        let Some(task) = self.replica.task(open.tenant, open.task) else { return };
+        let Ok(mut definition) = open.definition.open_definition() else { return };
+        let mut binding = open.binding.as_deref().cloned().unwrap_or_default();
+
+        let watermarks = parameters::by_name(task.activity.extension.watermarks.as_ref());
+        let mut given = parameters::by_name(binding.parameters.as_ref());
+        for (name, parameter) in &mut definition.parameters {
+            match parameter.previous_pointer().map(|pointer| watermarks.get(pointer)) {
+                Some(None) => {}
+                Some(Some(value)) if *value != Json::null() && !given.contains_key(name) => {
+                    given.insert(name.clone(), value.clone());
+                }
+                // A value that was too long stays missing, so that the attempt fails.
+                _ => parameter.default = None,
+            }
+        }
+
+        let (values, bytes) =
+            parameters::values_and_cost(&definition.parameters, Some(&Json::Object(given)), &Json::null());
+        self.charge(open.definition.size() + JSON_BYTE_COST * bytes);
+        binding.title = definition.title.map(|title| title_of(&title, &values));
+        binding.parameters = Some(values);
+        binding.extension.change(|options| options.awaits_watermarks = false);
+        self.record(open.tenant, StartEvent::PreviousRead(open.task, id, Arc::new(binding)).into());
+    }
+}
+
+impl Replica {
+    /// Whether the run that an event opens may move its task's watermarks.
+    pub(super) fn may_move_watermarks(&self, task: &Task, event: &Event) -> bool {
+        match event {
+            Event::TaskScheduled { occurrence, binding, .. } => {
+                !matches!(occurrence, Occurrence::Backfill { .. })
+                    && !self.chains.is_backfill_step(*occurrence)
+                    && !binding.as_ref().is_some_and(|binding| self.is_called_by_backfill(binding))
+            }
+            Event::TaskReopened { binding, .. } => {
+                let options = BindingExtension::of(binding.as_deref());
+                options.moves_watermarks && options.number == Some(task.activity.last_number)
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn evolve_previous_read(&mut self, id: ExecutionId, binding: &Arc<Binding>) {
+        let Some(open) = self.executions.get_mut(&id).map(Arc::make_mut) else { return };
+        self.quotas.closed(open);
+        self.accounts.closed(open);
+        open.binding = Some(binding.clone());
+        self.quotas.opened(open);
+        self.accounts.opened(open);
+
+        if binding.extension.moves_watermarks
+            && let Some(task) = self.tasks.get_mut(open.slot)
+        {
+            task.activity.change(|activity| activity.extension.change(|it| it.latest_run = Some(id)));
+        }
+    }
+
+    /// Takes the watermarks from a run that has succeeded. A workflow must still have its steps.
+    pub(super) fn move_watermarks(&mut self, ended: &Execution, result: Option<&Sealed>) {
+        let is_latest = |task: &&Task| task.activity.extension.latest_run == Some(ended.id);
+        let Some(task) = self.tasks.get(ended.slot).filter(is_latest) else { return };
+        let Ok(definition) = ended.definition.open_definition() else { return };
+        let result = match self.workflow_run(ended.id) {
+            Some(run) => run.result_for_next_run(),
+            None => result.and_then(Sealed::text).and_then(Json::parse).unwrap_or_else(Json::null),
+        };
+
+        let before = parameters::by_name(task.activity.extension.watermarks.as_ref());
+        let mut after = BTreeMap::new();
+        let mut bytes = 0;
+        for pointer in definition.parameters.values().filter_map(Parameter::previous_pointer) {
+            // The maximum of no rows is NULL, which a script prints as nothing.
+            let found =
+                result.at(pointer).filter(|it| **it != Json::null() && **it != Json::Text(String::new()));
+            let Some(value) = found.or(before.get(pointer)) else { continue };
+            if bytes <= PARAMETER_VALUES_BYTES_MAX {
+                bytes += value.to_string().len();
+            }
+            let value = if bytes <= PARAMETER_VALUES_BYTES_MAX { value.clone() } else { Json::null() };
+            after.insert(pointer.to_owned(), value);
+        }
+        self.set_watermarks(ended.slot, parameters::sealed(after));
+    }
+
+    pub(super) fn set_watermarks(&mut self, slot: u32, watermarks: Option<Sealed>) {
+        let Some(task) = self.tasks.get_mut(slot) else { return };
+        let before = size_of_value(task.activity.extension.watermarks.as_ref());
+        self.accounts.tasks.replace(task.tenant, before, size_of_value(watermarks.as_ref()));
+        task.activity.change(|activity| activity.extension.change(|it| it.watermarks = watermarks));
+    }
+}

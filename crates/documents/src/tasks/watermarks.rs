@@ -1,0 +1,54 @@
+//! Validates parameters that come `from: /previous/result/…`.
+
+use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::task::trigger::Trigger;
+use escapement_formats::json::{Field, ValidationErrors, suggestion};
+
+/// Checks them against the rest of the definition, and marks a definition that has any.
+pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    if definition.parameters.values().all(|parameter| parameter.previous_pointer().is_none()) {
+        return;
+    }
+    definition.extension.change(|extension| extension.reads_previous = true);
+
+    let mut steps = Vec::new();
+    for step in definition.action.steps() {
+        steps.push(step.name.as_str());
+    }
+    for (name, parameter) in definition.parameters.iter().filter(|(_, it)| it.previous_pointer().is_some()) {
+        let place = format!("{}/parameters/{name}", task.pointer);
+        let step = parameter.previous_step().unwrap_or_default();
+        if !steps.is_empty() && !steps.contains(&step) {
+            let advice = suggestion(step, &steps);
+            errors.add(
+                format!("{place}/from"),
+                format!("in a workflow, name the step, as in `/previous/result/STEP/…`; {advice}"),
+            );
+        }
+        if parameter.default.is_none() {
+            errors.add(place, "`from: /previous/result` requires a `default`, for the first run");
+        }
+    }
+
+    let is_per_host = matches!(&definition.steps()[..], [only] if definition.hosts_of(only).is_some_and(|hosts| hosts.is_each()));
+    for (field, overlaps, advice) in [
+        ("overlap", definition.overlap == Overlap::Allow, "use `skip`, `queue_one` or `queue_all`"),
+        ("trigger", matches!(definition.trigger, Trigger::Timer { .. }), "timers ignore `overlap`"),
+        ("hosts", is_per_host, "with `run: each`, `overlap` applies to each host on its own"),
+    ] {
+        if overlaps {
+            errors.add(
+                task.pointer_to(field),
+                format!("`from: /previous/result` requires runs that do not overlap; {advice}"),
+            );
+        }
+    }
+}
+
+/// Warns that the runs for one region would continue where those for another have stopped.
+pub(super) fn warning(definition: &Definition) -> Option<String> {
+    let first = definition.values_of_trigger(0);
+    let is_shared =
+        definition.extension.reads_previous && definition.triggers().any(|(_, it)| it.parameters != first);
+    is_shared.then(|| "/trigger: its runs have different `parameters`, but share one `/previous/result`; if they load different data, use a task for each".to_owned())
+}
