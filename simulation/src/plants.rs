@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 74] = [
+    pub const ALL: [(&str, Self); 76] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -60,6 +60,8 @@ impl Plant {
         ("waived-approval", Self::Defect(Defect::WaivedApproval)),
         ("shallow-join", Self::Defect(Defect::ShallowJoin)),
         ("counted-allowed-failure", Self::Defect(Defect::CountedAllowedFailure)),
+        ("mixed-up-schedules", Self::Defect(Defect::MixedUpSchedules)),
+        ("backfilled-watermark", Self::Defect(Defect::BackfilledWatermark)),
         ("ignored-exclusion", Self::Defect(Defect::IgnoredExclusion)),
         ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
         ("skipped-finally", Self::Program(Bug::SkippedFinally)),

@@ -5,15 +5,19 @@ use std::collections::BTreeMap;
 use escapement_domain::codec::Since;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
+use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::{Action, Completion, HttpAction};
 use escapement_domain::task::definition::{Definition, Delivery, Overlap};
 use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::{Approval, Axis, Call, Step, StepWork, When};
 
-use crate::definitions::{BLOCKING_MS_MAX, Behaviour, POOL, maybe_add_upstream, overlap, retry};
+use crate::definitions::{
+    BLOCKING_MS_MAX, Behaviour, EVENT, FILTER_FIELD, POOL, maybe_add_upstream, overlap, retry,
+};
 use crate::rng::SimRng;
 
 /// The pool that steps claim. Runs claim another, because a run that waited for its own share would never end.
@@ -34,8 +38,10 @@ pub(crate) fn step_name(position: usize) -> String {
 pub(crate) fn result_of(action: &Action, execution: ExecutionId) -> Option<String> {
     let count = execution.0 % 4;
     let shards: Vec<u128> = (0..count).collect();
+    // Some runs of a load find nothing new.
+    let last = if count == 0 { String::new() } else { format!(r#","last":{}"#, execution.0 % 1_000) };
     matches!(action, Action::Http(call) if call.url == URL)
-        .then(|| format!(r#"{{"odd":{},"shards":{shards:?}}}"#, count % 2))
+        .then(|| format!(r#"{{"odd":{},"shards":{shards:?}{last}}}"#, count % 2))
 }
 
 fn action(takes_ms: u64, fails_per_mille: u64) -> Action {
@@ -154,6 +160,41 @@ fn joins() -> Definition {
 
     let action = Action::Workflow { steps, since: Since };
     Definition { overlap: Overlap::Allow, ..Definition::new("joins", Trigger::Manual, action) }
+}
+
+/// The time between the instants of a [`load`], whose two schedules alternate.
+pub(crate) const LOAD_PERIOD_MS: u32 = 3_000;
+
+/// An incremental load with two schedules and two events. Each gives its position as `source`.
+pub(crate) fn load(has_steps: bool) -> Definition {
+    let every = Span(u64::from(2 * LOAD_PERIOD_MS));
+    let schedules = vec![
+        Trigger::Interval { every, anchor: Some(Timestamp(0)) },
+        Trigger::Interval { every, anchor: Some(Timestamp(LOAD_PERIOD_MS.into())) },
+        Trigger::Event { name: EVENT.into(), filter: [(format!("/{}", FILTER_FIELD.0), "0".into())].into() },
+        Trigger::Event { name: EVENT.into(), filter: BTreeMap::new() },
+    ];
+    let steps =
+        vec![step(0, work(100, 0), &[], When::Succeeded), step(1, work(100, 250), &[0], When::Succeeded)];
+    let action = if has_steps { Action::Workflow { steps, since: Since } } else { action(300, 250) };
+    let mut definition = Definition::new("load", Trigger::Schedules { schedules, since: Since }, action);
+    definition.overlap = Overlap::QueueOne;
+
+    let pointer = if has_steps { "/previous/result/s0/last" } else { "/previous/result/last" };
+    for (name, from) in [("source", None), ("since", Some(pointer.into()))] {
+        definition
+            .parameters
+            .insert(name.into(), Parameter { schema: "{}".into(), default: Some("-1".into()), from });
+    }
+    definition.extension.change(|extension| {
+        extension.reads_previous = true;
+        for position in 0..4 {
+            let mut trigger = TriggerExtension::default();
+            trigger.parameters = Some(Sealed::in_clear(format!(r#"{{"source":{position}}}"#).into_bytes()));
+            extension.triggers.push(trigger);
+        }
+    });
+    definition
 }
 
 /// Generates a workflow, which may run after some of `tasks` and call some of `callable`.

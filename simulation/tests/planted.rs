@@ -529,6 +529,18 @@ fn an_occurrence_that_is_caught_up_twice_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn the_values_of_another_schedule_are_found() {
+    check_found(Plant::Defect(Defect::MixedUpSchedules), Profile::Workflows, 1, &["trigger-values"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_watermark_that_a_backfill_moves_is_found() {
+    check_found(Plant::Defect(Defect::BackfilledWatermark), Profile::Workflows, 1, &["watermark"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_join_that_passes_a_rejected_approval_is_found() {
     check_found(Plant::Defect(Defect::WaivedApproval), Profile::Workflows, 1, &["approved", "step-order"]);
 }

@@ -147,6 +147,10 @@ pub enum Defect {
     IgnoredJobKey,
     /// A catch-up is accepted although another has started since it was planned.
     RepeatedCatchUp,
+    /// Every instant of a backfill gets the values of the first one's schedule.
+    MixedUpSchedules,
+    /// The result of a backfill moves its task's watermarks.
+    BackfilledWatermark,
     /// The steps that share a workspace run on any host.
     ScatteredWorkspace,
     /// A retry in a new workspace resolves the ref again.

@@ -84,7 +84,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
 }
 
 /// The first part of a trigger that an event matches.
-pub(super) fn first_match(definition: &Definition, name: &str, side: u64) -> Option<usize> {
+fn first_match(definition: &Definition, name: &str, side: u64) -> Option<usize> {
     definition.triggers().position(|(part, extension)| {
         let Trigger::Event { name: wanted, filter } = part else { return false };
         let is_satisfied = extension.filter.as_ref().is_none_or(|expression| {

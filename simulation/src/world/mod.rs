@@ -264,6 +264,9 @@ impl World {
         if self.settings.profile == Profile::Starts {
             start_clients::start(self);
         }
+        if self.settings.profile == Profile::Workflows {
+            tokio::task::spawn_local(workflow_clients::run_loads(self.clone()));
+        }
         // An upgrade starts these two later.
         if self.settings.profile == Profile::Workflows {
             tokio::task::spawn_local(workflow_clients::limit_memory(self.clone()));

@@ -11,6 +11,7 @@ use escapement_domain::memory::MemorySettings;
 use escapement_domain::quota::Quota;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::rules::Requirement;
+use escapement_domain::timestamp::Span;
 use escapement_service::workflows::approval_input::DecisionInput;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::FutureExt as _;
@@ -20,7 +21,7 @@ use super::clients::{TENANTS, caller};
 use crate::definitions::POOL;
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome, WorkflowChange};
 use crate::rng::SimRng;
-use crate::workflows::{FixedTask, LOCK_POOL, STEP_POOL, STEPS_MAX, draw, step_name};
+use crate::workflows::{FixedTask, LOAD_PERIOD_MS, LOCK_POOL, STEP_POOL, STEPS_MAX, draw, load, step_name};
 
 /// Their tenant, which has no other clients in this profile.
 const TENANT: &str = TENANTS[2];
@@ -51,6 +52,26 @@ pub(super) async fn operate(world: Rc<World>) {
             (_, ClientRequest::Delete(deleted)) => tasks.retain(|task| *task != deleted),
             _ => {}
         }
+    }
+}
+
+/// Starts two incremental loads in every way until the world heals. The operator cancels and retries their runs.
+pub(super) async fn run_loads(world: Rc<World>) {
+    let mut tasks = Vec::new();
+    while world.healed().is_none() {
+        let past = world.context.wall().minus(Span::minutes(1));
+        let range = (past.minus(Span(u64::from(2 * LOAD_PERIOD_MS))), past);
+        let request = world.context.draw(|rng| match rng.below(4) {
+            _ if tasks.len() < 2 => ClientRequest::Create(vec![load(tasks.is_empty())]),
+            0 => ClientRequest::Backfill(rng.pick(&tasks), range, 1),
+            1 => ClientRequest::Run(rng.pick(&tasks)),
+            _ => ClientRequest::Publish(rng.below(2)),
+        });
+
+        if let OperationOutcome::Done(ClientResponse::Tasks(created)) = perform(&world, request).await {
+            tasks.extend(created);
+        }
+        world.pause(world.context.draw(|rng| rng.pick(&[1, 8 * PAUSE_MS]))).await;
     }
 }
 

@@ -77,7 +77,8 @@ impl Backfill {
     /// The values of its next instant: those of the request, and then those of the instant's schedule.
     pub(super) fn next_values(&self) -> Option<Sealed> {
         let BackfillExtension { given, of_schedules, positions } = &self.extension;
-        let position = positions.get((self.total as usize).saturating_sub(self.left.len()));
+        let started = (self.total as usize).saturating_sub(self.left.len());
+        let position = positions.get(if Defect::MixedUpSchedules.is_planted() { 0 } else { started });
         let of_schedule = position.and_then(|position| of_schedules.get(usize::from(*position))?.as_ref());
 
         let mut values = parameters::by_name(of_schedule);

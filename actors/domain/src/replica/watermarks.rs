@@ -20,6 +20,7 @@ use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
+use crate::planted::Defect;
 use crate::start::StartEvent;
 use crate::task::parameters::{self, Parameter};
 use crate::task::sealed::Sealed;
@@ -63,6 +64,7 @@ impl Replica {
     /// Whether the run that an event opens may move its task's watermarks.
     pub(super) fn may_move_watermarks(&self, task: &Task, event: &Event) -> bool {
         match event {
+            _ if Defect::BackfilledWatermark.is_planted() => true,
             Event::TaskScheduled { occurrence, binding, .. } => {
                 !matches!(occurrence, Occurrence::Backfill { .. })
                     && !self.chains.is_backfill_step(*occurrence)

@@ -6,6 +6,7 @@
 //! - *clean-up*: an `always` or `finally` step runs, and the end of its run does not cancel it.
 //! - *run-status*: every run ends, after its steps, and with the status that they give it.
 //! - *call*, *run-number*: see [`calls`].
+//! - *trigger-values*, *watermark*: see [`loads`].
 //! - *quota*: steps wait at their tenant's quota of open executions.
 //! - *tests-recorded*: see [`test_history`].
 //!
@@ -13,6 +14,7 @@
 
 mod calls;
 mod coverage;
+mod loads;
 mod model;
 mod quota;
 mod test_history;
@@ -64,10 +66,15 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut quotas = quota::QuotaChecker::default();
     let mut calls = calls::CallChecker::default();
     let mut history = test_history::HistoryChecker::default();
+    let mut loads = loads::LoadChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
-        if let Err((invariant, why)) =
-            checker.read(record).and(quotas.read(record)).and(calls.read(record)).and(history.read(record))
+        if let Err((invariant, why)) = checker
+            .read(record)
+            .and(quotas.read(record))
+            .and(calls.read(record))
+            .and(history.read(record))
+            .and(loads.read(&record.event))
         {
             let (name, sequence) = (record.event.name(), record.header.sequence);
             found.push(Violation { invariant, detail: format!("{name} in record {sequence}: {why}") });

@@ -1,0 +1,139 @@
+//! The invariants of the [incremental loads](crate::workflows::load).
+//!
+//! - *trigger-values*: a run has the values of its instant's schedule, or of the first trigger that its event matches.
+//! - *watermark*: a run starts with the last value that a successful run returned, and keeps it in retries. Backfills and
+//!   retries of older runs do not count.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::event::Event;
+use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::start::StartEvent;
+use escapement_domain::task::parameters::by_name;
+use escapement_domain::task::sealed::Sealed;
+
+use super::{Checked, ensure};
+use crate::definitions::FILTER_FIELD;
+use crate::workflows::LOAD_PERIOD_MS;
+
+/// The default of both parameters.
+const DEFAULT: i64 = -1;
+
+#[derive(Default)]
+pub(super) struct LoadChecker {
+    loads: BTreeMap<TaskId, Load>,
+    /// The position of the trigger that each event matches.
+    events: BTreeMap<CommandId, i64>,
+}
+
+#[derive(Default)]
+struct Load {
+    watermark: Option<i64>,
+    last_created: Option<ExecutionId>,
+    last_started: Option<ExecutionId>,
+    runs: BTreeMap<ExecutionId, Run>,
+    /// The run of each execution whose result has the watermark: its first step, or itself.
+    sources: BTreeMap<ExecutionId, ExecutionId>,
+}
+
+#[derive(Default)]
+struct Run {
+    counts: bool,
+    recorded: Option<i64>,
+    expected: Option<i64>,
+    returned: Option<i64>,
+}
+
+fn number(object: Option<&Sealed>, name: &str) -> Option<i64> {
+    by_name(object).get(name)?.to_string().trim_end_matches(".0").parse().ok()
+}
+
+fn parameter(binding: Option<&Binding>, name: &str) -> Option<i64> {
+    number(binding?.parameters.as_ref(), name)
+}
+
+impl LoadChecker {
+    pub(super) fn read(&mut self, event: &Event) -> Checked {
+        match event {
+            Event::TaskCreated { task, definition, .. }
+                if definition.open_definition().is_ok_and(|it| it.extension.reads_previous) =>
+            {
+                self.loads.insert(*task, Load::default());
+            }
+            Event::EventPublished { event, payload, .. } => {
+                self.events
+                    .insert(*event, if number(Some(payload), FILTER_FIELD.0) == Some(0) { 2 } else { 3 });
+            }
+            _ => {}
+        }
+        let Some(load) = event.task().and_then(|task| self.loads.get_mut(&task)) else { return Ok(()) };
+        let Some(id) = event.execution() else { return Ok(()) };
+        load.read(id, event)?;
+
+        let (Event::TaskScheduled { occurrence, binding, .. }
+        | Event::TaskSkipped { occurrence, binding, .. }) = event
+        else {
+            return Ok(());
+        };
+        let expected = match occurrence {
+            Occurrence::Step { .. } => return Ok(()),
+            Occurrence::Scheduled(at) | Occurrence::Moved(at) | Occurrence::Backfill { instant: at, .. } => {
+                Some(at.0 / i64::from(LOAD_PERIOD_MS) % 2)
+            }
+            Occurrence::Event(event) => self.events.get(event).copied(),
+            _ => Some(DEFAULT),
+        };
+        let found = parameter(binding.as_deref(), "source");
+        ensure(found == expected, "trigger-values", || format!("{id} has {found:?} instead of {expected:?}"))
+    }
+}
+
+impl Load {
+    fn read(&mut self, id: ExecutionId, event: &Event) -> Checked {
+        match event {
+            Event::TaskScheduled { occurrence: Occurrence::Step { run, step: 0, .. }, .. } => {
+                self.sources.remove(run);
+                self.sources.insert(id, *run);
+            }
+            Event::TaskCompleted { result, .. } if let Some(run) = self.sources.get(&id) => {
+                self.runs.entry(*run).or_default().returned = number(result.as_ref(), "last");
+            }
+            _ => {}
+        }
+        if id.is_step() {
+            return Ok(());
+        }
+
+        let run = self.runs.entry(id).or_default();
+        match event {
+            Event::TaskScheduled { occurrence, .. } => {
+                run.counts = !matches!(occurrence, Occurrence::Backfill { .. });
+                self.last_created = Some(id);
+                self.sources.insert(id, id);
+            }
+            Event::TaskReopened { binding, .. } => {
+                run.counts &= self.last_created == Some(id);
+                run.recorded = parameter(binding.as_deref(), "since");
+            }
+            _ if let Some(StartEvent::PreviousRead(_, _, binding)) = event.start_event() => {
+                run.recorded = parameter(Some(binding), "since");
+            }
+            Event::TaskStarted { .. } => {
+                if run.expected.is_none() && run.counts {
+                    self.last_started = Some(id);
+                }
+                let expected = *run.expected.get_or_insert(self.watermark.unwrap_or(DEFAULT));
+                return ensure(run.recorded == Some(expected), "watermark", || {
+                    format!("{id} starts with {:?} instead of {expected}", run.recorded)
+                });
+            }
+            Event::TaskCompleted { .. } if self.last_started == Some(id) => {
+                self.watermark = run.returned.or(self.watermark)
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
