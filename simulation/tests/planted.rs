@@ -536,7 +536,7 @@ fn the_values_of_another_schedule_are_found() {
 #[test]
 #[ignore = "long"]
 fn a_watermark_that_a_backfill_moves_is_found() {
-    check_found(Plant::Defect(Defect::BackfilledWatermark), Profile::Workflows, 1, &["watermark"]);
+    check_found(Plant::Defect(Defect::BackfilledWatermark), Profile::Workflows, 3, &["watermark"]);
 }
 
 #[test]

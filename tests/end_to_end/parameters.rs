@@ -215,6 +215,7 @@ fn schedules_and_backfills_give_values() {
         { "type": "cron", "expression": "1-59/2 * * * * *", "parameters": { "days": 1 } },
     ]);
     let task = api.create(&with(dump("dump"), json!({ "trigger": trigger })));
+    let task = text(&task, "id");
 
     let backfill =
         "task backfill dump --from 2020-01-01T00:00:00Z --to 2020-01-01T00:00:01Z --follow --param";
@@ -240,6 +241,7 @@ fn a_retried_workflow_passes_the_result_of_a_kept_step_to_the_next_run() {
             { "name": "fails-once", "script": format!("! mkdir {}/once", directory.path().display()) },
         ],
     }));
+    let task = text(&task, "id");
 
     let first = run(&api, &task);
     await_status(&api, &first, "failed");

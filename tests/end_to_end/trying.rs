@@ -276,9 +276,18 @@ steps:
 
 #[test]
 fn steps_share_a_workspace_in_place_of_the_current_directory() {
-    let steps = "[{name: one, script: echo shared-text > file}, {name: two, script: cat file}]";
+    let steps = "[{name: one, script: mkdir src; echo shared-text > src/file}, {name: two, directory: src, script: cat file}]";
     let project = Project::new(&format!("{{name: job, workspace: true, steps: {steps}}}"));
     assert_has(&project.run("").expect(0).out, &["shared-text"]);
-    assert!(!project.path("file").exists());
+    assert!(!project.path("src").exists());
     project.run("--step two").expect(1);
+}
+
+#[test]
+fn a_workspace_that_was_replaced_fails_the_run_even_if_only_finally_is_left() {
+    let project = Project::new(
+        "{name: job, workspace: true, steps: {one: {script: mv $PWD ../old; mkdir $PWD}}, finally: {last: {script: echo cleaned-up}}}",
+    );
+    let output = project.run("").expect(1);
+    assert_has(&(output.out + &output.err), &["cleaned-up", "the workspace is lost"]);
 }

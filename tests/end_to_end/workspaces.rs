@@ -121,3 +121,19 @@ fn a_ref_is_a_branch_a_tag_or_a_commit_and_the_token_reaches_no_other_repository
     }
     until("the workspaces are removed", || workspaces(&development.data().join("host")).is_empty());
 }
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_task_without_steps_reads_its_previous_result() {
+    let development = Development::start();
+    let api = development.api();
+    let task = api.create_id(&json!({
+        "name": "count",
+        "workspace": true,
+        "parameters": { "n": { "type": "integer", "default": 0, "from": "/previous/result/n" } },
+        "script": r#"echo "n=$((PARAM_N + 1))" >> "$ESCAPEMENT_RESULT_FILE""#,
+    }));
+    for expected in 1..=2 {
+        assert_eq!(await_status(&api, &run(&api, &task), "succeeded")["result"]["n"], expected);
+    }
+}

@@ -73,6 +73,8 @@ pub(crate) struct Launch {
     pub(crate) chosen_directory: Option<PathBuf>,
     /// As `chosen_directory`, which takes precedence, but the program owns everything in it.
     pub(crate) workspace: Option<PathBuf>,
+    /// Where in the workspace the program starts.
+    pub(crate) subdirectory: String,
     /// Fallback timeout, for a node that is alive but never sends a stop request.
     pub(crate) last_resort_ms: u64,
     /// The files to send after the final message, if any.

@@ -98,7 +98,7 @@ impl Replica {
         let is_latest = |task: &&Task| task.activity.extension.latest_run == Some(ended.id);
         let Some(task) = self.tasks.get(ended.slot).filter(is_latest) else { return };
         let Ok(definition) = ended.definition.open_definition() else { return };
-        let result = match self.workflow_run(ended.id) {
+        let result = match self.workflow_run(ended.id).filter(|_| !definition.action.steps().is_empty()) {
             Some(run) => run.result_for_next_run(),
             None => result.and_then(Sealed::text).and_then(Json::parse).unwrap_or_else(Json::null),
         };

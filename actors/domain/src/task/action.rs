@@ -116,8 +116,8 @@ pub struct ProcessAction {
     /// The user to run as, from those that the node allows for the tenant. Defaults to the first of them.
     #[serde(with = "Since::<10>")]
     pub user: Option<String>,
-    /// Its working directory: an absolute path, or one that begins with `~` for its `HOME`. If absent, a
-    /// temporary one.
+    /// Its working directory: an absolute path, or one that begins with `~` for its `HOME`, or one
+    /// in its workspace. If absent, the workspace or a temporary one.
     #[serde(with = "Since::<18>")]
     pub directory: Option<String>,
     /// Glob patterns, relative to the working directory, of the files to keep when the program ends.
@@ -210,6 +210,12 @@ impl Action {
 }
 
 impl ProcessAction {
+    /// Its `directory`, if that is relative to its workspace.
+    #[must_use]
+    pub fn subdirectory(&self) -> Option<&str> {
+        self.directory.as_deref().filter(|path| !path.starts_with(['/', '~']))
+    }
+
     /// A program without arguments, variables or input.
     #[must_use]
     pub fn new(program: impl Into<String>) -> Self {

@@ -47,6 +47,8 @@ pub struct WorkspaceRun {
     pub prepared: Option<String>,
     /// Whether it runs in a fresh directory if the run's is lost.
     pub is_finally: bool,
+    /// Whether nothing has failed or stopped the run so far. A `finally` step must then report the loss.
+    pub is_successful: bool,
     /// What the user can do if it is lost.
     pub remedy: String,
 }

@@ -11,6 +11,7 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::workflow::Workspace;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
@@ -192,7 +193,9 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
 
     let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
     let advice = clean_up_note(id, &response.parse()?).map(|note| format!("\n{note}\n")).unwrap_or_default();
-    screen.formatted(&(sheet(&run, first.as_ref(), &defined, &causes, screen.zone) + &advice))
+    let set_up = set_up_of(&run, client).await;
+    screen
+        .formatted(&(sheet(&run, first.as_ref(), set_up.as_ref(), &defined, &causes, screen.zone) + &advice))
 }
 
 /// The steps of the definition that a workflow's run started with, unless that version was pruned.
@@ -232,7 +235,20 @@ impl RunCommand {
     }
 }
 
-fn sheet(run: &Run, first: Option<&Execution>, defined: &Value, causes: &str, zone: Zone) -> String {
+/// The execution that has prepared a run's workspace.
+async fn set_up_of(run: &Run, client: &Client) -> Option<Execution> {
+    let step = run.steps.first().filter(|step| step.name.as_deref() == Some(Workspace::SET_UP_STEP))?;
+    client.fetch(&Request::get(["api", "executions", step.execution_id.as_ref()?])).await.ok()
+}
+
+fn sheet(
+    run: &Run,
+    first: Option<&Execution>,
+    set_up: Option<&Execution>,
+    defined: &Value,
+    causes: &str,
+    zone: Zone,
+) -> String {
     let mut sheet = Sheet::default();
     if let Some(first) = first {
         sheet.line("run", first.run_label());
@@ -243,6 +259,13 @@ fn sheet(run: &Run, first: Option<&Execution>, defined: &Value, causes: &str, zo
     sheet.line("status", with_summary(run.status.as_str(), step_summary(run)));
     sheet.line("started", exact_time(&run.started_at, zone));
     sheet.line("finished", exact_time(&run.finished_at, zone));
+    if let Some(set_up) = set_up {
+        let result: Value =
+            set_up.result.as_ref().and_then(|it| serde_json::from_str(it.get()).ok()).unwrap_or_default();
+        let place = result["directory"].as_str().map(|path| format!("{path} on {}", or_empty(&set_up.host)));
+        sheet.line("commit", or_empty(&result["commit"].as_str()));
+        sheet.line("workspace", or_empty(&place));
+    }
     let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
     let mut text = format!("{sheet}{causes}");
     if !of_workflow.is_empty() {

@@ -87,8 +87,8 @@ pub(crate) enum Action {
         /// tenant. Default: the first one.
         #[serde(default)]
         user: Option<String>,
-        /// Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`, or
-        /// `~/PATH`. Default: a temporary directory.
+        /// Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`,
+        /// `~/PATH`, or a path below its workspace. Default: the workspace, or a temporary directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         directory: Option<String>,
         /// Glob patterns of the files to keep when the program ends, relative to its working directory. A

@@ -167,6 +167,7 @@ impl ReferenceScope<'_> {
             ["run", "number"] if !self.run.contains(&"number") => {
                 Err("a host that runs a task `offline` does not know the number; use `run.id`".into())
             }
+            ["run", "commit"] if !self.run.contains(&"commit") => Err("this requires `workspace.git`".into()),
             ["run", name] => known(name, self.run, "a run has no value"),
             ["run", ..] => Err(format!("expected `run.NAME`, with one of {}", self.run.join(", "))),
             ["matrix", ..] if self.axes.is_empty() => {

@@ -155,11 +155,20 @@ pub(super) fn pattern(field: &Field<'_>, errors: &mut ValidationErrors) -> Optio
 
 fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let path = field.text(1..=PATH_BYTES_MAX, no_nul, " without NUL", errors)?;
-    if path.starts_with('/') || path == "~" || path.starts_with("~/") {
+    // Whether the action has a workspace is checked with its task.
+    let is_below = !path.starts_with('~') && path.split('/').all(|part| part != "..");
+    if is_below || path.starts_with('/') || path == "~" || path.starts_with("~/") {
         return Some(path);
     }
-    errors.add(&field.pointer, format!("expected an absolute path, `~` or `~/PATH`, got `{}`", shown(&path)));
+    errors.add(&field.pointer, directory_error(&path));
     None
+}
+
+pub(super) fn directory_error(path: &str) -> String {
+    format!(
+        "expected an absolute path, `~` or `~/PATH`, or a path below the task's `workspace`, got `{}`",
+        shown(path)
+    )
 }
 
 /// Reads the user that the program runs as. Placement ignores users, so this node's list decides,

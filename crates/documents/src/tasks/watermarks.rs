@@ -30,7 +30,8 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
         }
     }
 
-    let is_per_host = matches!(&definition.steps()[..], [only] if definition.hosts_of(only).is_some_and(|hosts| hosts.is_each()));
+    let is_per_host = steps.is_empty() && definition.runs_on_each_host()
+        || matches!(&definition.steps()[..], [only] if definition.hosts_of(only).is_some_and(|hosts| hosts.is_each()));
     for (field, overlaps, advice) in [
         ("overlap", definition.overlap == Overlap::Allow, "use `skip`, `queue_one` or `queue_all`"),
         ("trigger", matches!(definition.trigger, Trigger::Timer { .. }), "timers ignore `overlap`"),

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::ValidationContext;
 use super::parameter_references::ReferenceScope;
-use super::steps::placed_steps;
+use super::steps::{placed_actions, placed_steps};
 
 /// Bytes of a repository's URL, a ref or a token. The workspace is stored with each step.
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -156,6 +156,13 @@ pub(super) fn check(
         if !task.has("workspace") || step.action().and_then(Action::env).is_none() {
             let detail = "this applies only to a script, a program or a container in a task with `workspace`";
             errors.add(format!("{place}/workspace"), detail);
+        }
+    }
+    for (place, action) in placed_actions(&definition.action).filter(|(_, it)| it.workspace().is_none()) {
+        if let Action::Process(process) = action
+            && let Some(path) = process.subdirectory()
+        {
+            errors.add(format!("{}{place}/directory", task.pointer), super::program::directory_error(path));
         }
     }
     let Some(workspace) = definition.workspace() else {

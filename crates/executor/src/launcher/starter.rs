@@ -73,7 +73,8 @@ fn confine(launch: &Launch, group: Option<&Group>, guardian: Pid) -> io::Result<
     }
     // The directory is entered as the program's user, so that the node's permissions do not apply.
     let workspace = launch.workspace.as_deref().filter(|_| launch.container.is_none());
-    enter(launch.chosen_directory.as_deref().or(workspace).unwrap_or(Path::new(".")))?;
+    let workspace = workspace.map(|workspace| workspace.join(&launch.subdirectory));
+    enter(launch.chosen_directory.as_deref().or(workspace.as_deref()).unwrap_or(Path::new(".")))?;
     // The fork server disables transparent huge pages. Programs must not inherit that.
     let _ = nix::sys::prctl::set_thp_disable(false);
     sandbox.map_or(Ok(()), Confinement::enter)?;

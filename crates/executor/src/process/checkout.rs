@@ -163,6 +163,8 @@ impl<'a> Checkout<'a> {
                 Some(_) => "; the token is sent only to the URL in `workspace.git`, and needs git 2.31",
                 None => "; the repository needs `workspace.token`",
             };
+        } else if context.rules.files.sandbox.as_ref().is_some_and(|sandbox| !sandbox.network) {
+            cause += "; execution.sandbox of this host allows no network";
         }
         Err(self
             .job

@@ -102,6 +102,7 @@ impl<'a> Program<'a> {
             memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
             directory: self.directory.to_path_buf(),
             chosen_directory: None,
+            subdirectory: String::new(),
             workspace: self.workspace.map(Path::to_path_buf),
             last_resort_ms: millis(last_resort),
             wanted: self.wanted(),
@@ -120,7 +121,10 @@ impl<'a> Program<'a> {
                 self.workspace
                     .iter()
                     .for_each(|path| add_variables(&self.order.action, path, &mut launch.env));
-                launch.chosen_directory = chosen_directory(action, &launch.env);
+                match action.subdirectory().filter(|_| self.workspace.is_some()) {
+                    Some(path) => path.clone_into(&mut launch.subdirectory),
+                    None => launch.chosen_directory = chosen_directory(action, &launch.env),
+                }
                 launch.program.clone_from(program);
                 launch.args.clone_from(&action.args);
                 if let Some(script) = &action.extension.script {

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Finished};
 use escapement_domain::execution::failure::FailureClass;
@@ -17,6 +18,7 @@ use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::json::Json;
 use escapement_domain::task::action::Action;
 use escapement_domain::template::as_text;
+use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::{Workspace, WorkspaceRun};
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 
@@ -28,6 +30,8 @@ use crate::{failure, run_for_tenant};
 
 /// The directory in which programs work.
 const FILES: &str = "files";
+/// Identifies that directory. A program may create another at its path, for example with `mkdir -p`.
+const IDENTITY: &str = "identity";
 /// Gives git the token from the environment. It ignores requests to store it.
 const CREDENTIAL_HELPER: &str =
     r#"!f() { test "$1" != get || printf 'password=%s\n' "$ESCAPEMENT_GIT_TOKEN"; }; f"#;
@@ -122,8 +126,14 @@ impl Job<'_> {
             return self.set_up(if workspace.is_shared { &lasting } else { temporary }, revision).await;
         }
 
+        let lost = || {
+            let error = format!("{}: its directory or its host is gone. {}", Workspace::LOST, run.remedy);
+            self.fail(FailureClass::Inputs, error)
+        };
         if workspace.is_shared {
-            if let Some(files) = field("directory").and_then(|path| find(root, run, Path::new(&path))) {
+            if let Some(files) =
+                field("directory").and_then(|path| find(root, run, Path::new(&path), revision.is_some()))
+            {
                 let mut finished = context.run(order, Some(&files), transcript).await;
                 if let Err(end) = self.sync(files).await {
                     finished.end = end;
@@ -131,23 +141,29 @@ impl Job<'_> {
                 return Ok(finished);
             }
             if !run.is_finally {
-                let error =
-                    format!("{}: its directory is no longer on the host. {}", Workspace::LOST, run.remedy);
-                return Err(self.fail(FailureClass::Inputs, error));
+                return Err(lost());
             }
             transcript.system("warning: the run has no workspace, so this step runs in a fresh directory");
         }
 
         let files = self.create(temporary)?;
         if workspace.git.is_some() && (revision.is_some() || !run.is_finally) {
-            match Checkout::new(self, &files).run(revision).await {
+            // A server that hangs must leave time for a clean-up.
+            let timeout = if run.is_finally { Span(order.timeout.0 / 2) } else { order.timeout };
+            let job = Job { order: &AttemptOrder { timeout, ..order.clone() }, ..*self };
+            match Checkout::new(&job, &files).run(revision).await {
                 Err(AttemptEnd::Failed(_)) if run.is_finally => {
                     transcript.system("warning: this step runs without a checkout");
                 }
                 other => drop(other?),
             }
         }
-        Ok(context.run(order, Some(&files), transcript).await)
+
+        let mut finished = context.run(order, Some(&files), transcript).await;
+        if workspace.is_shared && run.is_successful {
+            finished.end = lost();
+        }
+        Ok(finished)
     }
 
     async fn set_up(&self, directory: &Path, earlier: Option<Revision>) -> Result<Finished, AttemptEnd> {
@@ -200,6 +216,7 @@ impl Job<'_> {
 fn create(directory: &Path, user: Option<RunAs>) -> io::Result<PathBuf> {
     let files = directory.join(FILES);
     fs::create_dir_all(&files)?;
+    fs::write(directory.join(IDENTITY), identity(&files)?)?;
     // Without a configured user, an image chooses its own, and the outer directory keeps the host's users out.
     let (outer_mode, inner_mode) = if user.is_some() { (0o711, 0o700) } else { (0o700, 0o777) };
     fs::set_permissions(directory, Permissions::from_mode(outer_mode))?;
@@ -211,8 +228,14 @@ fn create(directory: &Path, user: Option<RunAs>) -> io::Result<PathBuf> {
     Ok(files)
 }
 
+fn identity(files: &Path) -> io::Result<String> {
+    let found = files.symlink_metadata()?;
+    let created = found.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    Ok(format!("{} {}", found.ino(), created.unwrap_or_default().as_nanos()))
+}
+
 /// Finds the files of a run. Only the name in the recorded path counts: another host may have reported it.
-fn find(root: &Path, run: &WorkspaceRun, recorded: &Path) -> Option<PathBuf> {
+fn find(root: &Path, run: &WorkspaceRun, recorded: &Path, has_checkout: bool) -> Option<PathBuf> {
     let name = recorded.parent()?.file_name()?.to_str()?;
     run_of_workspace(name).filter(|(_, id)| *id == run.id.1)?;
 
@@ -220,5 +243,9 @@ fn find(root: &Path, run: &WorkspaceRun, recorded: &Path) -> Option<PathBuf> {
     let directory = root.join(name);
     let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
     let _ = futimens(File::open(&directory).ok()?, &Timestamps { last_access: now, last_modification: now });
-    Some(directory.join(FILES)).filter(|files| files.symlink_metadata().is_ok_and(|found| found.is_dir()))
+
+    let files = directory.join(FILES);
+    let is_same = fs::read_to_string(directory.join(IDENTITY)).ok()? == identity(&files).ok()?;
+    let is_emptied = has_checkout && fs::read_dir(&files).ok()?.next().is_none();
+    (is_same && !is_emptied).then_some(files)
 }

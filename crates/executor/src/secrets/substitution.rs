@@ -120,7 +120,11 @@ impl<'a> Substitution<'a> {
                 "a value cannot choose the host of a call that sends credentials".into(),
             ));
         }
-        self.apply_to_url(&mut action.url, url_has_values)?;
+        let written_dots = url_has_values.then(|| dot_segments(&action.url));
+        self.in_url = self.apply(&mut action.url, Place::UrlScheme)?;
+        if written_dots.is_some_and(|written| dot_segments(&action.url) > written) {
+            return Err(Refusal::of_value("a value in the URL's path cannot be `.` or `..`".into()));
+        }
         for value in action.headers.values_mut() {
             self.apply(value, Place::Header)?;
         }
@@ -132,18 +136,18 @@ impl<'a> Substitution<'a> {
         Ok(())
     }
 
-    fn apply_to_url(&mut self, url: &mut String, has_values: bool) -> Result<(), Refusal> {
-        let written_dots = has_values.then(|| dot_segments(url));
-        self.in_url = self.apply(url, Place::UrlScheme)?;
-        if written_dots.is_some_and(|written| dot_segments(url) > written) {
-            return Err(Refusal::of_value("a value in the URL's path cannot be `.` or `..`".into()));
-        }
-        Ok(())
-    }
-
     pub(super) fn apply_to_workspace(&mut self, workspace: &mut Workspace) -> Result<(), Refusal> {
         let mut apply = || {
-            workspace.git.iter_mut().try_for_each(|url| self.apply_to_url(url, true))?;
+            if let Some(url) = workspace.git.as_mut().filter(|url| url.contains("{{")) {
+                self.apply(url, Place::UrlScheme)?;
+                // A repository is named like `acme/shop`.
+                *url = url.replace("%2F", "/");
+                if dot_segments(url) > 0 {
+                    return Err(Refusal::of_value(
+                        "a value in `workspace.git` cannot have `.` or `..`".into(),
+                    ));
+                }
+            }
             workspace.token.iter_mut().try_for_each(|token| self.apply(token, Place::Argument).map(drop))
         };
         match apply() {

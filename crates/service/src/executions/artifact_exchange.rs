@@ -27,6 +27,7 @@ const CACHED_STEPS: usize = 8;
 const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The error for an attempt that was revoked while it started.
 const NOT_GRANTED: &str = "the attempt is no longer granted to this node";
+const TOO_MANY_CALLS: &str = "the calls have too many executions and files";
 
 /// A step in one round of a run. Its ancestors have ended, so its inputs do not change.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,9 +45,15 @@ struct Input {
     is_optional: bool,
 }
 
+struct Inputs {
+    files: Vec<Input>,
+    /// Whether the calls are too large to follow.
+    lacks_calls: bool,
+}
+
 /// The inputs of recent steps, newest first.
 #[derive(Default)]
-pub(crate) struct InputCache(Mutex<VecDeque<(StepOfRun, Arc<[Input]>)>>);
+pub(crate) struct InputCache(Mutex<VecDeque<(StepOfRun, Arc<Inputs>)>>);
 
 /// Finds the inputs of steps.
 pub(crate) struct InputFinder<'a> {
@@ -102,8 +109,16 @@ impl InputFinder<'_> {
         };
         // Older agents get no links, and request files by their position.
         let (links, files): (Vec<_>, Vec<_>) =
-            views.iter().map(input).partition(|input| input.link.is_some());
-        Ok(files.into_iter().chain(links).collect())
+            views.files.iter().map(input).partition(|input| input.link.is_some());
+        // An unavailable input becomes a warning in the step's output.
+        let missing = views.lacks_calls.then(|| InputArtifact {
+            path: "(all files of earlier calls)".into(),
+            executable: false,
+            link: None,
+            is_optional: true,
+            content: futures::stream::iter([Err(TOO_MANY_CALLS.into())]).boxed(),
+        });
+        Ok(files.into_iter().chain(missing).chain(links).collect())
     }
 
     /// An open step and its workflow, if one of its ancestors may have files.
@@ -129,7 +144,7 @@ impl InputFinder<'_> {
         handles.unwrap_or(false)
     }
 
-    async fn views(&self, step: StepOfRun, plan: &Plan) -> Result<Arc<[Input]>, ServiceError> {
+    async fn views(&self, step: StepOfRun, plan: &Plan) -> Result<Arc<Inputs>, ServiceError> {
         let deps = &self.service.deps;
         // The ancestors ended before this attempt was granted. The attempt's timeout bounds both waits.
         let granted = deps.machine.applied();
@@ -144,9 +159,6 @@ impl InputFinder<'_> {
         let is_wanted = |position| is_source(plan, step.step, position);
         let tree =
             self.service.execution_service().tree_of_steps(step.tenant, step.run, &is_wanted, None).await?;
-        if tree.is_cut {
-            tracing::warn!(run = %step.run, "a step gets no artifacts of earlier calls: they have too many executions and files");
-        }
 
         let mut own = Vec::new();
         let mut called = Vec::new();
@@ -162,7 +174,7 @@ impl InputFinder<'_> {
         // Agents request files by position, which must not shift when the cluster adopts the format that passes those of calls.
         own.append(&mut called);
 
-        let views: Arc<[Input]> = own.into();
+        let views = Arc::new(Inputs { files: own, lacks_calls: tree.is_cut });
         let mut cache = self.cache.0.lock();
         cache.push_front((step, views.clone()));
         cache.truncate(CACHED_STEPS);

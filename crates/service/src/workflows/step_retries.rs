@@ -347,9 +347,7 @@ impl<'a> WorkflowService<'a> {
 /// Refuses a retry that could only turn a success into a failure.
 fn check_workspace(run: &ExecutionRow, plan: &Plan, kept: &[KeptStep]) -> Result<(), ServiceError> {
     let needs_directory = (0..).zip(&plan.steps).any(|(position, planned)| {
-        planned.step.shares_workspace()
-            && !planned.step.is_finally
-            && kept.iter().all(|it| it.step != position)
+        planned.step.shares_workspace() && kept.iter().all(|it| it.step != position)
     });
     if run.status == Status::Succeeded && needs_directory && plan.keeps_workspace(kept) {
         let reason = "the run has succeeded, so its workspace was removed with the files of the earlier steps. \

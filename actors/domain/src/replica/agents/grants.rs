@@ -156,8 +156,10 @@ impl ApplyContext<'_> {
         }
         if let Some(host) = needs.and_then(HostRequirement::workspace_host) {
             let remedy = self.replica.workspace_remedy(open);
-            let error =
-                format!("{}: its host `{host}` is offline or no longer matches. {remedy}", Workspace::LOST);
+            let error = format!(
+                "{}: its host `{host}` is offline, revoked or no longer selected. {remedy}",
+                Workspace::LOST
+            );
             let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Inputs, error)));
             let cause = GiveUpCause::NotRetried;
             return Event::TaskFailed { task: open.task, execution: open.id, ended, result: None, cause };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::watermarks;
 use super::{WORKER, World, definition, new_task, restored, status_of_last};
 use crate::codec::{self, Since};
 use crate::command::{AttemptOutcome, AttemptResult, Command, Idempotency, Origin, Report, Request};

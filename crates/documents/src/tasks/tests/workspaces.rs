@@ -58,6 +58,11 @@ fn a_step_that_cannot_share_the_directory_is_refused() {
         refused(&with_second_step(&json!(true), &fields), "/steps/1", detail);
     }
     refused(
+        &with_second_step(&Value::Null, &json!({ "directory": "src" })),
+        "/steps/1/directory",
+        "absolute",
+    );
+    refused(
         &with_second_step(&Value::Null, &json!({ "workspace": "own" })),
         "/steps/1/workspace",
         "in a task with",

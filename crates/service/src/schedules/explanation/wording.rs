@@ -9,7 +9,6 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_formats::json::shown;
 
 use super::TaskHistory;
 use crate::read_models::ExecutionRow;
@@ -37,7 +36,7 @@ pub fn schedule(
             sentence += &format!(", if `{}`", expression.one_line());
         }
         if let Some(values) = extension.parameters.as_ref().and_then(Sealed::text) {
-            sentence += &format!(", with `{}`", shown(values));
+            sentence += &format!(", with `{values}`");
         }
     }
     for name in &definition.calendars {

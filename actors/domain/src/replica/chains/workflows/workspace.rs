@@ -38,6 +38,7 @@ impl Replica {
             id: (whole.tenant, whole.id),
             prepared: run.steps[0].results.get(&0).and_then(Sealed::text).map(str::to_owned),
             is_finally: planned.step.is_finally,
+            is_successful: run.first_failure.is_none() && run.stopped.is_none() && !run.lacks_workspace(),
             remedy: self.workspace_remedy(open),
         })
     }
