@@ -8,7 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::{Event, PlacementEvent};
+use escapement_domain::event::{Event, PlacementEvent, SkipReason};
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::timestamp::Timestamp;
@@ -170,8 +172,20 @@ fn has_manual_action(evidence: &Evidence, task: TaskId) -> bool {
 fn instants(evidence: &Evidence, task: TaskId, history: &TaskHistory, paused: u64) -> Vec<i64> {
     let Some(timetable) = history.timetable(task, 0) else { return Vec::new() };
     let end = Timestamp(evidence.epoch + paused.cast_signed() + 2 * SKEW_MS);
+
+    // A memory limit that one client lowers applies to all tenants. The invariant *memory* checks each such skip.
+    let mut skipped = BTreeSet::new();
+    for record in evidence.records.iter().filter(|record| record.event.task() == Some(task)) {
+        if let Event::TaskSkipped { occurrence: Occurrence::Scheduled(at), reason, .. } = &record.event
+            && matches!(reason, SkipReason::Extension(SkipReasonExtension::MemoryFull(_)))
+        {
+            skipped.insert(*at);
+        }
+    }
+
     std::iter::successors(history.segments[0].next, |instant| timetable.next_after(*instant))
         .take_while(|instant| *instant <= end)
+        .filter(|instant| !skipped.contains(instant))
         .map(|instant| evidence.world_time(instant))
         .collect()
 }
