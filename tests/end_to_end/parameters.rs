@@ -249,3 +249,30 @@ fn a_retried_workflow_passes_the_result_of_a_kept_step_to_the_next_run() {
     assert_eq!(await_status(&api, &first, "succeeded")["parameters"], json!({ "since": 0 }));
     assert_eq!(await_status(&api, &run(&api, &task), "succeeded")["parameters"], json!({ "since": 10 }));
 }
+
+#[test]
+fn the_retry_of_a_skipped_run_moves_the_watermark_and_a_new_pointer_gets_a_warning() {
+    let development = Development::start();
+    let api = development.api();
+    let gate = development.scratch_dir().join("gate");
+    let mut load = json!({
+        "name": "load",
+        "parameters": { "n": { "type": "integer", "default": 0, "from": "/previous/result/n" } },
+        "env": { "GATE": gate },
+        "script": r#"until test -e "$GATE"; do sleep 0.05; done; echo "n=$((PARAM_N + 1))" >> "$ESCAPEMENT_RESULT_FILE""#,
+    });
+    let task = api.create_id(&load);
+    let first = run(&api, &task);
+    await_status(&api, &first, "running");
+    let skipped = run(&api, &task);
+    std::fs::write(gate, "").expect("written");
+    await_status(&api, &first, "succeeded");
+
+    run_cli(&api, &["execution", "retry", &skipped], None).expect(0);
+    await_status(&api, &skipped, "succeeded");
+    assert_eq!(await_status(&api, &run(&api, &task), "succeeded")["result"]["n"], 3);
+
+    load["parameters"]["n"]["from"] = "/previous/result/last".into();
+    let output = run_cli(&api, &["task", "update", "load", "-f", "-"], Some(&load.to_string())).expect(0);
+    assert!(output.err.contains("the next run gets the default"), "{}", output.err);
+}

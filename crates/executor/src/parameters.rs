@@ -63,7 +63,12 @@ pub fn check_values(values: &AttemptValues) -> Result<(), String> {
             ));
         };
         let checked = ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(&value));
-        checked.map_err(|error| format!("invalid parameter `{name}{}`: {}", error.pointer, error.detail))?;
+        let advice = parameter
+            .previous_pointer()
+            .map_or("", |_| "; it comes from the previous result, and a run with `--param` replaces it");
+        checked.map_err(|error| {
+            format!("invalid parameter `{name}{}`: {}{advice}", error.pointer, error.detail)
+        })?;
     }
     Ok(())
 }

@@ -65,14 +65,20 @@ impl Replica {
     pub(super) fn may_move_watermarks(&self, task: &Task, event: &Event) -> bool {
         match event {
             _ if Defect::BackfilledWatermark.is_planted() => true,
-            Event::TaskScheduled { occurrence, binding, .. } => {
+            Event::TaskScheduled { occurrence, binding, .. }
+            | Event::TaskSkipped { occurrence, binding, .. } => {
                 !matches!(occurrence, Occurrence::Backfill { .. })
                     && !self.chains.is_backfill_step(*occurrence)
                     && !binding.as_ref().is_some_and(|binding| self.is_called_by_backfill(binding))
             }
-            Event::TaskReopened { binding, .. } => {
+            Event::TaskReopened { execution, binding, .. } => {
                 let options = BindingExtension::of(binding.as_deref());
-                options.moves_watermarks && options.number == Some(task.activity.last_number)
+                let is_newest = match options.number {
+                    Some(number) => number == task.activity.last_number,
+                    // A skipped run has no number. Identifiers begin with the scheduled time.
+                    None => task.activity.extension.latest_run <= Some(*execution),
+                };
+                options.moves_watermarks && is_newest
             }
             _ => false,
         }

@@ -1,7 +1,9 @@
 //! Warns of an overlap policy that drops work which no later occurrence makes up for.
 
+use escapement_domain::expression::Expression;
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::trigger::Trigger;
+use escapement_domain::workflow::Step;
 
 /// The warning for a step of a chain with `overlap: skip`.
 pub const SKIPPED_STEP_WARNING: &str = "/overlap: with `skip` (the default), a start that is due while this task \
@@ -12,8 +14,24 @@ const SKIPPED_EVENT_WARNING: &str = "/overlap: with `skip` (the default), an eve
 /// The warning for a task that events or other tasks start, and that skips overlapping starts.
 pub(super) fn of_overlap(definition: &Definition) -> Option<String> {
     match (definition.trigger.event().unwrap_or(&definition.trigger), definition.overlap) {
-        (Trigger::Event { .. }, Overlap::Skip) => Some(SKIPPED_EVENT_WARNING.into()),
+        (Trigger::Event { .. }, Overlap::Skip) if !is_covered_by_schedule(definition) => {
+            Some(SKIPPED_EVENT_WARNING.into())
+        }
         (Trigger::After { .. }, Overlap::Skip) => Some(SKIPPED_STEP_WARNING.into()),
         _ => None,
     }
+}
+
+/// Whether the next scheduled run does the work of a dropped event, because nothing tells the two apart.
+fn is_covered_by_schedule(definition: &Definition) -> bool {
+    let is_in_event = |pointer: &String| pointer.starts_with("/event");
+    let reads_event = |step: &Step| {
+        let paths = step.extension.expression.as_ref().map(Expression::paths).unwrap_or_default();
+        step.condition.keys().any(is_in_event)
+            || paths.iter().any(|path| path.first().is_some_and(|root| root == "event"))
+    };
+    definition.trigger.has_schedule()
+        && definition.triggers().all(|(_, it)| it.parameters.is_none())
+        && !definition.parameters.values().any(|it| it.from.as_ref().is_some_and(is_in_event))
+        && !definition.action.steps().iter().any(reads_event)
 }

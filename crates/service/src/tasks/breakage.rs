@@ -88,6 +88,22 @@ impl Dependents {
     }
 }
 
+/// Watermarks are stored by their pointers, so a renamed step or field starts over.
+fn watermark_warning(old: &Definition, new: &Definition) -> Option<String> {
+    let pointers = |definition: &Definition| -> Vec<String> {
+        definition.parameters.values().filter_map(|it| Some(it.previous_pointer()?.to_owned())).collect()
+    };
+    let before = pointers(old);
+    let after = pointers(new);
+    let dropped = before.iter().find(|pointer| !after.contains(pointer))?;
+    let added = after.iter().find(|pointer| !before.contains(pointer))?;
+    Some(format!(
+        "`/previous/result{}` does not continue from `/previous/result{}`, so the next run gets the default; set that to the last value",
+        shown(added),
+        shown(dropped)
+    ))
+}
+
 fn queues(definition: &Definition) -> impl Iterator<Item = &str> {
     definition
         .action
@@ -164,6 +180,7 @@ impl Check<'_> {
 
     fn warnings(&mut self, dependents: &Dependents, old: &Definition, new: &Definition) -> Vec<String> {
         let mut warnings = Vec::from_iter(dependents.queue_warning(old, new));
+        warnings.extend(watermark_warning(old, new));
         let changed = changed_parameters(old, new);
         if changed.is_empty() {
             return warnings;

@@ -41,6 +41,7 @@ struct Load {
 #[derive(Default)]
 struct Run {
     counts: bool,
+    was_skipped: bool,
     recorded: Option<i64>,
     expected: Option<i64>,
     returned: Option<i64>,
@@ -113,8 +114,17 @@ impl Load {
                 self.last_created = Some(id);
                 self.sources.insert(id, id);
             }
+            Event::TaskSkipped { occurrence, .. } => {
+                run.counts = !matches!(occurrence, Occurrence::Backfill { .. });
+                run.was_skipped = true;
+                self.sources.insert(id, id);
+            }
             Event::TaskReopened { binding, .. } => {
-                run.counts &= self.last_created == Some(id);
+                run.counts &= if run.was_skipped {
+                    self.last_started <= Some(id)
+                } else {
+                    self.last_created == Some(id)
+                };
                 run.recorded = parameter(binding.as_deref(), "since");
             }
             _ if let Some(StartEvent::PreviousRead(_, _, binding)) = event.start_event() => {
