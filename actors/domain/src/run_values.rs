@@ -19,8 +19,19 @@ use crate::timestamp::Timestamp;
 use crate::workflow::WorkspaceRun;
 
 /// The names that follow `run.` in a reference.
-pub const NAMES: &[&str] =
-    &["id", "number", "url", "scheduled_at", "date", "previous_date", "weekday", "timezone", "commit"];
+pub const NAMES: &[&str] = &[
+    "id",
+    "number",
+    "url",
+    "scheduled_at",
+    "date",
+    "previous_date",
+    "month",
+    "previous_month",
+    "weekday",
+    "timezone",
+    "commit",
+];
 /// The variables begin with this.
 pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
 /// The dashboard's pages of executions.
@@ -114,10 +125,13 @@ impl RunValues {
 
     fn entries(&self) -> BTreeMap<String, Json> {
         let [previous_date, date] = self.clock.dates(self.scheduled_at);
+        let [previous_month, month] = months(&date).unwrap_or_default();
         let texts = [
             ("id", self.id.to_string()),
             ("url", format!("{}{PAGES_PATH}{}", self.site, self.id)),
             ("scheduled_at", self.scheduled_at.to_string()),
+            ("month", month),
+            ("previous_month", previous_month),
             ("date", date),
             ("previous_date", previous_date),
             ("weekday", self.clock.weekday(self.scheduled_at).into()),
@@ -167,6 +181,14 @@ impl RunValues {
     }
 }
 
+/// The month before that of a date, and its own.
+fn months(date: &str) -> Option<[String; 2]> {
+    let (own, _) = date.rsplit_once('-')?;
+    let (year, month) = own.rsplit_once('-')?;
+    let previous = year.parse::<i32>().ok()? * 12 + month.parse::<i32>().ok()? - 2;
+    Some([format!("{:04}-{:02}", previous / 12, previous % 12 + 1), own.to_owned()])
+}
+
 /// The variable for a name of [`NAMES`].
 #[must_use]
 pub fn variable(name: &str) -> String {
@@ -180,6 +202,12 @@ mod tests {
     use crate::task::action::ProcessAction;
     use crate::task::trigger::Trigger;
     use crate::timestamp::Span;
+
+    #[test]
+    fn the_month_before_january_is_in_the_year_before() {
+        assert_eq!(months("2027-01-31").unwrap(), ["2026-12", "2027-01"]);
+        assert_eq!(months("2027-12-01").unwrap(), ["2027-11", "2027-12"]);
+    }
 
     #[test]
     fn a_host_gives_a_lent_occurrence_its_own_values() {
