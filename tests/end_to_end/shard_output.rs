@@ -200,9 +200,13 @@ fn assert_move_waits_for(build: &Value) {
     let id = run(&api, &api.create_id(&json!({ "name": "release", "trigger": manual(), "steps": steps })));
     api.create(&with(script("local", &manual(), "true"), json!({ "hosts": { "names": ["node-1"] } })));
     until("the approval waits", || items(&api.get(&format!("/api/executions?run_id={id}"))).len() == 3);
-    for file in fs::read_dir(shards.east.data(1).join("artifacts")).unwrap().flatten().map(|it| it.path()) {
+    for file in fs::read_dir(shards.east.data(1).join("artifacts"))
+        .expect("a directory")
+        .flatten()
+        .map(|it| it.path())
+    {
         if file.is_file() && file.extension().is_none_or(|it| it != "index") {
-            fs::write(&file, vec![0; fs::read(&file).unwrap().len()]).unwrap();
+            fs::write(&file, vec![0; fs::read(&file).expect("read").len()]).expect("written");
         }
     }
     let started = run_cli(&admin, &["tenant", "move", TENANT, "--to", WEST, "--no-wait"], None).expect(0);

@@ -291,3 +291,20 @@ fn a_workspace_that_was_replaced_fails_the_run_even_if_only_finally_is_left() {
     let output = project.run("").expect(1);
     assert_has(&(output.out + &output.err), &["cleaned-up", "the workspace is lost"]);
 }
+
+#[test]
+fn a_branch_without_the_workspace_does_not_depend_on_the_checkout() {
+    let project = Project::new(
+        "name: job
+parameters: {migrates: {type: boolean}}
+workspace: {git: /nonexistent}
+steps:
+  install: {if: parameters.migrates, script: ls}
+  migrate: {needs: install, script: ls}
+  refresh: {workspace: none, script: echo refreshed}
+  announce: {needs: migrate, when: none_failed, workspace: none, script: echo announced}",
+    );
+    assert_has(&project.run("--param migrates=false").expect(0).out, &["refreshed", "announced"]);
+    let output = project.run("--param migrates=true").expect(1).out;
+    assert!(output.contains("refreshed") && !output.contains("announced"), "{output}");
+}

@@ -26,6 +26,17 @@ pull: always
 mounts: [{source: /srv, target: /data, read_only: true}]
 kubernetes: {namespace: jobs}
 
+# valid: an empty workspace
+{name: a, workspace: true, script: make, directory: src}
+
+# valid: a checkout
+name: a
+workspace: {git: "https://git.example/a.git", ref: main, token: "{{secrets.git}}", depth: 0}
+steps: [{name: test, workspace: own, script: make}]
+
+# invalid: a workspace with an unknown field
+{name: a, workspace: {git: "https://git.example/a.git", branch: main}, script: make}
+
 # valid: lists of steps
 vars: {stage: test}
 name: a

@@ -65,6 +65,9 @@ fn with_defaults(task: &Value) -> Value {
     if task["action"].get("kubernetes").is_some() {
         task["hosts"] = json!({ "names": ["kubernetes"] });
     }
+    if task.get("workspace").is_some() {
+        task["action"] = minimal("process");
+    }
     let text = task.to_string();
     let node = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
     let valid = tasks::check(node, "", &context)

@@ -5,6 +5,8 @@
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use super::placement::{WaitNote, WaitsFor};
+use crate::agent::AgentId;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::{Execution, Stage, Status};
@@ -31,10 +33,20 @@ impl Replica {
 
     fn wait_note(&self, open: &Execution) -> Option<WaitNote> {
         self.check_resident(self.tenant_name(open.tenant)?).ok()?;
-        let reason = self.queue.waits_for(open).filter(|_| open.stage == Stage::Queued)?;
+        let mut reason = self.queue.waits_for(open).filter(|_| open.stage == Stage::Queued)?;
         let needs = open.rules.requirement.host().filter(|_| reason == WaitsFor::Turn);
         let hosts = needs.into_iter().flat_map(|needs| self.queue.available_hosts(open.tenant, needs));
-        let hosts: Vec<_> = hosts.take(NAMED_MAX).cloned().collect();
+        let checked = needs.filter(|_| self.supports(Capability::Scripts));
+        let suits = |id: &&AgentId| {
+            checked
+                .zip(self.agents.get(id))
+                .is_none_or(|(needs, agent)| self.suits(id, agent, open.tenant, needs))
+        };
+        let hosts: Vec<_> = hosts.filter(suits).take(NAMED_MAX).cloned().collect();
+        if checked.is_some() && hosts.is_empty() {
+            reason = WaitsFor::Worker;
+        }
+
         let holders = match &reason {
             WaitsFor::Gate(limit) => {
                 self.queue.limit(open.tenant, limit)?.holders.keys().copied().take(NAMED_MAX).collect()

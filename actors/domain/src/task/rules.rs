@@ -322,7 +322,8 @@ impl Rules {
     }
 
     /// These rules for a step whose workspace is on a host. With `may_move`, the other hosts still match.
-    pub(crate) fn in_workspace_on(&self, host: &Arc<str>, may_move: bool) -> Self {
+    #[must_use]
+    pub fn in_workspace_on(&self, host: &Arc<str>, may_move: bool) -> Self {
         let mut rules = if may_move { self.clone() } else { self.bound_to(host) };
         if let Requirement::Host(needs, _) = &mut rules.requirement {
             let needs = Arc::make_mut(needs);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Axis, KeptStep, Step, StepWork, When};
+use super::{Axis, KeptStep, Step, StepWork, When, WorkspaceUse};
 use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
 use crate::execution::state::Status;
@@ -79,7 +79,7 @@ impl Plan {
         for step in definition.steps().iter() {
             let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
             let mut needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
-            // Every step waits for the set-up anyway, and a retry that repeats it may keep the others.
+            // Steps wait for the set-up by a rule of their own, because a retry that repeats it may keep them.
             let has_set_up = steps.first().is_some_and(PlannedStep::is_set_up);
             needs.retain(|need| !has_set_up || *need > 0);
             if step.is_finally {
@@ -165,6 +165,14 @@ impl Plan {
     #[must_use]
     pub fn has_workspace(&self) -> bool {
         self.steps.first().is_some_and(PlannedStep::is_set_up)
+    }
+
+    /// Whether a step waits for the set-up. All do, except for branches in which every step has `workspace: none`.
+    pub(crate) fn follows_set_up(&self, step: usize) -> bool {
+        let mut branch = self.steps[step].ancestors.iter().chain([&step]);
+        step > 0
+            && self.has_workspace()
+            && branch.any(|it| self.steps[*it].step.extension.workspace != WorkspaceUse::None)
     }
 
     /// Whether a retry keeps a step that may have left files in the workspace. Otherwise it gets a new one.

@@ -142,7 +142,9 @@ pub(crate) fn add_set_up(definition: &Definition, steps: &mut Vec<Step>) -> Opti
         Box::new(Hosts { run: RunOn::One, wait, ..hosts.clone() })
     });
 
-    for step in steps.iter_mut().filter(|step| step.needs.is_empty() && !step.is_finally) {
+    for step in steps.iter_mut().filter(|step| {
+        step.needs.is_empty() && !step.is_finally && step.extension.workspace != WorkspaceUse::None
+    }) {
         step.needs.push(set_up.name.clone());
     }
     steps.insert(0, set_up);

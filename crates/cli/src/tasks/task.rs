@@ -379,7 +379,10 @@ impl ListOptions {
             Output::Json => Vec::new(),
             Output::Table => response.parse::<List<_>>()?.items,
         };
-        let tasks = Vec::from_iter(listed.into_iter().map(|task| with_hold_in_state(task, None)));
+        let mut tasks = Vec::from_iter(listed.into_iter().map(|task| with_hold_in_state(task, None)));
+        for task in &mut tasks {
+            add_step_summary(task, client).await;
+        }
         let names = Names::look_up(&tasks, client).await?;
         let filtered = self.is_filtered();
         screen.list(&response, |_: &[IgnoredAny], zone| match &tasks[..] {

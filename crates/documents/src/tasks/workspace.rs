@@ -153,10 +153,14 @@ pub(super) fn check(
     let place = task.pointer_to("workspace");
     let steps = placed_steps(task, definition.action.steps());
     for (place, step) in steps.iter().filter(|(_, step)| step.extension.workspace != WorkspaceUse::Shared) {
-        if !task.has("workspace") || step.action().and_then(Action::env).is_none() {
-            let detail = "this applies only to a script, a program or a container in a task with `workspace`";
-            errors.add(format!("{place}/workspace"), detail);
-        }
+        let detail = if definition.workspace().is_none() {
+            "this applies only in a task with `workspace`"
+        } else if step.extension.workspace == WorkspaceUse::Own && step.workspace().is_none() {
+            "only a script, a program or a container has a directory"
+        } else {
+            continue;
+        };
+        errors.add(format!("{place}/workspace"), detail);
     }
     for (place, action) in placed_actions(&definition.action).filter(|(_, it)| it.workspace().is_none()) {
         if let Action::Process(process) = action

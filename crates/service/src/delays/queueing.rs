@@ -41,6 +41,9 @@ fn describe(note: &WaitNote) -> (&'static str, String) {
         _ if let Requirement::Queue(queue) = requirement => {
             ("queue", format!("a worker to lease it from the queue `{queue}`"))
         }
+        WaitsFor::Worker if let Some(host) = requirement.host().and_then(|needs| needs.workspace_host()) => {
+            ("no_host", format!("`{host}`, the host of its workspace, to be available"))
+        }
         WaitsFor::Worker if requirement.host().is_some() => {
             ("no_host", "a matching host to be available".into())
         }

@@ -182,7 +182,14 @@ impl<'a> Tracer<'a> {
         }
         let (rules, plan) = self.versions.get(&(row.task, row.task_version))?.as_ref()?;
         let Some(step) = row.step_name() else { return Some(rules.clone()) };
-        let rules = &plan.steps[plan.position(step)?].rules;
+        let planned = &plan.steps[plan.position(step)?];
+        let rules = &planned.rules;
+        if planned.step.shares_workspace()
+            && let Occurrence::Step { round, .. } = row.occurrence
+            && let Ok(Some(set_up)) = self.service.workflow_service().last_set_up(row, round)
+        {
+            return Some(Arc::new(rules.in_workspace_on(&set_up.host()?.into(), planned.step.is_finally)));
+        }
         Some(row.bound_host().map_or_else(|| rules.clone(), |host| Arc::new(rules.bound_to(host))))
     }
 

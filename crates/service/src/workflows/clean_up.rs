@@ -5,7 +5,7 @@
 
 use escapement_boxed::boxed;
 use escapement_domain::execution::state::Status;
-use escapement_domain::workflow::Plan;
+use escapement_domain::workflow::{Plan, Workspace};
 
 use super::WorkflowService;
 use super::steps::{WorkflowStep, WorkflowView};
@@ -26,6 +26,10 @@ impl<'a> WorkflowService<'a> {
     #[boxed('a)]
     pub async fn clean_up_of(self, caller: &Caller, run: &WorkflowView) -> Option<CleanUp> {
         if !run.row.status.is_failure() && run.row.status != Status::Cancelled {
+            return None;
+        }
+        // That error names the step to retry from.
+        if run.row.error.as_ref().is_some_and(|error| error.contains(Workspace::LOST)) {
             return None;
         }
         let plan = self.plan_of(&run.row).await.ok()??;
@@ -67,6 +71,7 @@ fn own_clean_up(plan: &Plan, run: &WorkflowView) -> Option<CleanUp> {
     let (_, first) = steps().find(|(planned, step)| {
         step.status == Some(Status::Succeeded)
             && planned.step.approval().is_none()
+            && !planned.is_set_up()
             && repeated.iter().any(|later| later.ancestors.contains(&usize::from(step.position)))
     })?;
     Some(CleanUp { step: last.name.to_string(), retry_from: first.name.to_string() })

@@ -298,30 +298,36 @@ impl<'a> WorkflowService<'a> {
 
     /// The set-up of a workspace, with the host and the result of its last success in any round.
     fn recalled_set_up(self, run: &ExecutionRow, step: &WorkflowStep) -> Result<KeptStep, ServiceError> {
-        let mut kept = KeptStep {
+        let row = self.last_set_up(run, run.attempt)?;
+        Ok(KeptStep {
             step: 0,
             status: step.status,
             items: None,
             succeeded: Vec::new(),
-            results: Vec::new(),
-            hosts: Vec::new(),
+            results: Vec::from_iter(row.as_ref().and_then(|row| Some((0, row.result.clone()?)))),
+            hosts: Vec::from_iter(row.as_ref().and_then(|row| row.host()).map(Arc::from)),
             calls: Vec::new(),
             retry_items: Vec::new(),
             matrix: None,
-        };
-        for round in (1..=run.attempt).rev() {
-            let occurrence = Occurrence::Step { run: run.id, round, step: 0, item: None, since: Since };
-            let row = self
-                .deps
-                .read_models
-                .execution(run.tenant, ExecutionId::of(run.task, occurrence, run.scheduled_at))?;
-            if let Some(row) = row.filter(|row| row.status == Status::Succeeded) {
-                kept.results.extend(row.result.clone().map(|result| (0, result)));
-                kept.hosts.extend(row.host().map(Arc::from));
-                break;
+        })
+    }
+
+    /// The last set-up that has succeeded up to a round. `row` is the run, or one of its steps.
+    pub(crate) fn last_set_up(
+        self,
+        row: &ExecutionRow,
+        round: u32,
+    ) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
+        let run = if row.id.is_step() { row.run() } else { row.id };
+        for round in (1..=round).rev() {
+            let occurrence = Occurrence::Step { run, round, step: 0, item: None, since: Since };
+            let id = ExecutionId::of(row.task, occurrence, row.scheduled_at);
+            let found = self.deps.read_models.execution(row.tenant, id)?;
+            if let Some(found) = found.filter(|found| found.status == Status::Succeeded) {
+                return Ok(Some(found));
             }
         }
-        Ok(kept)
+        Ok(None)
     }
 
     /// The executions that a step has called and that a retry continues.

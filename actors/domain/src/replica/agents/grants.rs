@@ -23,10 +23,19 @@ impl Replica {
     /// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
     /// that it fails with the host's reason instead of waiting.
     fn serves(&self, id: &AgentId, agent: &Agent, lane: &HostLane) -> bool {
-        let Some(needs) = lane.needs() else { return false };
-        let place = needs.workspace_host().filter(|_| !self.has_lost_workspace(lane.tenant, needs));
-        agent.free() > 0
-            && needs.matches(&id.1, &agent.labels)
+        agent.free() > 0 && lane.needs().is_some_and(|needs| self.suits(id, agent, lane.tenant, needs))
+    }
+
+    /// As [`Replica::serves`], whether or not the agent has a free slot.
+    pub(in crate::replica) fn suits(
+        &self,
+        id: &AgentId,
+        agent: &Agent,
+        tenant: TenantId,
+        needs: &HostRequirement,
+    ) -> bool {
+        let place = needs.workspace_host().filter(|_| !self.has_lost_workspace(tenant, needs));
+        needs.matches(&id.1, &agent.labels)
             && agent.understands(needs)
             && match place {
                 Some(host) => *host == id.1,
@@ -155,9 +164,10 @@ impl ApplyContext<'_> {
             return execution_rules::stopped(open, CancelCause::HostUnavailable { since: Since }, None);
         }
         if let Some(host) = needs.and_then(HostRequirement::workspace_host) {
+            let caution = if open.losses > 0 { ", and this step may have done its work there" } else { "" };
             let remedy = self.replica.workspace_remedy(open);
             let error = format!(
-                "{}: its host `{host}` is offline, revoked or no longer selected. {remedy}",
+                "{}: its host `{host}` is offline, revoked or no longer selected{caution}. {remedy}",
                 Workspace::LOST
             );
             let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Inputs, error)));

@@ -36,7 +36,7 @@ pub fn schedule(
             sentence += &format!(", if `{}`", expression.one_line());
         }
         if let Some(values) = extension.parameters.as_ref().and_then(Sealed::text) {
-            sentence += &format!(", with `{values}`");
+            sentence += &format!(", with `{}`", escapement_domain::workflow::item_label(values));
         }
     }
     for name in &definition.calendars {

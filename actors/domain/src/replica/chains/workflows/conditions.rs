@@ -51,7 +51,7 @@ impl WorkflowRun {
         if self.stops(planned) {
             return Ok(Some(SkipReason::RunStopped { since: Since }));
         }
-        if step > 0 && self.lacks_workspace() && !planned.step.is_finally {
+        if self.lacks_workspace() && self.plan.follows_set_up(step) && !planned.step.is_finally {
             return Ok(Some(SkipReason::Extension(SkipReasonExtension::NoWorkspace(Since))));
         }
         if let Some(approval) = self.missing_approval(step, values)
@@ -65,6 +65,10 @@ impl WorkflowRun {
         }
         if self.forced == Some(position(step)) {
             return Ok(None);
+        }
+        if planned.is_set_up() && !self.may_use_workspace(values) {
+            let reason = "every step that uses the workspace is skipped".into();
+            return Ok(Some(SkipReason::Extension(SkipReasonExtension::ExpressionFalse(reason, Since))));
         }
         if let Some(reason) = self.unmet_when(step) {
             return Ok(Some(reason));

@@ -274,9 +274,14 @@ impl Replica {
                 let is_cancelled = matches!(reason, SkipReason::RunStopped { .. });
                 self.workflows.change(*run, |run| run.host_skipped((*step).into(), *item, is_cancelled));
             }
-            Event::TaskSkipped { execution, occurrence: Occurrence::Step { run, step, .. }, .. } => {
-                self.workflows
-                    .change(*run, |run| run.ended((*step).into(), None, *execution, Status::Skipped, None));
+            Event::TaskSkipped {
+                execution, occurrence: Occurrence::Step { run, step, .. }, reason, ..
+            } => {
+                self.workflows.change(*run, |run| {
+                    run.is_workspace_unused |=
+                        *step == 0 && run.plan.has_workspace() && reason.is_condition();
+                    run.ended((*step).into(), None, *execution, Status::Skipped, None);
+                });
             }
             Event::TaskCancelRequested { execution, cause, .. } => {
                 self.call_is_stopping(*execution);

@@ -227,8 +227,11 @@ impl Decider<'_, '_> {
         let steps = &self.run.plan.steps;
         let approvals =
             planned.ancestors.iter().map(|it| &steps[*it]).filter(|it| it.is_conditional_approval());
-        let expressions: Vec<_> =
-            approvals.chain([planned]).filter_map(|it| it.step.extension.expression.as_ref()).collect();
+        let expressions: Vec<_> = approvals
+            .chain([planned])
+            .chain(steps.iter().filter(|_| planned.is_set_up()))
+            .filter_map(|it| it.step.extension.expression.as_ref())
+            .collect();
         if planned.step.condition.is_empty() && planned.step.matrix.is_empty() && expressions.is_empty() {
             return Json::null();
         }

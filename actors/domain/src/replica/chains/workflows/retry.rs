@@ -93,7 +93,7 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
     if let Some(before) = recalled.steps.iter().find(|step| step.step == 0 && plan.has_workspace()) {
         let mut set_up = before.clone();
         // Its result stays, so that the new workspace has the same commit.
-        if repeats_all || !plan.keeps_workspace(&kept) {
+        if repeats_all || before.status != Some(Status::Succeeded) || !plan.keeps_workspace(&kept) {
             set_up.status = None;
             set_up.hosts.clear();
             set_up.results.retain(|_| !Defect::ForgottenCommit.is_planted());

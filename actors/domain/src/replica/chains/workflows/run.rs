@@ -62,6 +62,9 @@ pub struct WorkflowRun {
     /// The host on which the set-up of its workspace has succeeded.
     #[serde(with = "Since::<24>")]
     pub(super) workspace_host: Option<Arc<str>>,
+    /// Whether that set-up was skipped, because no step needs it.
+    #[serde(with = "Since::<24>")]
+    pub(super) is_workspace_unused: bool,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -161,6 +164,7 @@ impl WorkflowRun {
             leading_call: None,
             has_acted: false,
             workspace_host: None,
+            is_workspace_unused: false,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -250,11 +254,11 @@ impl WorkflowRun {
         let has_ended = |step: &usize| self.steps[*step].status.is_some();
         for (position, (state, planned)) in self.steps.iter().zip(&self.plan.steps).enumerate() {
             let is_early = planted::has(Bug::EarlyStep) && planned.needs.iter().any(has_ended);
-            if !state.is_decided && (planned.needs.iter().all(has_ended) || is_early) {
+            if !state.is_decided
+                && (planned.needs.iter().all(has_ended) || is_early)
+                && (has_ended(&0) || !self.plan.follows_set_up(position))
+            {
                 return Some(Move::Decide(position));
-            }
-            if position == 0 && state.status.is_none() && planned.is_set_up() {
-                return None;
             }
             if self.has_items_to_start(state, planned) && self.has_room(state, planned) {
                 return Some(Move::StartItem(position, state.next_item));

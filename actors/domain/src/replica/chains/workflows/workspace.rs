@@ -1,22 +1,47 @@
 //! The [workspace](crate::workflow::Workspace) of a run: where it is, and what its steps learn about it.
 //!
-//! Invariants: no step is decided before the set-up has ended. A step that shares the directory runs only on the host on which
+//! Invariants: no step that may depend on it is decided before the set-up has ended. A step that shares the directory runs only on the host on which
 //! the set-up succeeded, unless it is a `finally` step and that host is lost. A run has one commit in all of its rounds.
 
 use std::sync::Arc;
 
 use super::run::WorkflowRun;
 use crate::execution::state::{Execution, Status};
+use crate::json::Json;
 use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
-use crate::workflow::{PlannedStep, Workspace, WorkspaceRun};
+use crate::workflow::{PlannedStep, When, Workspace, WorkspaceRun};
 
 impl WorkflowRun {
-    /// Whether it has a set-up that has not succeeded.
+    /// Whether it needs a set-up that has not succeeded.
     pub(super) fn lacks_workspace(&self) -> bool {
-        self.plan.has_workspace() && self.steps[0].status != Some(Status::Succeeded)
+        self.plan.has_workspace()
+            && self.steps[0].status != Some(Status::Succeeded)
+            && !self.is_workspace_unused
+    }
+
+    /// False if the parameters and the event already skip every step with a workspace.
+    pub(super) fn may_use_workspace(&self, values: &Json) -> bool {
+        let mut is_skipped = vec![false];
+        for (planned, state) in self.plan.steps.iter().zip(&self.steps).skip(1) {
+            let step = &planned.step;
+            let needs_successes = step.when == When::Succeeded && !step.extension.is_join && !step.is_finally;
+            let expression = step.extension.expression.as_ref().filter(|_| planned.decision_reads.is_empty());
+            let skips = match state.status {
+                Some(status) => status == Status::Skipped,
+                None => {
+                    needs_successes && planned.needs.iter().any(|need| is_skipped[*need])
+                        || expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))
+                }
+            };
+            if !skips && step.workspace().is_some() {
+                return true;
+            }
+            is_skipped.push(skips);
+        }
+        self.forced.is_some()
     }
 
     /// The rules of a step's executions.

@@ -34,6 +34,13 @@ fn prepared() -> World {
     world
 }
 
+fn lose_attempt(world: &mut World) {
+    world.silence(world.attempt_on("b"));
+    while world.replica.left_over() {
+        world.scheduler(Request::Continue).expect("accepted");
+    }
+}
+
 #[test]
 fn all_steps_wait_for_the_host_of_their_workspace() {
     let mut world = prepared();
@@ -47,11 +54,10 @@ fn all_steps_wait_for_the_host_of_their_workspace() {
 #[test]
 fn a_lost_host_fails_the_run_despite_allow_failure_and_finally_runs_elsewhere() {
     let mut world = prepared();
-    let attempt = world.attempt_on("b");
     world.connect("b", false);
     assert_eq!(world.open_steps(), "one", "its attempt may still run");
 
-    world.silence(attempt);
+    lose_attempt(&mut world);
     assert_eq!((&*world.open_steps(), &*world.busy_hosts()), ("last", "a"));
     world.end_on("a", succeeded());
     assert_eq!(
@@ -65,6 +71,6 @@ fn a_run_ends_if_no_host_is_left_for_finally() {
     let mut world = prepared();
     world.connect("a", false);
     world.connect("b", false);
-    world.silence(world.attempt_on("b"));
+    lose_attempt(&mut world);
     assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
 }
