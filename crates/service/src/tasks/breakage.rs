@@ -322,6 +322,7 @@ impl<'a> TaskService<'a> {
         // Most changes concern tasks without dependents, and need no other thread.
         let is_needed = |replica: &Replica, task: &Task| {
             replica.open_count(task) > 0
+                || task.activity.extension.watermarks.is_some()
                 || replica.pending_timers(task.tenant, task.id).is_some()
                 || replica.calling_tasks(task.tenant, task.id).next().is_some()
         };
