@@ -63,7 +63,8 @@ AuditedHosts = TypedDict("AuditedHosts", {"exceptions": "list[AuditedHost]", "ra
     "total": int})
 Backfill = TypedDict("Backfill", {"concurrency": int, "from": str, "id": str, "left": int, "open": int,
     "started_at": str, "task_id": str, "to": str, "total": int})
-BackfillRange = TypedDict("BackfillRange", {"concurrency": NotRequired[int], "from": str, "to": str})
+BackfillRange = TypedDict("BackfillRange", {"concurrency": NotRequired[int], "from": str,
+    "parameters": NotRequired[dict[str, Any] | None], "to": str})
 Breaker = TypedDict("Breaker", {"changed_at": str | None, "failures": int, "key": str, "open_until": str | None,
     "probe": str | None, "state": "BreakerState", "waiting": int})
 BreakerChange = TypedDict("BreakerChange", {"state": "WantedBreakerState"})
@@ -115,8 +116,9 @@ ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[st
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
-CronTrigger = TypedDict("CronTrigger", {"dst": NotRequired["Dst"], "expression": str, "syntax": NotRequired["Syntax"],
-    "timezone": NotRequired[str], "type": Literal['cron']})
+CronTrigger = TypedDict("CronTrigger", {"dst": NotRequired["Dst"], "expression": str,
+    "parameters": NotRequired[dict[str, Any] | None], "syntax": NotRequired["Syntax"], "timezone": NotRequired[str],
+    "type": Literal['cron']})
 DeadLettersRetried = TypedDict("DeadLettersRetried", {"next_cursor": str | None, "refused": "list[NotRetried]",
     "retried": list[str]})
 DelayExplanation = TypedDict("DelayExplanation", {"first_cause": str | None, "past_deadline_ms": int | None,
@@ -136,7 +138,7 @@ Event = TypedDict("Event", {"actor": str, "at": str, "clock_ahead_ms": NotRequir
     "data": Any, "hash": str, "log_index": int, "previous_hash": str, "seq": int, "tenant": str, "type": str})
 EventChannel = TypedDict("EventChannel", {"event": str, "type": Literal['event']})
 EventTrigger = TypedDict("EventTrigger", {"expression": NotRequired[str | None], "filter": NotRequired[dict[str, Any]],
-    "name": str, "type": Literal['event']})
+    "name": str, "parameters": NotRequired[dict[str, Any] | None], "type": Literal['event']})
 ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],
     "reports": NotRequired["list[AttemptReport] | None"], "wait": NotRequired[str | None],
     "with_execution": NotRequired[bool | None], "worker": str})
@@ -205,7 +207,7 @@ Instant = TypedDict("Instant", {"at": str, "execution_id": str | None, "executio
     "explanation": str, "lateness_ms": int | None, "local": str, "log_index": int | None, "moved_from": str | None,
     "reason": str | None, "settled_at": str | None, "status": str})
 IntervalTrigger = TypedDict("IntervalTrigger", {"anchor": NotRequired[str | None], "every": str,
-    "type": Literal['interval']})
+    "parameters": NotRequired[dict[str, Any] | None], "type": Literal['interval']})
 JoinToken = TypedDict("JoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "names": list[str],
     "uses": int})
 JoinedAgent = TypedDict("JoinedAgent", {"name": str, "tenant": str})
@@ -338,7 +340,8 @@ OccurrenceChange = TypedDict("OccurrenceChange", {"at": str, "do": "Deed", "to":
 OccurrenceOutcome = TypedDict("OccurrenceOutcome", {"at": str, "do": "Deed", "to": NotRequired[str | None],
     "task_id": str})
 Offers = TypedDict("Offers", {"builtin": bool, "http": bool, "programs": list[str] | None})
-OnceTrigger = TypedDict("OnceTrigger", {"at": str, "if_past": NotRequired["IfPast"], "type": Literal['once']})
+OnceTrigger = TypedDict("OnceTrigger", {"at": str, "if_past": NotRequired["IfPast"],
+    "parameters": NotRequired[dict[str, Any] | None], "type": Literal['once']})
 OutputReport = TypedDict("OutputReport", {"from": int, "lease_token": str, "lines": "list[ReportedLine]"})
 PagerdutyChannel = TypedDict("PagerdutyChannel", {"routing_key": str, "type": Literal['pagerduty'],
     "url": NotRequired[str | None]})
@@ -405,8 +408,8 @@ RetryOn = TypedDict("RetryOn", {"connection": NotRequired[bool], "exit_codes": N
     "timeout": NotRequired[bool]})
 RevokedToken = TypedDict("RevokedToken", {"expires_at": str | None, "jti": str, "revoked_at": str, "revoked_by": str})
 Rollback = TypedDict("Rollback", {"version": int})
-RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "rule": str, "start": NotRequired[str | None],
-    "timezone": NotRequired[str], "type": Literal['rrule']})
+RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "parameters": NotRequired[dict[str, Any] | None],
+    "rule": str, "start": NotRequired[str | None], "timezone": NotRequired[str], "type": Literal['rrule']})
 Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at": str | None, "id": str,
     "retry_from": NotRequired[str | None], "started_at": str | None, "status": "RunStanding", "steps": "list[Step]",
     "task_id": str})
@@ -457,7 +460,8 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int], "queue_timeout": NotRequired[str | None],
     "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
     "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str], "title": NotRequired[str | None],
-    "trigger": "Trigger", "updated_at": str, "version": int, "warnings": NotRequired[list[str]]})
+    "trigger": "Trigger", "updated_at": str, "version": int, "warnings": NotRequired[list[str]],
+    "workspace": NotRequired["TaskWorkspace | None"]})
 TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
@@ -474,7 +478,8 @@ TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": N
     "pause_after_failures": NotRequired[int | None], "per_key": NotRequired["PerKey | None"],
     "priority": NotRequired[int], "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]],
     "retry": NotRequired["Retry"], "start_at": NotRequired[str | None], "state": NotRequired["State"],
-    "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger"})
+    "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger",
+    "workspace": NotRequired["TaskWorkspace | None"]})
 TaskFigures = TypedDict("TaskFigures", {"figures": "Figures", "task_id": str, "task_name": str | None})
 TaskHold = TypedDict("TaskHold", {"calendar": NotRequired[str | None], "reason": str, "until": NotRequired[str | None]})
 TaskHosts = TypedDict("TaskHosts", {"batch": NotRequired[list[Any] | None], "if_offline": NotRequired["IfOffline"],
@@ -486,6 +491,8 @@ TaskScope = TypedDict("TaskScope", {"kinds": NotRequired[list[str]], "labels": N
     "names": NotRequired[list[str]], "opt_in": NotRequired[bool]})
 TaskVersion = TypedDict("TaskVersion", {"at": str, "by": str, "changed": list[str] | None,
     "definition": "TaskDefinition", "version": int})
+TaskWorkspace = TypedDict("TaskWorkspace", {"depth": NotRequired[int | None], "git": NotRequired[str | None],
+    "ref": NotRequired[str | None], "token": NotRequired[str | None]})
 TeamsChannel = TypedDict("TeamsChannel", {"type": Literal['teams'], "url": str})
 Tenant = TypedDict("Tenant", {"copies_on": list[str], "load": "TenantLoad | None", "name": str, "paused": bool,
     "phase": "TenantPhase", "shard": str, "target": str | None})
@@ -551,7 +558,8 @@ WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | No
     "exclude": NotRequired[list[dict[str, Any]]], "expression": NotRequired[str | None], "finally": NotRequired[bool],
     "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]],
     "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "resources": NotRequired[dict[str, int]],
-    "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"]})
+    "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"],
+    "workspace": NotRequired["StepWorkspace | None"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
@@ -560,6 +568,7 @@ StepAction: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinActio
 IfOffline: TypeAlias = Literal['wait', 'skip', 'fail']
 RunOn: TypeAlias = Literal['one', 'each']
 StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always', 'none_failed']
+StepWorkspace: TypeAlias = Literal['shared', 'own', 'none']
 Action: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | WorkflowAction | ContainerAction)
 AfterCondition: TypeAlias = Literal['all_succeeded', 'all_done', 'any_failed']
 AgentCondition: TypeAlias = Literal['online', 'offline', 'drained', 'revoked']

@@ -3733,7 +3733,10 @@ export interface components {
         };
         /** @description A step of a workflow that waits for a person, and what a decision on it covers. */
         Approval: {
-            /** @description The artifacts of the steps before it, ordered by step, item and path. */
+            /**
+             * @description The artifacts of the steps before it and of their calls, ordered by step, item and path. Those of called tasks that
+             *     you may not read are left out, but the digest covers them.
+             */
             artifacts: components["schemas"]["ApprovalArtifact"][];
             /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
             digest: string;
@@ -3796,7 +3799,7 @@ export interface components {
             path: string;
             /** @description The SHA-256 digest of its content. */
             sha256: string;
-            /** @description The step that kept it. */
+            /** @description The step that kept it, as `CALL/STEP` or `CALL/ITEM/STEP` in a called workflow. */
             step: string;
         };
         /** @description A recorded decision on an approval. */
@@ -3847,7 +3850,7 @@ export interface components {
             executable: boolean;
             /**
              * Format: uuid
-             * @description The execution that kept it. In the list of a workflow, this is the step's execution.
+             * @description The execution that kept it. In the list of a workflow, this is the step's execution, or one that it called.
              */
             execution_id: string;
             /**
@@ -3870,7 +3873,7 @@ export interface components {
             path: string;
             /** @description The SHA-256 digest of its content, in hexadecimal. */
             sha256: string;
-            /** @description The name of the step; null outside a workflow. */
+            /** @description The name of the step, as `CALL/STEP` or `CALL/ITEM/STEP` in a called workflow; null outside a workflow. */
             step: string | null;
         };
         /** @description One attempt. */
@@ -4057,6 +4060,8 @@ export interface components {
              * @example 2026-03-01T00:00:00Z
              */
             from: string;
+            /** @description Values for the task's parameters. They take precedence over those of the schedules. */
+            parameters?: Record<string, unknown> | null;
             /**
              * @description The end of the range (inclusive), which must be in the past.
              * @example 2026-03-02T00:00:00Z
@@ -4556,6 +4561,8 @@ export interface components {
              * @example 0 2 * * 1-5
              */
             expression: string;
+            /** @description Values for the task's parameters, in the runs that this trigger starts. */
+            parameters?: Record<string, unknown> | null;
             /** @description The syntax of the expression. Default: `crontab`. */
             syntax?: components["schemas"]["Syntax"];
             /**
@@ -4810,6 +4817,8 @@ export interface components {
              * @example build.finished
              */
             name: string;
+            /** @description Values for the task's parameters, in the runs that this trigger starts. */
+            parameters?: Record<string, unknown> | null;
             /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
@@ -5523,6 +5532,8 @@ export interface components {
              * @example 15m
              */
             every: string;
+            /** @description Values for the task's parameters, in the runs that this trigger starts. */
+            parameters?: Record<string, unknown> | null;
             /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
@@ -5916,7 +5927,10 @@ export interface components {
         List_Approval: {
             /** @description The items on this page. */
             items: {
-                /** @description The artifacts of the steps before it, ordered by step, item and path. */
+                /**
+                 * @description The artifacts of the steps before it and of their calls, ordered by step, item and path. Those of called tasks that
+                 *     you may not read are left out, but the digest covers them.
+                 */
                 artifacts: components["schemas"]["ApprovalArtifact"][];
                 /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
                 digest: string;
@@ -5984,7 +5998,7 @@ export interface components {
                 executable: boolean;
                 /**
                  * Format: uuid
-                 * @description The execution that kept it. In the list of a workflow, this is the step's execution.
+                 * @description The execution that kept it. In the list of a workflow, this is the step's execution, or one that it called.
                  */
                 execution_id: string;
                 /**
@@ -6007,7 +6021,7 @@ export interface components {
                 path: string;
                 /** @description The SHA-256 digest of its content, in hexadecimal. */
                 sha256: string;
-                /** @description The name of the step; null outside a workflow. */
+                /** @description The name of the step, as `CALL/STEP` or `CALL/ITEM/STEP` in a called workflow; null outside a workflow. */
                 step: string | null;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
@@ -7479,6 +7493,8 @@ export interface components {
             at: string;
             /** @description What to do if the time has already passed. Default: `refuse`. */
             if_past?: components["schemas"]["IfPast"];
+            /** @description Values for the task's parameters, in the runs that this trigger starts. */
+            parameters?: Record<string, unknown> | null;
             /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
@@ -7677,8 +7693,8 @@ export interface components {
              */
             artifacts?: string[];
             /**
-             * @description Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`, or
-             *     `~/PATH`. Default: a temporary directory.
+             * @description Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`,
+             *     `~/PATH`, or a path below its workspace. Default: the workspace, or a temporary directory.
              */
             directory?: string | null;
             /** @description Environment variables to set in addition to the scheduler's own. */
@@ -8149,6 +8165,8 @@ export interface components {
         RruleTrigger: {
             /** @description How daylight saving time changes are handled. */
             dst?: components["schemas"]["Dst"];
+            /** @description Values for the task's parameters, in the runs that this trigger starts. */
+            parameters?: Record<string, unknown> | null;
             /**
              * @description The rule, or the iCalendar lines `DTSTART`, `RRULE`, `RDATE` and `EXDATE`.
              * @example FREQ=WEEKLY;INTERVAL=2;BYDAY=FR
@@ -8241,9 +8259,9 @@ export interface components {
          * @enum {string}
          */
         RunStanding: "running" | "succeeded" | "failed" | "cancelled" | "skipped";
-        /** @description At the times of several schedules. A time that they share fires once. */
+        /** @description At the times of several schedules, and on events. A time that schedules share fires once, and an event starts one run. */
         SchedulesTrigger: {
-            /** @description 1 to 16 triggers of the types `cron`, `rrule` and `interval`. */
+            /** @description 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`. */
             schedules: Record<string, unknown>[];
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -8434,6 +8452,11 @@ export interface components {
          * @enum {string}
          */
         StepWhen: "succeeded" | "failed" | "always" | "none_failed";
+        /**
+         * @description The directory of a step in a task with a workspace.
+         * @enum {string}
+         */
+        StepWorkspace: "shared" | "own" | "none";
         /** @description The response to a worker's output. */
         StoredOutput: {
             /**
@@ -8642,7 +8665,7 @@ export interface components {
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
             title?: string | null;
             /**
-             * @description When it runs. A request may have a list, which is short for a trigger of type `schedules`, or none for a
+             * @description When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
              *     manual task.
              */
             trigger: components["schemas"]["Trigger"];
@@ -8655,6 +8678,7 @@ export interface components {
             version: number;
             /** @description In responses to a create or update: warnings about input that was accepted but is probably unintended. */
             warnings?: string[];
+            workspace?: components["schemas"]["TaskWorkspace"] | null;
         };
         /**
          * @description The desired state of tasks. At most 512 may differ from the current state, with 240 KiB of definitions
@@ -8811,10 +8835,11 @@ export interface components {
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
             title?: string | null;
             /**
-             * @description When it runs. A request may have a list, which is short for a trigger of type `schedules`, or none for a
+             * @description When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
              *     manual task.
              */
             trigger: components["schemas"]["Trigger"];
+            workspace?: components["schemas"]["TaskWorkspace"] | null;
         };
         /** @description The statistics of one task. */
         TaskFigures: {
@@ -8888,7 +8913,7 @@ export interface components {
         /**
          * @description Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
          *     `default`, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
-         *     `/event/payload/commit`.
+         *     `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`.
          */
         TaskParameters: {
             [key: string]: Record<string, unknown>;
@@ -8930,6 +8955,20 @@ export interface components {
              * @description The version, starting at 1.
              */
             version: number;
+        };
+        /** @description A directory on one host that the programs and containers of a run share. A request may have `true` for an empty one. */
+        TaskWorkspace: {
+            /**
+             * Format: int32
+             * @description How many commits are fetched; 0 for all, with every branch and tag. Default: 1.
+             */
+            depth?: number | null;
+            /** @description The URL of a repository to check out. Its path may refer to parameters. */
+            git?: string | null;
+            /** @description A branch, a tag, a full ref or a commit. It may refer to parameters. Default: the default branch. */
+            ref?: string | null;
+            /** @description The password for an HTTP repository, as `{{secrets.NAME}}`. */
+            token?: string | null;
         };
         /** @description A Microsoft Teams workflow that posts the messages it receives. */
         TeamsChannel: {
@@ -9606,6 +9645,7 @@ export interface components {
             timeout?: string | null;
             /** @description Which outcomes of those steps make it run. Default: `succeeded`. */
             when?: components["schemas"]["StepWhen"];
+            workspace?: components["schemas"]["StepWorkspace"] | null;
         };
     };
     responses: {
