@@ -278,6 +278,12 @@ pub(super) fn read(
     }
     if let Some(shared) = shared {
         workspace::inherit(&mut definition, shared, context);
+        if errors.is_empty() && definition.workspace().is_none() {
+            errors.add(
+                field.pointer_to("workspace"),
+                "no script, program or container of this task would use it",
+            );
+        }
     }
     // An invalid predecessor is missing from the trigger, and has been reported.
     if errors.is_empty() {

@@ -86,6 +86,13 @@ pub(super) fn read(
     now: Timestamp,
     errors: &mut ValidationErrors,
 ) {
+    // Finding the parts parses the task again.
+    match definition.trigger {
+        Trigger::Manual | Trigger::Timer { .. } => return,
+        Trigger::After { .. } if definition.parameters.is_empty() => return,
+        _ => {}
+    }
+
     let before = errors.len();
     let parts = written_parts(task, errors).unwrap_or_default();
     let mut bytes = 0;
@@ -128,10 +135,6 @@ fn check_complete(
     parts: &[Field<'_>],
     errors: &mut ValidationErrors,
 ) {
-    if matches!(definition.trigger, Trigger::Manual | Trigger::Timer { .. }) {
-        return;
-    }
-
     let before = errors.len();
     for ((part, extension), written) in definition.triggers().zip(parts) {
         let given = by_name(extension.parameters.as_ref());

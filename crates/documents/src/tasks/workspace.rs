@@ -150,7 +150,6 @@ pub(super) fn check(
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) {
-    let place = task.pointer_to("workspace");
     let steps = placed_steps(task, definition.action.steps());
     for (place, step) in steps.iter().filter(|(_, step)| step.extension.workspace != WorkspaceUse::Shared) {
         let detail = if definition.workspace().is_none() {
@@ -169,13 +168,9 @@ pub(super) fn check(
             errors.add(format!("{}{place}/directory", task.pointer), super::program::directory_error(path));
         }
     }
-    let Some(workspace) = definition.workspace() else {
-        if task.has("workspace") && task.node.field("workspace").is_some_and(|it| it.text() != "false") {
-            errors.add(place, "no script, program or container of this task would use it");
-        }
-        return;
-    };
+    let Some(workspace) = definition.workspace() else { return };
 
+    let place = task.pointer_to("workspace");
     let scope = ReferenceScope {
         parameters: &definition.parameters,
         axes: Vec::new(),
