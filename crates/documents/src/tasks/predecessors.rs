@@ -26,18 +26,16 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     if !task.text().contains("tasks") && !task.text().contains("\"call\"") && !task.text().contains("\\u") {
         return Vec::new();
     }
-    let tasks = task
-        .field("trigger")
-        .and_then(|trigger| trigger.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
+    let [trigger, inputs, steps, finally, action] =
+        task.fields_named(["trigger", "inputs", "steps", "finally", "action"]);
+    let tasks = trigger.and_then(|trigger| trigger.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
     let texts = tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string);
-    let inputs: BTreeMap<String, String> = task
-        .field("inputs")
+    let inputs: BTreeMap<String, String> = inputs
         .filter(|inputs| inputs.text().len() <= DEFINITION_BYTES_MAX)
         .and_then(|inputs| serde_json::from_str(inputs.text()).ok())
         .unwrap_or_default();
     let sources = inputs.values().take(INPUTS_MAX).filter_map(|source| Some(source_task(source)?.0));
-    let steps =
-        [task.field("steps"), task.field("finally"), task.field("action").and_then(|it| it.field("steps"))];
+    let steps = [steps, finally, action.and_then(|it| it.field("steps"))];
     let steps = steps.into_iter().flatten().filter(|steps| steps.text().len() <= 2 * DEFINITION_BYTES_MAX);
     let steps = steps.flat_map(|steps| {
         let mapped = steps.entries().into_iter().flatten().map(|(_, step)| step);

@@ -46,6 +46,18 @@ impl<'a> Node<'a> {
         found
     }
 
+    /// Like [`Self::field`] for each name, but parses the object once.
+    #[must_use]
+    pub fn fields_named<const N: usize>(self, names: [&str; N]) -> [Option<Self>; N] {
+        let mut found = [None; N];
+        let visited = self.visit(Shape::Object, &mut |key, value| {
+            if let Some(position) = names.iter().position(|name| key == *name) {
+                found[position].get_or_insert(value);
+            }
+        });
+        if visited.is_some() { found } else { [None; N] }
+    }
+
     /// Calls `each` for every member if the value has this shape. Elements have an empty key.
     fn visit(self, shape: Shape, each: &mut dyn FnMut(Cow<'a, str>, Self)) -> Option<()> {
         (self.shape() == shape)
