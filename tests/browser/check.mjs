@@ -290,7 +290,8 @@ const browser = await chromium.launch({ executablePath: found, args: quiet });
 try {
   const base = new URL(link).origin;
   const page = await browser.newPage({ baseURL: base });
-  page.setDefaultTimeout(20_000);
+  // Swagger UI alone needs over 5 s of CPU, and in CI the browser shares two cores with the tests.
+  page.setDefaultTimeout(90_000);
   for (const [what, step] of Object.entries(steps)) {
     await step({ page, link, browser, base, data });
     console.log(`${what}: ok`);
