@@ -275,4 +275,6 @@ fn the_retry_of_a_skipped_run_moves_the_watermark_and_a_new_pointer_gets_a_warni
     load["parameters"]["n"]["from"] = "/previous/result/last".into();
     let output = run_cli(&api, &["task", "update", "load", "-f", "-"], Some(&load.to_string())).expect(0);
     assert!(output.err.contains("the next run gets the default"), "{}", output.err);
+    assert_eq!(await_status(&api, &first, "succeeded").get("missing_watermarks"), None);
+    assert_eq!(await_status(&api, &run(&api, &task), "succeeded")["missing_watermarks"], json!(["/last"]));
 }

@@ -167,6 +167,9 @@ pub struct StepExtension {
     /// Only in a plan: see [`BindingExtension::is_whole_task`].
     #[serde(skip)]
     pub is_whole_task: bool,
+    /// Only in a plan: whether it refers to the run's commit.
+    #[serde(skip)]
+    pub reads_commit: bool,
 }
 
 /// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
@@ -205,6 +208,7 @@ sparse! {
         expression: None,
         exclude: Vec::new(),
         workspace: WorkspaceUse::Shared,
+        reads_commit: false,
         is_whole_task: false,
     }
     ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None }
@@ -216,6 +220,7 @@ sparse! {
         override_reason: None,
         is_returned: false,
         number: None,
+        is_exclusive: false,
         awaits_watermarks: false,
         moves_watermarks: false,
         is_whole_task: false,
@@ -250,6 +255,8 @@ pub struct BindingExtension {
     pub is_returned: bool,
     /// Its number among the runs of its task, if an attempt [may need it](crate::run_values).
     pub number: Option<u64>,
+    /// Whether it takes turns with its task's executions even in a backfill or a manual retry.
+    pub is_exclusive: bool,
     /// Whether its start will complete its parameters from the previous result.
     pub awaits_watermarks: bool,
     /// Whether that start makes it the run whose result the next one reads.

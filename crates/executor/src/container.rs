@@ -11,6 +11,7 @@
 mod engine;
 mod owner;
 mod rules;
+mod token;
 
 use std::collections::BTreeMap;
 use std::fs::Permissions;
@@ -29,6 +30,7 @@ use super::user::RunAs;
 use engine::Engine;
 use owner::{Owner, scope_label};
 pub use rules::{ContainerRules, check_image, check_mount_path};
+pub(crate) use token::TOKEN_FILE;
 
 /// Where a container finds the attempt's own files.
 pub const ATTEMPT_FILES: &str = "/run/escapement";
@@ -74,6 +76,7 @@ impl ContainerHandle {
     /// Kills and removes the container. If the engine has created it, this blocks until that succeeds, because it may still run.
     /// `report` gets the first failure.
     pub(crate) fn remove(&self, report: impl FnOnce(String)) {
+        token::remove(&self.name);
         let Err(error) = self.engine.remove(&self.name) else { return };
         let problem = format!("cannot remove the container {}: {error}", self.name);
         // Otherwise the engine may never have been reachable, and the attempt would hold its slot for ever.
@@ -171,6 +174,9 @@ impl<'a> Container<'a> {
             check_mount_path(&workspace).map_err(io::Error::other)?;
             // With `z`, SELinux lets the containers of parallel steps share it.
             args.extend([format!("--volume={workspace}:{WORKSPACE}:z"), format!("--workdir={WORKSPACE}")]);
+        }
+        if let Some(token) = self.action.extension.workspace.as_ref().and_then(|it| it.token.as_deref()) {
+            args.push(token::share(&self.handle.name, token)?);
         }
         let script = self.action.extension.script.as_ref();
         let entrypoint = match script {

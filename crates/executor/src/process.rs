@@ -17,6 +17,7 @@ mod pattern;
 mod program;
 mod rules;
 mod workspace;
+mod workspace_directory;
 
 use std::io;
 use std::num::NonZero;
@@ -58,7 +59,7 @@ pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
 use program::Program;
 pub(super) use rules::ResolvedRules;
-pub use workspace::run_of_workspace;
+pub use workspace_directory::run_of_workspace;
 
 /// Grace period after the SIGTERM on timeout.
 const GRACE_AT_TIMEOUT: Duration = Duration::from_secs(2);

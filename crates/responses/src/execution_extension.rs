@@ -34,13 +34,18 @@ pub struct ExecutionExtension {
     /// For a successful run of a workflow: its steps that failed with `allow_failure`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_steps: Vec<String>,
+    /// For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_watermarks: Vec<String>,
 }
 
 impl ExecutionExtension {
-    /// Names the steps of a successful run that did not succeed, if there are any.
+    /// What a successful run left undone, if anything.
     #[must_use]
     pub fn step_summary(&self) -> Option<String> {
-        StepSummary::new(self.skipped_steps.clone(), self.failed_steps.clone()).text()
+        let mut summary = StepSummary::new(self.skipped_steps.clone(), self.failed_steps.clone());
+        summary.missing_watermarks.clone_from(&self.missing_watermarks);
+        summary.text()
     }
 }
 

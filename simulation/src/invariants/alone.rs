@@ -121,7 +121,9 @@ fn wrong_turns(evidence: &Evidence) -> Vec<String> {
             (_, event) if !yields(event) => true,
             (Event::TaskReopened { execution, .. }, _) if *execution == id => {
                 task.with_key_of(&open.options).any(is_ahead)
-                    || is_exclusive && open.is_call() && task.competing().any(is_ahead)
+                    || is_exclusive
+                        && (open.is_call() || open.options.is_exclusive)
+                        && task.competing().any(is_ahead)
             }
             _ => is_exclusive && task.competing().any(|other| other.held && may_overtake(other)),
         };

@@ -270,7 +270,7 @@ fn counted_rivals<'t>(
     let is_frozen = models.is_frozen(tenant, task);
     let is_parked = task.is_held || is_frozen && !is_override;
     let is_exempt = |rival: &OpenExecution| {
-        rival.options.is_catch_up
+        matches!(rival.occurrence, Occurrence::Backfill { .. })
             || is_step && models.origins.is_backfill_step(rival.occurrence)
             || is_override && is_frozen && rival.obeys_calendars()
             || is_parked && rival.has_begun()
@@ -296,7 +296,8 @@ fn check_hold(
             format!("has held = {held} for a job with a key")
         });
     }
-    if options.is_catch_up || matches!(occurrence, Occurrence::Called { .. }) {
+    let is_backfilled_load = options.is_exclusive && matches!(occurrence, Occurrence::Backfill { .. });
+    if options.is_catch_up || is_backfilled_load || matches!(occurrence, Occurrence::Called { .. }) {
         // Below format 24 a call need not wait, because a rival may need its caller's pool.
         let must_wait = task.rules.overlap != Overlap::Allow && task.competing().next().is_some();
         return ensure(held == must_wait || !held && !models.has_start_rules(), || {

@@ -47,7 +47,9 @@ pub(super) struct OpenExecution {
 
 impl OpenExecution {
     fn new(turn: usize, occurrence: Occurrence, options: &BindingExtension) -> Self {
-        let backfill = matches!(occurrence, Occurrence::Backfill { .. }) && !options.is_catch_up;
+        let backfill = matches!(occurrence, Occurrence::Backfill { .. })
+            && !options.is_catch_up
+            && !options.is_exclusive;
         Self {
             turn,
             arrival: turn,

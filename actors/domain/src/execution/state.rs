@@ -309,7 +309,7 @@ impl Execution {
     #[must_use]
     pub fn takes_turns(&self) -> bool {
         match self.occurrence {
-            Occurrence::Backfill { .. } => self.options().is_catch_up,
+            Occurrence::Backfill { .. } => self.options().is_catch_up || self.options().is_exclusive,
             _ => !self.is_delayed(),
         }
     }

@@ -69,16 +69,15 @@ impl Expression {
         if facts.is_empty() { format!("the expression is always {holds}") } else { facts.join(", ") }
     }
 
-    /// Whether it holds for an event. An error counts as false.
-    pub(crate) fn matches_event(&self, name: &str, payload: &Json, at: Timestamp) -> bool {
+    /// As [`Expression::evaluate`], for an event.
+    pub(crate) fn matches_event(&self, name: &str, payload: &Json, at: Timestamp) -> Result<bool, String> {
         let event = BTreeMap::from([
             ("name".to_owned(), Json::Text(name.into())),
             ("payload".to_owned(), Json::null()),
             ("at".to_owned(), Json::Text(at.to_string())),
         ]);
         let values = Json::Object(BTreeMap::from([("event".to_owned(), Json::Object(event))]));
-        let result = self.run(Scope { values: &values, payload: Some(payload) });
-        result.is_ok_and(|result| result.truth() == Ok(true))
+        self.run(Scope { values: &values, payload: Some(payload) })?.truth()
     }
 
     /// The [`cost`](Self::cost) for one event. Most filters read only short strings of a large payload.

@@ -105,6 +105,7 @@ impl Replica {
         let mut extension = binding.as_ref().map(|binding| binding.extension.clone()).unwrap_or_default();
         if reads_previous {
             extension.change(|options| {
+                options.is_exclusive = true;
                 options.awaits_watermarks |= awaits_watermarks;
                 options.moves_watermarks = moves_watermarks;
             });

@@ -64,6 +64,20 @@ impl Listening {
         self.all().position(|it| *it.name == *name && it.is_met_by(payload, published_at))
     }
 
+    /// The error of an expression, if that may be why an event matches none of the filters.
+    #[must_use]
+    pub fn filter_error(&self, name: &str, payload: &Json, published_at: Timestamp) -> Option<String> {
+        let mut expressions = self.all().filter(|it| *it.name == *name).flat_map(|it| &it.expression);
+        let error = expressions.find_map(|it| it.matches_event(name, payload, published_at).err())?;
+        self.first_match(name, payload, published_at).is_none().then_some(error)
+    }
+
+    /// Whether any of the filters is an expression.
+    #[must_use]
+    pub fn has_expression(&self) -> bool {
+        self.all().any(|it| it.expression.is_some())
+    }
+
     /// An estimate of the bytes that matching reads. Comparing two numbers reads all their digits, but quickly.
     pub(crate) fn cost(&self, payload: &Json, payload_bytes: usize) -> usize {
         let equalities =
@@ -78,7 +92,10 @@ impl Listening {
         self.from.is_none_or(|from| published_at >= from)
             && self.until.is_none_or(|until| published_at <= until)
             && has_values(payload, self.filter.iter().map(|(pointer, value)| (&**pointer, &**value)))
-            && self.expression.as_ref().is_none_or(|it| it.matches_event(&self.name, payload, published_at))
+            && self
+                .expression
+                .as_ref()
+                .is_none_or(|it| it.matches_event(&self.name, payload, published_at) == Ok(true))
     }
 }
 

@@ -122,8 +122,12 @@ impl Plan {
                 unchecked_parameters(definition, step, &text)
             };
             let own = step_definition(definition, step);
+            let mut planned = step.clone();
+            if has_set_up && (text.contains("run.commit") || text.contains("ESCAPEMENT_RUN_COMMIT")) {
+                planned.extension.change(|extension| extension.reads_commit = true);
+            }
             steps.push(PlannedStep {
-                step: step.clone(),
+                step: planned,
                 each_host: definition.hosts_of(step).filter(|hosts| hosts.is_each()).cloned(),
                 name: step.name.as_str().into(),
                 needs,
@@ -167,12 +171,14 @@ impl Plan {
         self.steps.first().is_some_and(PlannedStep::is_set_up)
     }
 
-    /// Whether a step waits for the set-up. All do, except for branches in which every step has `workspace: none`.
+    /// Whether a step waits for the set-up. All do, except for branches in which every step has `workspace: none` and
+    /// needs no commit.
     pub(crate) fn follows_set_up(&self, step: usize) -> bool {
-        let mut branch = self.steps[step].ancestors.iter().chain([&step]);
+        let mut branch =
+            self.steps[step].ancestors.iter().chain([&step]).map(|it| &self.steps[*it].step.extension);
         step > 0
             && self.has_workspace()
-            && branch.any(|it| self.steps[*it].step.extension.workspace != WorkspaceUse::None)
+            && branch.any(|it| it.workspace != WorkspaceUse::None || it.reads_commit)
     }
 
     /// Whether a retry keeps a step that may have left files in the workspace. Otherwise it gets a new one.

@@ -49,6 +49,10 @@ pub struct WorkspaceRun {
     pub is_finally: bool,
     /// Whether nothing has failed or stopped the run so far. A `finally` step must then report the loss.
     pub is_successful: bool,
+    /// The position of the attempt's step.
+    pub step: usize,
+    /// The positions of the steps that have succeeded in the directory. A copy without their files is out of date.
+    pub succeeded: Vec<usize>,
     /// What the user can do if it is lost.
     pub remedy: String,
 }

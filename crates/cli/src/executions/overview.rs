@@ -79,7 +79,7 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
         causes,
         table("recent skips", &skipped, screen.zone, "AT", |execution| &execution.finished_at),
-        table("succeeded without all steps", &partial, screen.zone, "ENDED", |execution| {
+        table("succeeded with exceptions", &partial, screen.zone, "ENDED", |execution| {
             &execution.finished_at
         }),
         match counts.pending_timers {

@@ -9,6 +9,7 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
+use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_responses::OpenEnum;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::TaskWithHold;
@@ -95,10 +96,12 @@ pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) 
     task
 }
 
-/// Adds to the status of a workflow's last run the steps that did not succeed, if they can be read.
+/// Adds to the status of a task's last run what it left undone, if that can be read.
 pub(crate) async fn add_step_summary(task: &mut Task, client: &Client) {
     let is_workflow = task.definition.action["type"] == "workflow";
-    let Some(last) = task.last_execution.as_mut().filter(|_| is_workflow) else { return };
+    let mut sources = task.definition.parameters.values().filter_map(|parameter| parameter["from"].as_str());
+    let reads_previous = sources.any(|from| from.starts_with(PREVIOUS_RESULT));
+    let Some(last) = task.last_execution.as_mut().filter(|_| is_workflow || reads_previous) else { return };
     if let Ok(run) = client.fetch::<ExecutionExtension>(&Request::get(["api", "executions", &last.id])).await
     {
         last.status = OpenEnum::parse(&with_summary(last.status.as_str(), run.step_summary()));

@@ -6,11 +6,13 @@ use std::io::{self, Read as _};
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_client::screen::Screen;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
 use escapement_client::zone::Zone;
 use escapement_formats::text;
 use escapement_responses::workflows::publication::Published;
 use escapement_service::workflows::publication_input::Publication;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::audit::watching::WatchOptions;
@@ -65,7 +67,11 @@ impl EventCommand {
             Some(key) => request.key(key)?,
             None => request.with_fresh_key()?,
         };
-        screen.response(&client.execute(&request.json(&body)?).await?, published)
+        let response = client.execute(&request.json(&body)?).await?;
+        for warning in response.parse::<Value>()?["warnings"].as_array().into_iter().flatten() {
+            note(&format!("warning: {}", visible(warning.as_str().unwrap_or_default())));
+        }
+        screen.response(&response, published)
     }
 }
 

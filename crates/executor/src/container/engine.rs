@@ -58,6 +58,7 @@ impl Engine {
     /// Removes the containers whose owner has exited, and returns their number.
     pub(super) fn sweep(&self) -> Result<usize, String> {
         let own = Owner::current()?;
+        super::token::sweep(&own);
         let mut names = self.list(&format!("label={}", scope_label()))?;
         names.retain(|name| Owner::of_container(name).is_some_and(|owner| owner.has_exited(&own)));
         let errors: Vec<String> = names.iter().filter_map(|name| self.remove(name).err()).collect();

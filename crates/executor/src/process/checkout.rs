@@ -121,7 +121,15 @@ impl<'a> Checkout<'a> {
             let wanted = format!("+{commit}:{local}");
             options.extend((depth > 0).then_some(&*limit));
             options.extend(["origin", &wanted]);
-            self.git(&options).await?;
+            match self.git(&options).await {
+                // Before version 2 of the protocol, a server may send only the commits at the tips of its refs.
+                Err(AttemptEnd::Failed(failure)) if failure.error.contains("unadvertised object") => {
+                    self.job.transcript.system("fetching the whole history instead");
+                    self.git(&["fetch", "--quiet", "--no-auto-gc", "--tags", "origin"]).await?;
+                    self.git(&["update-ref", &local, commit]).await?;
+                }
+                other => drop(other?),
+            }
         }
 
         // On a branch with an upstream, a plain `git push` works.
@@ -150,7 +158,9 @@ impl<'a> Checkout<'a> {
                 lines.push(text);
             } else if stream == OutputStream::Stderr {
                 transcript.whole_line(stream, text.as_bytes());
-                cause = cause.or_else(|| text.strip_prefix("fatal: ").map(str::to_owned));
+                cause = cause.or_else(|| {
+                    text.strip_prefix("fatal: ").or(text.strip_prefix("error: ")).map(str::to_owned)
+                });
             }
         }
 

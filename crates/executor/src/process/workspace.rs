@@ -1,50 +1,32 @@
 //! Runs an action in its workspace: creates, finds or replaces the directory.
 //!
-//! The files are one level below a directory that belongs to the host, so a program cannot replace them with a link that a
-//! sandbox or a container engine would follow.
-//!
 //! Invariant: only the set-up creates a run's directory. Does not contain: its removal, which needs the outcome of the run.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Permissions};
-use std::io;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Finished};
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::json::Json;
 use escapement_domain::task::action::Action;
 use escapement_domain::template::as_text;
 use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::{Workspace, WorkspaceRun};
-use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 
 use super::checkout::{Checkout, Revision};
+use super::workspace_directory::{GONE, OpenWorkspace, create, run_of_workspace};
 use super::{Context, DirectoryGuard, attempt_name, remove_in_background};
+use crate::container::TOKEN_FILE;
 use crate::output::Transcript;
-use crate::user::RunAs;
 use crate::{failure, run_for_tenant};
 
-/// The directory in which programs work.
-const FILES: &str = "files";
-/// Identifies that directory. A program may create another at its path, for example with `mkdir -p`.
-const IDENTITY: &str = "identity";
-/// Gives git the token from the environment. It ignores requests to store it.
-const CREDENTIAL_HELPER: &str =
+/// These give git the token of a program and of a container. They ignore requests to store it.
+const HELPER_OF_PROGRAM: &str =
     r#"!f() { test "$1" != get || printf 'password=%s\n' "$ESCAPEMENT_GIT_TOKEN"; }; f"#;
+const HELPER_OF_CONTAINER: &str = r#"!f() { read -r t <"$ESCAPEMENT_GIT_TOKEN_FILE"; test "$1" != get || printf 'password=%s\n' "$t"; }; f"#;
 /// The user name, unless the URL has one.
 const TOKEN_USER: &str = "x-access-token";
-
-/// The run to which an entry of the directory of workspaces belongs.
-#[must_use]
-pub fn run_of_workspace(name: &str) -> Option<(TenantId, ExecutionId)> {
-    let mut parts = name.split('.');
-    let run = parts.next()?.parse().ok()?;
-    Some((TenantId(parts.next()?.parse().ok()?), run))
-}
 
 pub(super) fn is_set_up(order: &AttemptOrder) -> bool {
     order.action.workspace().is_some_and(|workspace| workspace.is_set_up)
@@ -60,9 +42,13 @@ pub(super) fn add_variables(action: &Action, path: &Path, variables: &mut BTreeM
     // The user of an image may not be the owner of the files.
     let mut settings = vec![("safe.directory".to_owned(), path.as_str())];
     if let Some(token) = &workspace.token {
-        variables.insert("ESCAPEMENT_GIT_TOKEN".into(), token.trim().to_owned());
+        let (variable, value, helper) = match action {
+            Action::Container(..) => ("ESCAPEMENT_GIT_TOKEN_FILE", TOKEN_FILE, HELPER_OF_CONTAINER),
+            _ => ("ESCAPEMENT_GIT_TOKEN", token.trim(), HELPER_OF_PROGRAM),
+        };
+        variables.insert(variable.into(), value.to_owned());
         // Unlike a header, a helper does not follow a redirect. The empty one turns off those of the host, which may store the token.
-        for (key, value) in [("helper", ""), ("helper", CREDENTIAL_HELPER), ("username", TOKEN_USER)] {
+        for (key, value) in [("helper", ""), ("helper", helper), ("username", TOKEN_USER)] {
             settings.push((format!("credential.{url}.{key}"), value));
         }
     }
@@ -126,24 +112,21 @@ impl Job<'_> {
             return self.set_up(if workspace.is_shared { &lasting } else { temporary }, revision).await;
         }
 
-        let lost = || {
-            let error = format!("{}: its directory or its host is gone. {}", Workspace::LOST, run.remedy);
-            self.fail(FailureClass::Inputs, error)
+        let lost = |reason| {
+            self.fail(FailureClass::Inputs, format!("{}: {reason}. {}", Workspace::LOST, run.remedy))
         };
+        let mut loss = None;
         if workspace.is_shared {
-            if let Some(files) =
-                field("directory").and_then(|path| find(root, run, Path::new(&path), revision.is_some()))
-            {
-                let mut finished = context.run(order, Some(&files), transcript).await;
-                if let Err(end) = self.sync(files).await {
-                    finished.end = end;
-                }
-                return Ok(finished);
+            let directory = field("directory").and_then(|path| directory_of(root, run, Path::new(&path)));
+            let directory = directory.ok_or_else(|| GONE.to_owned());
+            match directory.and_then(|it| OpenWorkspace::open(&it, &run.succeeded, revision.is_some())) {
+                Ok(open) => return Ok(self.run_in(open, run.step).await),
+                Err(reason) if run.is_finally => loss = Some(reason),
+                Err(reason) => return Err(lost(reason)),
             }
-            if !run.is_finally {
-                return Err(lost());
-            }
-            transcript.system("warning: the run has no workspace, so this step runs in a fresh directory");
+            transcript.system(
+                "warning: the run's workspace is unavailable, so this step runs in a fresh directory",
+            );
         }
 
         let files = self.create(temporary)?;
@@ -160,10 +143,23 @@ impl Job<'_> {
         }
 
         let mut finished = context.run(order, Some(&files), transcript).await;
-        if workspace.is_shared && run.is_successful {
-            finished.end = lost();
+        if let Some(reason) = loss.filter(|_| run.is_successful) {
+            finished.end = lost(reason);
         }
         Ok(finished)
+    }
+
+    async fn run_in(&self, open: OpenWorkspace, step: usize) -> Finished {
+        let files = open.files.clone();
+        let mut finished = self.context.run(self.order, Some(&files), self.transcript).await;
+
+        let has_succeeded = matches!(finished.end, AttemptEnd::Succeeded { .. });
+        if let Err(error) = open.close(has_succeeded.then_some(step)) {
+            finished.end = self.unwritten(&error);
+        } else if let Err(end) = self.sync(files).await {
+            finished.end = end;
+        }
+        finished
     }
 
     async fn set_up(&self, directory: &Path, earlier: Option<Revision>) -> Result<Finished, AttemptEnd> {
@@ -207,45 +203,16 @@ impl Job<'_> {
             return Ok(());
         };
         let synced = run_for_tenant(&self.order.tenant, move || rustix::fs::syncfs(directory)).await;
-        synced.map_err(|error| {
-            self.fail(FailureClass::Died, format!("cannot write the workspace to disk: {error}"))
-        })
+        synced.map_err(|error| self.unwritten(&error.into()))
+    }
+
+    fn unwritten(&self, error: &std::io::Error) -> AttemptEnd {
+        self.fail(FailureClass::Died, format!("cannot write the workspace to disk: {error}"))
     }
 }
 
-fn create(directory: &Path, user: Option<RunAs>) -> io::Result<PathBuf> {
-    let files = directory.join(FILES);
-    fs::create_dir_all(&files)?;
-    fs::write(directory.join(IDENTITY), identity(&files)?)?;
-    // Without a configured user, an image chooses its own, and the outer directory keeps the host's users out.
-    let (outer_mode, inner_mode) = if user.is_some() { (0o711, 0o700) } else { (0o700, 0o777) };
-    fs::set_permissions(directory, Permissions::from_mode(outer_mode))?;
-    fs::set_permissions(&files, Permissions::from_mode(inner_mode))?;
-    if let Some((user, root)) = user.zip(directory.parent()) {
-        fs::set_permissions(root, Permissions::from_mode(outer_mode))?;
-        user.own(&files)?;
-    }
-    Ok(files)
-}
-
-fn identity(files: &Path) -> io::Result<String> {
-    let found = files.symlink_metadata()?;
-    let created = found.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    Ok(format!("{} {}", found.ino(), created.unwrap_or_default().as_nanos()))
-}
-
-/// Finds the files of a run. Only the name in the recorded path counts: another host may have reported it.
-fn find(root: &Path, run: &WorkspaceRun, recorded: &Path, has_checkout: bool) -> Option<PathBuf> {
+/// The directory of a run. Only the name in the recorded path counts: another host may have reported it.
+fn directory_of(root: &Path, run: &WorkspaceRun, recorded: &Path) -> Option<PathBuf> {
     let name = recorded.parent()?.file_name()?.to_str()?;
-    run_of_workspace(name).filter(|(_, id)| *id == run.id.1)?;
-
-    // The time of the last use decides when the directory is removed.
-    let directory = root.join(name);
-    let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
-    let _ = futimens(File::open(&directory).ok()?, &Timestamps { last_access: now, last_modification: now });
-
-    let files = directory.join(FILES);
-    let is_same = fs::read_to_string(directory.join(IDENTITY)).ok()? == identity(&files).ok()?;
-    let is_emptied = has_checkout && fs::read_dir(&files).ok()?.next().is_none();
-    (is_same && !is_emptied).then_some(files)
+    run_of_workspace(name).filter(|(_, id)| *id == run.id.1).map(|_| root.join(name))
 }

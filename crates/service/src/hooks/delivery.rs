@@ -245,7 +245,7 @@ impl<'a> HookService<'a> {
                 sender: subject_of(hook, &body)?,
             },
             event: name.clone(),
-            payload: Sealed::in_clear(payload.into_bytes()),
+            payload: Sealed::in_clear(payload.as_bytes().to_vec()),
         };
         let subject = format!("hook:{}", target.name);
         let principal =
@@ -262,6 +262,7 @@ impl<'a> HookService<'a> {
             }
             Err(error) => return Err(error.into()),
         };
+        self.workflow_service().report_filter_errors(&caller, name.clone(), payload.into(), event.at).await;
         let missed_change = kept.as_ref().is_some_and(|kept| {
             self.needed_pointers(target.tenant, &name, &body).is_ok_and(|needed| !needed.is_subset(kept))
         });

@@ -1,4 +1,4 @@
-//! The steps of a successful run that did not succeed themselves: they were skipped, or failed with `allow_failure`.
+//! What a successful run left undone: steps that were skipped or failed with `allow_failure`, and watermarks that it did not return.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,6 +7,9 @@ use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::json::Json;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::workflow::Plan;
 
 use super::WorkflowService;
 use crate::caller::Caller;
@@ -28,20 +31,26 @@ pub struct StepSummary {
     pub skipped: Vec<String>,
     /// The steps that failed, in dependency order.
     pub failed: Vec<String>,
+    /// The pointers of `/previous/result` that its result lacks.
+    pub missing_watermarks: Vec<String>,
 }
 
 impl StepSummary {
     /// A summary with the names of these steps.
     #[must_use]
     pub fn new(skipped: Vec<String>, failed: Vec<String>) -> Self {
-        Self { skipped, failed }
+        Self { skipped, failed, missing_watermarks: Vec::new() }
     }
 
     /// Such as `skipped steps: approve, deploy; allowed failure: lint`, or `None` if all steps succeeded.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         let mut parts = Vec::new();
-        for (label, names) in [("skipped step", &self.skipped), ("allowed failure", &self.failed)] {
+        for (label, names) in [
+            ("skipped step", &self.skipped),
+            ("allowed failure", &self.failed),
+            ("missing watermark", &self.missing_watermarks),
+        ] {
             match names.len() {
                 0 => {}
                 1 => parts.push(format!("{label}: {}", names[0])),
@@ -84,7 +93,14 @@ impl<'a> WorkflowService<'a> {
         let mut step_counts = BTreeMap::new();
         let mut rows_read = 0;
         for (summary, run) in summaries.iter_mut().zip(rows) {
-            if run.status != Status::Succeeded || run.workflow.is_none() || rows_read >= ROWS_READ_MAX {
+            if run.status != Status::Succeeded || rows_read >= ROWS_READ_MAX {
+                continue;
+            }
+            if run.options().moves_watermarks {
+                rows_read += DEFINITION_ROWS;
+                summary.missing_watermarks = self.missing_watermarks(run).await.unwrap_or_default();
+            }
+            if run.workflow.is_none() {
                 continue;
             }
 
@@ -115,6 +131,42 @@ impl<'a> WorkflowService<'a> {
         self.step_summaries(caller, std::slice::from_ref(row)).await.ok()?.first()?.text()
     }
 
+    /// Returns `None` if the run's definition is gone.
+    async fn missing_watermarks(self, run: &ExecutionRow) -> Option<Vec<String>> {
+        let sealed = self.definition_of_run(run).await.ok()??;
+        let definition = sealed.open_definition().ok()?;
+        let plan = (!definition.action.steps().is_empty()).then(|| Plan::of_sealed(&sealed));
+
+        let mut missing = Vec::new();
+        for parameter in definition.parameters.values() {
+            let Some(pointer) = parameter.previous_pointer() else { continue };
+            let (result, inner) = match plan.as_ref().zip(parameter.previous_step()) {
+                Some((plan, name)) => {
+                    let step = u16::try_from(plan.position(name)?).ok()?;
+                    // A matrix has no row of its own.
+                    let Some(row) = self.last_row(run, step).ok()? else { continue };
+                    (row.result.clone(), &pointer[1 + name.len()..])
+                }
+                None => (run.result.clone(), pointer),
+            };
+            let result = result.as_ref().and_then(Sealed::text).and_then(Json::parse);
+            if result.is_none_or(|result| result.at(inner).is_none()) {
+                missing.push(pointer.to_owned());
+            }
+        }
+        Some(missing)
+    }
+
+    /// The latest execution of a step without a matrix.
+    fn last_row(self, run: &ExecutionRow, step: u16) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
+        let round = run.workflow.as_ref().map_or(0, |workflow| workflow.step(step).last);
+        let occurrence = Occurrence::Step { run: run.id, round, step, item: None, since: Since };
+        Ok(self
+            .deps
+            .read_models
+            .execution(run.tenant, ExecutionId::of(run.task, occurrence, run.scheduled_at))?)
+    }
+
     /// The number of a run's steps, unless its definition is gone or an item of a matrix may have failed.
     async fn steps_to_look_up(self, run: &ExecutionRow) -> Option<u16> {
         let definition = self.definition_of_run(run).await.ok()??.open_definition().ok()?;
@@ -135,16 +187,13 @@ impl<'a> WorkflowService<'a> {
         run: &ExecutionRow,
         steps: Option<u16>,
     ) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
-        let Some((steps, workflow)) = steps.zip(run.workflow.as_ref()) else {
+        let Some(steps) = steps else {
             return self.step_rows(run.tenant, run.id);
         };
 
         let mut rows = Vec::new();
         for step in 0..steps {
-            let round = workflow.step(step).last;
-            let occurrence = Occurrence::Step { run: run.id, round, step, item: None, since: Since };
-            let id = ExecutionId::of(run.task, occurrence, run.scheduled_at);
-            rows.extend(self.deps.read_models.execution(run.tenant, id)?);
+            rows.extend(self.last_row(run, step)?);
         }
         Ok(rows)
     }

@@ -2,7 +2,7 @@
 //!
 //! - *trigger-values*: a run has the values of its instant's schedule, or of the first trigger that its event matches.
 //! - *watermark*: a run starts with the last value that a successful run returned, and keeps it in retries. Backfills and
-//!   retries of older runs do not count.
+//!   retries of older runs do not count. No two runs of a load overlap.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +33,7 @@ struct Load {
     watermark: Option<i64>,
     last_created: Option<ExecutionId>,
     last_started: Option<ExecutionId>,
+    running: Option<ExecutionId>,
     runs: BTreeMap<ExecutionId, Run>,
     /// The run of each execution whose result has the watermark: its first step, or itself.
     sources: BTreeMap<ExecutionId, ExecutionId>,
@@ -105,6 +106,21 @@ impl Load {
         }
         if id.is_step() {
             return Ok(());
+        }
+
+        match event {
+            Event::TaskStarted { .. } => {
+                let other = self.running.replace(id).filter(|other| *other != id);
+                ensure(other.is_none(), "watermark", || format!("{id} starts beside {other:?}"))?;
+            }
+            Event::TaskRetry { .. }
+            | Event::TaskRequeued { .. }
+            | Event::TaskCompleted { .. }
+            | Event::TaskFailed { .. }
+            | Event::TaskTimedOut { .. }
+            | Event::TaskCancelled { .. }
+            | Event::TaskLost { .. } => self.running = self.running.filter(|running| *running != id),
+            _ => {}
         }
 
         let run = self.runs.entry(id).or_default();

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use super::{Decision, Start};
 use crate::event::{Event, ReleaseCause, SkipReason};
 use crate::execution::decide as execution_rules;
-use crate::execution::state::{CancelCause, Execution, Stage, Status};
+use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::ExecutionId;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::planted::Defect;
@@ -76,7 +76,7 @@ impl ApplyContext<'_> {
 
         let chains = &self.replica.chains;
         match start.way.effect(Rule::Overlap) {
-            Effect::Open => return Ok(false),
+            Effect::Open => return Ok(options.is_exclusive),
             Effect::Policy if !chains.is_backfill_step(start.occurrence) => {}
             _ => return Ok(!Defect::OverlappingCall.is_planted()),
         }
@@ -90,7 +90,7 @@ impl ApplyContext<'_> {
         let overrides = self.override_reason.is_some();
         let will_park = self.replica.hold_on_task(task, overrides).is_some();
         let is_exempt = |other: &&Execution| {
-            other.options().is_catch_up
+            matches!(other.occurrence, Occurrence::Backfill { .. })
                 || start.way == Way::Chain && chains.is_backfill_step(other.occurrence)
                 || overrides && self.replica.is_frozen(task, other)
                 || will_park && other.has_begun()

@@ -126,6 +126,11 @@ impl ApplyContext<'_> {
         if way == Way::CatchUp {
             start.binding_mut().extension.change(|options| options.is_catch_up = true);
         }
+        if task.rules.has_parameters
+            && task.definition.open_definition().is_ok_and(|it| it.extension.reads_previous)
+        {
+            start.binding_mut().extension.change(|options| options.is_exclusive = true);
+        }
         self.decide_start(task, start).into_events()
     }
 
@@ -210,7 +215,7 @@ impl ApplyContext<'_> {
         binding
     }
 
-    /// Holds an execution that was just reopened if it must wait: a call for its turn, and a job for its key.
+    /// Holds an execution that was just reopened if it must wait: a call or an incremental load for its turn, and a job for its key.
     pub(in crate::replica) fn admit_reopened(&mut self, id: ExecutionId) {
         let Some(open) = self.replica.executions.get(&id).filter(|_| self.replica.has_start_rules()) else {
             return;
@@ -220,7 +225,7 @@ impl ApplyContext<'_> {
         let is_ahead = |other: &Execution| other.id != id && other.stage != Stage::Held;
         let follows_key =
             open.options().key.as_ref().is_some_and(|key| self.replica.with_key(task, key).any(is_ahead));
-        let follows_turn = open.caller().is_some()
+        let follows_turn = (open.caller().is_some() || open.options().is_exclusive)
             && task.rules.overlap != Overlap::Allow
             && self.rivals(task).any(is_ahead);
         if follows_key || follows_turn {

@@ -45,19 +45,9 @@ fn fail(world: &mut World) -> Request {
     let open = world.only_open();
     world.report(open.id, failed()).expect("accepted");
     Request::RetryExecution(Box::new(Reopening {
-        execution: open.id,
-        task: TASK,
-        occurrence: open.occurrence,
-        scheduled_at: open.scheduled_at,
         status: Status::Failed,
         attempts: 1,
-        retry_items: None,
-        cause: None,
-        as_of: u64::MAX,
-        run: None,
-        binding: open.binding.clone(),
-        workflow: None,
-        skip: None,
+        ..*super::starts::reopening(&open)
     }))
 }
 
@@ -95,4 +85,19 @@ fn a_retry_keeps_its_value_and_moves_the_watermark_only_if_it_is_the_latest_run(
 
     start(&mut world);
     finish(&mut world, 9, "{}");
+}
+
+#[test]
+fn retries_and_backfills_wait_for_a_running_load() {
+    let mut world = loaded();
+    let retry = fail(&mut world);
+    start(&mut world);
+    world.client(retry).expect("retried");
+    let instants = vec![Timestamp(1), Timestamp(2)];
+    world.client(Request::Backfill { task: TASK, instants, concurrency: 2 }).expect("started");
+
+    for since in [5, 5, 9, 9] {
+        assert_eq!(world.open().iter().filter(|open| open.grant().is_some()).count(), 1);
+        finish(&mut world, since, r#"{"last":9}"#);
+    }
 }

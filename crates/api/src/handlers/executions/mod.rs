@@ -236,6 +236,7 @@ async fn summarized_responses(
         let mut response = execution_response(call, caller, row);
         response.extension.skipped_steps = summary.skipped;
         response.extension.failed_steps = summary.failed;
+        response.extension.missing_watermarks = summary.missing_watermarks;
         responses.push(response);
     }
     Ok(responses)

@@ -99,7 +99,8 @@ fn start(
     cancel: CancellationToken,
 ) -> (tokio::task::JoinHandle<Finished>, Arc<Captured>) {
     let launcher = LauncherCommand { arguments: AS_LAUNCHER.map(Into::into).into() };
-    let rules = ProcessRules { containers: container_rules(host), ..ProcessRules::default() };
+    let mut rules = ProcessRules { containers: container_rules(host), ..ProcessRules::default() };
+    rules.files.workspaces = Some(host.join("workspaces"));
     let executor = ProcessExecutor::new(rules, host.join("work"), launcher, clock()).unwrap();
     executor.use_exchange(Arc::new(super::artifacts::MemoryExchange::default()));
     let order = AttemptOrder { timeout, ..order(Action::Container(action, escapement_domain::codec::Since)) };
@@ -126,6 +127,33 @@ async fn started_container(host: &Path) -> String {
 
 async fn until_removed(host: &Path, pid: &str) {
     until("the container is gone", || !is_alive(pid) && containers(host).is_empty()).await;
+}
+
+#[tokio::test]
+async fn git_in_a_container_gets_a_token_that_the_engine_never_sees() {
+    let host = mock_host();
+    // The mock mounts nothing, so the script reads the source of the volume.
+    let mut action = container(&format!(
+        r#"export ESCAPEMENT_GIT_TOKEN_FILE=$(grep -o '/dev/shm/e[^:]*' {}/arguments | head -1)
+        echo "$ESCAPEMENT_GIT_TOKEN_FILE"; sh -c "${{GIT_CONFIG_VALUE_2#!}} get""#,
+        host.path().display()
+    ));
+    // Without a commit, a `finally` step checks nothing out.
+    let run = json!({
+        "id": (1, order(Action::Container(action.clone(), escapement_domain::codec::Since)).execution),
+        "is_finally": true, "is_successful": false, "step": 1, "succeeded": [], "remedy": "",
+    });
+    action.extension.change(|extension| {
+        let workspace = extension.workspace.get_or_insert_default();
+        workspace.git = Some("https://git.example/a".into());
+        workspace.token = Some("hunter2".into());
+        workspace.run = serde_json::from_value(run).unwrap();
+    });
+
+    let lines = finish(host.path(), action).await.1.of(OutputStream::Stdout);
+    assert_eq!(lines[1], "password=***");
+    assert!(!Path::new(&lines[0]).exists());
+    assert_eq!(run_in(host.path(), "grep -r hunter2 .").status.code(), Some(1));
 }
 
 #[tokio::test]

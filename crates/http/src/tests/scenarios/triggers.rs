@@ -86,3 +86,16 @@ fn times_that_several_schedules_share_fire_once() {
         "{fires:?}"
     );
 }
+
+#[test]
+fn the_publisher_is_warned_of_a_filter_that_cannot_be_evaluated() {
+    let api = Client::start();
+    let trigger = json!({ "type": "event", "name": "push", "filter": "event.payload.branch == 'main'" });
+    api.create(&with(queued("build", "builds"), json!({ "trigger": trigger })));
+    let publish =
+        |payload| api.post("/api/events", &json!({ "name": "push", "payload": payload })).expect(202);
+
+    assert_eq!(publish(json!({ "branch": "next" })).get("warnings"), None);
+    let warning = publish(json!({ "ref": "main" }))["warnings"][0].to_string();
+    assert!(warning.contains("`build`") && warning.contains("event.payload.branch"), "{warning}");
+}

@@ -36,7 +36,7 @@ impl WorkflowRun {
                         || expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))
                 }
             };
-            if !skips && step.workspace().is_some() {
+            if !skips && (step.workspace().is_some() || step.extension.reads_commit) {
                 return true;
             }
             is_skipped.push(skips);
@@ -59,11 +59,22 @@ impl Replica {
     /// What an open step must know about its run's workspace, if there is one.
     pub(crate) fn workspace_of(&self, open: &Execution) -> Option<WorkspaceRun> {
         let (whole, run, planned) = self.step_of(open).filter(|(_, run, _)| run.plan.has_workspace())?;
+        // A `finally` step may have run elsewhere.
+        let has_succeeded = |position: &usize| {
+            let step = &run.plan.steps[*position].step;
+            let state = &run.steps[*position];
+            step.shares_workspace()
+                && !step.is_finally
+                && state.status == Some(Status::Succeeded)
+                && state.items != Some(0)
+        };
         Some(WorkspaceRun {
             id: (whole.tenant, whole.id),
             prepared: run.steps[0].results.get(&0).and_then(Sealed::text).map(str::to_owned),
             is_finally: planned.step.is_finally,
             is_successful: run.first_failure.is_none() && run.stopped.is_none() && !run.lacks_workspace(),
+            step: run.plan.position(&planned.name)?,
+            succeeded: (0..run.steps.len()).filter(has_succeeded).collect(),
             remedy: self.workspace_remedy(open),
         })
     }
