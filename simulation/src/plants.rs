@@ -97,6 +97,8 @@ impl Plant {
         ("forgotten-starts", Self::Program(Bug::ForgottenStarts)),
         ("freed-key", Self::Program(Bug::FreedKey)),
         ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
+        ("batches-by-step", Self::Defect(Defect::BatchesByStep)),
+        ("postponed-failed-host", Self::Defect(Defect::PostponedFailedHost)),
         ("scattered-workspace", Self::Defect(Defect::ScatteredWorkspace)),
         ("forgotten-commit", Self::Defect(Defect::ForgottenCommit)),
         ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),

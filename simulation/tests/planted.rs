@@ -342,6 +342,13 @@ fn a_bound_attempt_that_silence_revokes_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn a_rollout_that_takes_hosts_too_early_is_found() {
+    check_found(Plant::Defect(Defect::BatchesByStep), Profile::Agents, 1, &["one-batch"]);
+    check_found(Plant::Defect(Defect::PostponedFailedHost), Profile::Agents, 1, &["failed-first"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_step_without_the_directory_or_the_commit_of_its_run_is_found() {
     check_found(Plant::Defect(Defect::ScatteredWorkspace), Profile::Agents, 1, &["one-directory"]);
     check_found(Plant::Defect(Defect::ForgottenCommit), Profile::Agents, 1, &["one-commit"]);

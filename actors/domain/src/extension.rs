@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::Hosts;
 use crate::codec::Since;
 use crate::execution::binding::Binding;
 use crate::identifier::ExecutionId;
@@ -19,7 +20,7 @@ use crate::task::rules::Requirement;
 use crate::task::script::Script;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Span;
-use crate::workflow::{Workspace, WorkspaceUse};
+use crate::workflow::{HostOrder, Workspace, WorkspaceUse};
 
 /// Later variants of [`Request`](crate::command::Request).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +114,8 @@ pub struct DefinitionExtension {
     pub triggers: Vec<TriggerExtension>,
     /// Whether a parameter comes from the [previous result](crate::task::parameters::PREVIOUS_RESULT).
     pub reads_previous: bool,
+    /// Its `hosts.order`.
+    pub host_order: Option<HostOrder>,
 }
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
@@ -170,6 +173,9 @@ pub struct StepExtension {
     /// Only in a plan: whether it refers to the run's commit.
     #[serde(skip)]
     pub reads_commit: bool,
+    /// Only in a plan: the hosts of the [rollout](crate::task::definition::Definition::is_rollout), if each goes through it.
+    #[serde(skip)]
+    pub rollout: Option<Arc<Hosts>>,
 }
 
 /// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
@@ -199,7 +205,7 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false }
+    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false, host_order: None }
     ActivityExtension { watermarks: None, latest_run: None }
     StepExtension {
         description: String::new(),
@@ -209,6 +215,7 @@ sparse! {
         exclude: Vec::new(),
         workspace: WorkspaceUse::Shared,
         reads_commit: false,
+        rollout: None,
         is_whole_task: false,
     }
     ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None }
@@ -221,6 +228,8 @@ sparse! {
         is_returned: false,
         number: None,
         is_exclusive: false,
+        hosts: None,
+        rollout_host: None,
         awaits_watermarks: false,
         moves_watermarks: false,
         is_whole_task: false,
@@ -257,6 +266,10 @@ pub struct BindingExtension {
     pub number: Option<u64>,
     /// Whether it takes turns with its task's executions even in a backfill or a manual retry.
     pub is_exclusive: bool,
+    /// The names to which its start narrowed its task's `hosts`.
+    pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// For a step of a rollout: the host that goes through it, even if it runs elsewhere.
+    pub rollout_host: Option<Arc<str>>,
     /// Whether its start will complete its parameters from the previous result.
     pub awaits_watermarks: bool,
     /// Whether that start makes it the run whose result the next one reads.

@@ -321,6 +321,23 @@ impl Rules {
         Self { requirement: Requirement::Host(Arc::new(needs), Since), ..self.clone() }
     }
 
+    /// These rules for those of the matching hosts that have one of these names.
+    #[must_use]
+    pub fn narrowed_to(&self, names: &std::collections::BTreeSet<Arc<str>>) -> Self {
+        let mut rules = self.clone();
+        if let Requirement::Host(needs, _) = &mut rules.requirement
+            && let Some(selector) = &mut Arc::make_mut(needs).selector
+        {
+            selector.names =
+                names.iter().filter(|name| selector.matches(name, &selector.labels)).cloned().collect();
+            // Without names, every host would match. No host can have this one.
+            if selector.names.is_empty() {
+                selector.names.insert("(none)".into());
+            }
+        }
+        rules
+    }
+
     /// These rules for a step whose workspace is on a host. With `may_move`, the other hosts still match.
     #[must_use]
     pub fn in_workspace_on(&self, host: &Arc<str>, may_move: bool) -> Self {

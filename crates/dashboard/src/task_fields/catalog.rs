@@ -334,6 +334,12 @@ const HOSTS: &[Field] = &[
     field("hosts.names", Words, "Host names", "Separated by commas. Default: any"),
     field("hosts.match", Pairs, "Host labels", "One `name=value` per line"),
     field("hosts.run", Choice("one each"), "Matching hosts to run on", ""),
+    field(
+        "hosts.order",
+        Choice("by_step by_host"),
+        "Order",
+        "`by_host` takes a batch through all steps before the next",
+    ),
     field("hosts.batch", Sizes, "Batches", "Such as `1, 25%`. Default: all at once"),
     field("hosts.stop_after_failures", Number, "Stop after failed hosts", ""),
     field("hosts.if_offline", Choice("wait skip fail"), "If a host is offline", ""),

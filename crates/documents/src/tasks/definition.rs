@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::agent::Hosts;
 use escapement_domain::codec;
 use escapement_domain::deadline::Deadline;
+use escapement_domain::extension::DefinitionExtension;
 use escapement_domain::limits::{
     DEFINITION_BYTES_MAX, DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
     OPEN_EXECUTIONS_PER_TASK_MAX, PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
@@ -24,7 +24,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
-use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
+use super::hosts::{self, LOST_AFTER_MIN, OrderedHosts, TaskHosts};
 use super::offline::{self, OFFLINE_RANGE};
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
@@ -80,7 +80,7 @@ request_body! {
         inputs: BTreeMap<String, String> = optional(inputs::read) or BTreeMap::new(),
         /// The agents or labelled nodes that run the action. In a workflow, the default of its `http`, `process`
         /// and `container` steps. Default: any node.
-        hosts: Option<Box<Hosts>> as Option<TaskHosts> = optional(hosts::read),
+        hosts: Option<OrderedHosts> as Option<TaskHosts> = optional(hosts::read_ordered),
         /// How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
         /// attempt outlive the restart of its node. Default: `10m` with `hosts`.
         lost_after: Option<Span> as Option<String> = optional(read::span(LOST_AFTER_MIN..=SPAN_MAX)),
@@ -169,7 +169,7 @@ impl TaskDefinition {
             title: definition.title,
             action: definition.action,
             inputs: definition.inputs,
-            hosts: definition.hosts,
+            hosts: definition.hosts.map(|hosts| (hosts, definition.extension.host_order)),
             lost_after: definition.lost_after,
             offline: definition.offline,
             delete_after: definition.delete_after,
@@ -200,6 +200,8 @@ impl TaskDefinition {
     }
 
     fn into_definition(self) -> Definition {
+        let mut extension = DefinitionExtension::default();
+        extension.host_order = self.hosts.as_ref().and_then(|(_, order)| *order);
         Definition {
             name: self.name,
             description: self.description,
@@ -207,7 +209,7 @@ impl TaskDefinition {
             trigger: self.trigger,
             action: self.action,
             inputs: self.inputs,
-            hosts: self.hosts,
+            hosts: self.hosts.map(|(hosts, _)| hosts),
             lost_after: self.lost_after,
             offline: self.offline,
             delete_after: self.delete_after,
@@ -238,7 +240,7 @@ impl TaskDefinition {
             author: None,
             parameters: self.parameters,
             title: self.title,
-            extension: Default::default(),
+            extension: extension.into(),
         }
     }
 }

@@ -6,6 +6,7 @@ pub mod clean_up;
 mod failed_cases;
 pub mod publication_input;
 pub(crate) mod publications;
+mod rollout_retries;
 pub mod runs;
 pub mod step_retries;
 pub mod step_summary;

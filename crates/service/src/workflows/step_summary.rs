@@ -69,6 +69,7 @@ impl StepSummary {
         let names = match row.occurrence {
             _ if row.status.is_failure() => &mut self.failed,
             Occurrence::Step { item: None, .. } if row.status == Status::Skipped => &mut self.skipped,
+            _ if row.options().rollout_host.is_some() && row.status == Status::Skipped => &mut self.skipped,
             _ => return,
         };
         let name = row.step_name().unwrap_or_default();
@@ -174,7 +175,7 @@ impl<'a> WorkflowService<'a> {
         let needs_items = steps.iter().any(|step| {
             let may_have_items =
                 !step.matrix.is_empty() || step.hosts.is_some() || definition.hosts.is_some();
-            may_have_items && step.extension.allows_failure
+            may_have_items && step.extension.allows_failure || definition.is_rollout()
         });
         u16::try_from(steps.len() + usize::from(definition.workspace().is_some()))
             .ok()

@@ -244,7 +244,8 @@ impl<'a> Adaptation<'a> {
 
         let steps = document.pointer_mut("/action/steps").and_then(Value::as_object_mut);
         for step in steps.into_iter().flat_map(|steps| steps.values_mut()) {
-            if hosts_of(step, &inherited).is_some_and(|hosts| hosts["run"] == "each") {
+            let is_by_host = task.definition.is_rollout() && step["approval"].is_null();
+            if is_by_host || hosts_of(step, &inherited).is_some_and(|hosts| hosts["run"] == "each") {
                 step["matrix"] = json!({ "host": [self.host] });
             }
             remove(step, "hosts");
