@@ -199,6 +199,7 @@ impl Recording {
                 job.key.clone_from(&options.key);
                 job.delay = options.delay;
                 job.priority = options.priority;
+                job.hosts.clone_from(&options.hosts);
                 (None, StartRequest::Run { task: *task, jobs: vec![job], override_reason: None }.into())
             }
             Event::EventPublished { event, name, payload, .. } => {

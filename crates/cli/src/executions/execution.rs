@@ -446,6 +446,8 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
     sheet.line("step", or_empty(&execution.step));
     sheet.line("matrix", raw_text(execution.matrix.as_deref()));
     sheet.line("host", or_empty(&execution.host));
+    sheet.line("rollout host", or_empty(&extension.rollout_host));
+    sheet.line("narrowed to", extension.narrowed_to.join(", "));
     sheet.line("parameters", raw_text(execution.parameters.as_deref()));
     if execution.is_workflow {
         sheet.line("steps", format!("see `escapement run show {}`", execution.id));

@@ -28,6 +28,7 @@ use crate::executions::causes::causes_of;
 use crate::executions::execution::with_summary;
 use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
+use crate::workflows::host_grid::{NAMES_IN_LINE_MAX, host_names};
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
 pub(crate) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -43,6 +44,10 @@ pub(crate) struct RunOptions {
     /// A value for a parameter, converted to the type of its schema; JSON for a list or an object
     #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     parameters: Vec<(String, String)>,
+    /// Run only on those of the task's hosts that have one of these names and all of these labels, such as web-1 or
+    /// zone=eu. Can be repeated or separated by commas
+    #[arg(long, value_name = "NAME|LABEL", value_delimiter = ',')]
+    on: Vec<String>,
     /// Share the job that waits with this key and the same values; if one runs, wait behind it
     #[arg(long)]
     key: Option<String>,
@@ -113,6 +118,7 @@ impl RunOptions {
     /// The request's fields other than `parameters`. An older node rejects them even if they are null.
     fn options(&self) -> BTreeMap<String, Json> {
         let options = [
+            ("on", (!self.on.is_empty()).then(|| Json::Plain(Value::from(&self.on[..]).to_string()))),
             ("key", self.key.clone().map(Json::Text)),
             ("delay", self.delay.map(|delay| Json::Text(delay.to_string()))),
             ("priority", self.priority.map(|priority| Json::Plain(priority.to_string()))),
@@ -274,12 +280,18 @@ async fn await_end(
     Ok(latest)
 }
 
-/// Says that a start has returned an existing job, and until when its job is delayed.
+/// Says that a start has returned an existing job, to which hosts it is narrowed, and until when its job is delayed.
 fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failure> {
     let job = visible(&started.parse::<Execution>()?.run_label()).to_string();
     let options: ExecutionExtension = started.parse()?;
     if options.joined == Some(true) {
         note(&format!("joined {job}, which already waits with this key; it keeps its delay and priority"));
+    }
+    if !options.narrowed_to.is_empty() {
+        note(&format!(
+            "{job} is narrowed to {}",
+            visible(&host_names(&options.narrowed_to, NAMES_IN_LINE_MAX))
+        ));
     }
     if options.delayed_until.is_some() {
         note(&format!("{job} is delayed until {}", exact_time(&options.delayed_until, screen.zone)));

@@ -114,6 +114,9 @@ fn add_start(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut(Timest
             format!(" `{key}`, requested by {}", Vec::from_iter(row.requesters()).join(", ")),
         );
     }
+    if let Some(hosts) = super::narrowed_hosts(row) {
+        add(at, "Narrowed".into(), format!(" to {hosts}"));
+    }
     if let Some(until) = row.delayed_until() {
         add(at, "Delayed".into(), format!(" until {until}"));
     }

@@ -342,6 +342,6 @@ impl<'a> Tracer<'a> {
 }
 
 fn step_label(row: &ExecutionRow) -> Option<String> {
-    let item = row.bound_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label));
+    let item = row.item_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label));
     Some(format!("{}{}", row.step_name()?, item.map(|item| format!(" ({item})")).unwrap_or_default()))
 }

@@ -167,7 +167,7 @@ fn names_a_node(selector: &HostSelector) -> bool {
     selector.labels.is_empty() && selector.names.iter().any(|name| is_node_host(name))
 }
 
-fn described(selector: &HostSelector) -> String {
+pub(super) fn described(selector: &HostSelector) -> String {
     let labels: Vec<String> = selector.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let names = listed(&Vec::from_iter(&selector.names));
     match (labels.is_empty(), names.is_empty()) {
@@ -178,7 +178,7 @@ fn described(selector: &HostSelector) -> String {
     }
 }
 
-fn listed(names: &[&Arc<str>]) -> String {
+pub(super) fn listed(names: &[&Arc<str>]) -> String {
     let shown: Vec<String> = names.iter().take(NAMES_SHOWN_MAX).map(|name| format!("`{name}`")).collect();
     match names.len() - shown.len() {
         0 => shown.join(", "),

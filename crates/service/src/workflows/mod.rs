@@ -4,6 +4,7 @@ pub mod approval_input;
 pub mod approvals;
 pub mod clean_up;
 mod failed_cases;
+pub mod host_grid;
 pub mod publication_input;
 pub(crate) mod publications;
 mod rollout_retries;
