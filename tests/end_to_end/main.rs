@@ -9,6 +9,7 @@
 
 mod access;
 mod activities;
+mod agent_configuration;
 mod agents;
 mod alert_rules;
 mod alerts;

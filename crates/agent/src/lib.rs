@@ -17,6 +17,7 @@ mod ledger;
 mod options;
 mod origin;
 mod process_identity;
+mod reloading;
 mod run;
 #[doc(hidden)]
 pub mod service_manager;

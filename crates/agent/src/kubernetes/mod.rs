@@ -26,7 +26,7 @@ pub(crate) use self::key_secret::KeySecret;
 pub(crate) use self::supervisors::JobSupervisors;
 
 /// The `[kubernetes]` section of an agent's file.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct KubernetesSettings {
     /// The first is the default.

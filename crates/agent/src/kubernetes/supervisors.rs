@@ -13,7 +13,6 @@ use escapement_client::failure::Failure;
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
 use escapement_domain::record::Hash;
-use escapement_executor::ProcessRules;
 use escapement_node::clock::SystemClock;
 use escapement_security::agent_credentials::AgentKey;
 use futures::future::BoxFuture;
@@ -29,7 +28,7 @@ use super::job::{AGENT_LABEL, JobBuilder, NewJob, Terms, attempt_of, name_of, no
 use super::status::{Status, text};
 use super::watch::{Change, Watch};
 use crate::journal::{PRIVATE, create_directory};
-use crate::settings::host_name;
+use crate::settings::{HostSettings, host_name};
 use crate::spool::{SpoolReader, SpoolWriter};
 use crate::supervisor::{decode_order, refused};
 
@@ -45,7 +44,7 @@ pub(crate) struct JobSupervisors(Arc<Inner>);
 
 struct Inner {
     api: Arc<Api>,
-    rules: ProcessRules,
+    rules: watch::Receiver<HostSettings>,
     /// It derives from the key, because agents of different clusters can have the same name and namespace.
     agent_label: String,
     spools: PathBuf,
@@ -103,7 +102,7 @@ impl JobSupervisors {
         api: Arc<Api>,
         data: &Path,
         key: &AgentKey,
-        rules: ProcessRules,
+        rules: watch::Receiver<HostSettings>,
     ) -> Result<Self, Failure> {
         // The logs are read again.
         let spools = data.join("job-output");
@@ -326,7 +325,11 @@ impl Supervisors for JobSupervisors {
             // The cluster would start another attempt when this agent is silent, although the Pod still runs.
             Some(_) => Err(not_allowed("Kubernetes Jobs need format 23: upgrade all nodes".into())),
             None => decode_order(&order.0).and_then(|order| {
-                JobBuilder { settings: &api.settings, rules, agent }.build(id, order, SystemClock.now())
+                JobBuilder { settings: &api.settings, rules: &rules.borrow().programs, agent }.build(
+                    id,
+                    order,
+                    SystemClock.now(),
+                )
             }),
         };
         match built {
