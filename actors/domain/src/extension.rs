@@ -102,6 +102,8 @@ pub enum RequirementExtension {
     /// All of this work, of which the first is the action's own, on a host that has workspaces: on the one with this name, unless
     /// that is lost.
     Workspace(Vec<Requirement>, Option<Arc<str>>, Since<24>),
+    /// This work, which [reboots](crate::agent::reboot) its host.
+    Reboot(Arc<Requirement>, Since<24>),
 }
 
 /// Later fields of [`Definition`](crate::task::definition::Definition).
@@ -189,6 +191,8 @@ pub struct ActionExtension {
     pub inherited: BTreeSet<String>,
     /// The directory in which it runs.
     pub workspace: Option<Workspace>,
+    /// Whether it is the program of a step that [reboots](crate::agent::reboot) its host.
+    pub reboots: bool,
 }
 
 /// Implements [`Sparse`] for a struct whose empty value has these fields.
@@ -218,7 +222,7 @@ sparse! {
         rollout: None,
         is_whole_task: false,
     }
-    ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None }
+    ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None, reboots: false }
     BindingExtension {
         key: None,
         delay: None,

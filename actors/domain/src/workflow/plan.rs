@@ -263,6 +263,8 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
     };
     let (retry, retry_on, max_losses) = match step.retry {
         Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
+        // A program may fail after it has requested the reboot, so only the step can ask for retries.
+        None if action.extension().reboots => (crate::task::definition::Retry::NONE, None, None),
         None => (workflow.retry, workflow.retry_on.clone(), workflow.max_losses),
     };
     let hosts = workflow.hosts_of(step).map(|hosts| {

@@ -381,6 +381,7 @@ const STEP_OPTIONS: &[Field] = &[
         "In place of a condition. YAML, such as `/parameters/target: production`",
     ),
     field("allow_failure", Flag, "Its failure does not fail the run", ""),
+    field("reboots", Flag, "Reboots its host, and succeeds when that is back", ""),
     field("workspace", Choice("shared own none"), "Directory in a task with a workspace", ""),
     field("matrix", Yaml, "Matrix", "YAML, such as `browser: [firefox, chromium]`"),
     field("exclude", Yaml, "Excluded combinations", "YAML, such as `- {os: mac, browser: edge}`"),

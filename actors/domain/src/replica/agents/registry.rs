@@ -140,7 +140,7 @@ impl ApplyContext<'_> {
         Accepted::Done
     }
 
-    fn record_connections(&mut self, changes: &[(AgentId, bool)]) -> Result<Accepted, Rejection> {
+    pub(super) fn record_connections(&mut self, changes: &[(AgentId, bool)]) -> Result<Accepted, Rejection> {
         check_limit("agents in one command", changes.len(), AGENT_CHANGES_PER_COMMAND_MAX)?;
         for (id, is_online) in changes {
             if self.active_agent(id).is_ok_and(|agent| agent.is_online != *is_online) {

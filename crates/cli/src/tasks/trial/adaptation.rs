@@ -189,6 +189,10 @@ impl<'a> Adaptation<'a> {
                 return Err(refuse(&format!("{place}/action"), detail)
                     .advise(format!("run it on the cluster{other_steps}")));
             }
+            if step["reboots"] == true {
+                return Err(refuse(&format!("{place}/reboots"), "it would reboot this machine")
+                    .advise(format!("run it on the cluster{other_steps}")));
+            }
             if self.host.is_none() && hosts_of(step, &task.document).is_some() {
                 let place = if step["hosts"].is_object() { &place } else { "" };
                 return Err(refuse(&format!("{place}/hosts"), "it is meant to run on other hosts")
