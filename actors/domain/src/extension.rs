@@ -19,6 +19,7 @@ use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
 use crate::task::rules::Requirement;
 use crate::task::script::Script;
 use crate::task::sealed::Sealed;
+use crate::task::state::PauseTerms;
 use crate::timestamp::Span;
 use crate::workflow::{HostOrder, Workspace, WorkspaceUse};
 
@@ -30,6 +31,10 @@ pub enum RequestExtension {
     Memory(MemoryRequest, Since<24>),
     /// A request about starts.
     Start(Box<StartRequest>, Since<24>),
+    /// Drains the agent with this name, with an end or a reason.
+    DrainAgent(Arc<str>, PauseTerms, Since<24>),
+    /// Undrains the agents whose drains end at or before this time.
+    EndDrains(crate::timestamp::Timestamp, Since<24>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -40,6 +45,8 @@ pub enum EventExtension {
     Memory(Box<MemoryEvent>, Since<24>),
     /// An event about starts.
     Start(Box<StartEvent>, Since<24>),
+    /// The end and the reason of an agent's drain were set.
+    DrainTerms(Arc<str>, PauseTerms, Since<24>),
 }
 
 impl EventExtension {
@@ -47,6 +54,7 @@ impl EventExtension {
         match self {
             Self::Memory(event, _) => event.name(),
             Self::Start(event, _) => event.name(),
+            Self::DrainTerms(..) => "AgentDrainTermsSet",
         }
     }
 }
