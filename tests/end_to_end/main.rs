@@ -89,6 +89,7 @@ mod reports;
 mod retention;
 mod retries;
 mod roles;
+mod rollouts;
 mod routine_operations;
 mod runbooks;
 #[cfg(feature = "s3")]
