@@ -175,9 +175,12 @@ pub(crate) struct ListOptions {
     /// Only executions of this task
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
-    /// Only executions in this run. A workflow's steps are listed only with this option
+    /// Only executions in this run. A workflow's steps are listed only with this option or --host
     #[arg(long, value_name = "ID", add = task_names())]
     run: Option<ExecutionRef>,
+    /// Only executions and steps that ran on this host, were meant for it, or ran on its behalf
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
     /// Only executions with this status
     #[arg(long, value_enum)]
     status: Option<Status>,
@@ -278,14 +281,23 @@ impl ListOptions {
         let request = Request::get(["api", "executions", ""])
             .query("task_id", find_any(self.task.as_ref(), client).await?)
             .query("run_id", run)
+            .query("host", self.host.as_ref())
             .query("status", self.status.as_ref().map(value_name))
             .query("from", self.from)
             .query("to", self.to)
-            .query("limit", Some(self.limit))
-            .query("cursor", self.cursor.as_ref());
-        let response = client.execute(&request).await?;
-        let extensions: List<ExecutionExtension> = response.parse()?;
-        screen.list(&response, |executions, zone| table(executions, &extensions.items, zone))
+            .query("limit", Some(self.limit));
+        crate::agents::host_work::note_unknown(self.host.as_deref(), client).await;
+
+        // A request searches only a part of the history for a host.
+        let mut cursor = self.cursor.clone();
+        loop {
+            let response = client.execute(&request.clone().query("cursor", cursor)).await?;
+            let extensions: List<ExecutionExtension> = response.parse()?;
+            if !extensions.items.is_empty() || extensions.next_cursor.is_none() {
+                return screen.list(&response, |executions, zone| table(executions, &extensions.items, zone));
+            }
+            cursor = extensions.next_cursor;
+        }
     }
 }
 
@@ -376,7 +388,7 @@ fn all_retried(retried: &[String], refused: &[WithJson<NotRetried>]) -> String {
 }
 
 /// `extensions` are those of the executions, or none.
-fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
+pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
     if executions.is_empty() {
         return "no executions\n".into();
     }
