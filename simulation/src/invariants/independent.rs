@@ -114,7 +114,7 @@ fn skipped_restarts(evidence: &Evidence) -> Vec<Violation> {
                 tasks.insert(*task, definition.and_then(|it| it.hosts).filter(|it| !it.is_each()));
             }
             Event::Agent(AgentEvent::Joined { name, labels, key: Some(_), .. }, _) => {
-                drop(agents.insert(name, labels))
+                agents.insert(name, labels);
             }
             Event::Agent(event, _) => {
                 let (excuse, applies) = match event {
