@@ -5,8 +5,8 @@ use std::fs;
 use serde_json::json;
 
 use crate::agents::fleet;
-use crate::harness::definitions::{await_status, due_in, executions};
 use crate::harness::api::text;
+use crate::harness::definitions::{await_status, due_in, executions};
 use crate::harness::program::run_cli;
 use crate::harness::wait::{eventually, instant_in};
 
@@ -16,7 +16,8 @@ fn retries_continue_a_failed_host_with_its_own_results_before_they_take_the_next
     let trace = cluster.scratch_dir().join("trace");
     let from = instant_in(-1_000);
     let script = |line: &str| format!("#!/bin/sh\nexec >>{}\n{line}", trace.display());
-    let upgrade = format!("echo upgrade $OLD; [ $OLD != web-2 ] || [ $(grep -c upgrade {}) = 4 ]", trace.display());
+    let upgrade =
+        format!("echo upgrade $OLD; [ $OLD != web-2 ] || [ $(grep -c upgrade {}) = 4 ]", trace.display());
     let task = api.create_id(&json!({
         "name": "patch",
         "trigger": due_in(2_000),
@@ -35,8 +36,19 @@ fn retries_continue_a_failed_host_with_its_own_results_before_they_take_the_next
     run_cli(&api, &["run", "retry", &id, "--wait"], None).expect(1);
     run_cli(&api, &["run", "retry", &id, "--from", "drain", "--wait"], None).expect(0);
     assert_eq!(
-        fs::read_to_string(&trace).expect("a trace").replace('\n', ",").split_terminator(",report,").collect::<Vec<_>>(),
-        ["drain web-1,upgrade web-1", "drain web-2,warm,upgrade web-2", "upgrade web-2", "drain web-2,warm,upgrade web-2", "drain web-3,upgrade web-3"]
+        fs::read_to_string(&trace)
+            .expect("a trace")
+            .replace('\n', ",")
+            .split_terminator(",report,")
+            .collect::<Vec<_>>(),
+        [
+            "drain web-1,upgrade web-1",
+            "drain web-2,warm,upgrade web-2",
+            "upgrade web-2",
+            "drain web-2,warm,upgrade web-2",
+            "drain web-3,upgrade web-3"
+        ]
     );
-    run_cli(&api, &["audit", "fires", "--from", &from, "--to", &instant_in(0), "--task", &task], None).expect(0);
+    run_cli(&api, &["audit", "fires", "--from", &from, "--to", &instant_in(0), "--task", &task], None)
+        .expect(0);
 }

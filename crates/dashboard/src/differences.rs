@@ -12,7 +12,7 @@ use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 45] = [
+const FIELD_LABELS: [(&str, &str); 46] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),

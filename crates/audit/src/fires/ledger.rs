@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
-use escapement_domain::agent::{AgentEvent, Hosts};
 use escapement_domain::change::ChangeEvent;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Change;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::agent::Hosts;
 use escapement_domain::codec;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::extension::DefinitionExtension;
@@ -24,7 +25,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
-use super::hosts::{self, LOST_AFTER_MIN, OrderedHosts, TaskHosts};
+use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
 use super::offline::{self, OFFLINE_RANGE};
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
@@ -80,7 +81,7 @@ request_body! {
         inputs: BTreeMap<String, String> = optional(inputs::read) or BTreeMap::new(),
         /// The agents or labelled nodes that run the action. In a workflow, the default of its `http`, `process`
         /// and `container` steps. Default: any node.
-        hosts: Option<OrderedHosts> as Option<TaskHosts> = optional(hosts::read_ordered),
+        hosts: Option<Box<Hosts>> as Option<TaskHosts> = optional(hosts::read_ordered),
         /// How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
         /// attempt outlive the restart of its node. Default: `10m` with `hosts`.
         lost_after: Option<Span> as Option<String> = optional(read::span(LOST_AFTER_MIN..=SPAN_MAX)),
@@ -169,7 +170,7 @@ impl TaskDefinition {
             title: definition.title,
             action: definition.action,
             inputs: definition.inputs,
-            hosts: definition.hosts.map(|hosts| (hosts, definition.extension.host_order)),
+            hosts: definition.hosts.map(|it| hosts::with_order(it, definition.extension.host_order)),
             lost_after: definition.lost_after,
             offline: definition.offline,
             delete_after: definition.delete_after,
@@ -199,9 +200,9 @@ impl TaskDefinition {
         }
     }
 
-    fn into_definition(self) -> Definition {
+    fn into_definition(mut self) -> Definition {
         let mut extension = DefinitionExtension::default();
-        extension.host_order = self.hosts.as_ref().and_then(|(_, order)| *order);
+        extension.host_order = self.hosts.as_deref_mut().and_then(hosts::take_order);
         Definition {
             name: self.name,
             description: self.description,
@@ -209,7 +210,7 @@ impl TaskDefinition {
             trigger: self.trigger,
             action: self.action,
             inputs: self.inputs,
-            hosts: self.hosts.map(|(hosts, _)| hosts),
+            hosts: self.hosts,
             lost_after: self.lost_after,
             offline: self.offline,
             delete_after: self.delete_after,

@@ -11,6 +11,7 @@ use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, INHERITED_HOST_NAMES_MAX, 
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
+use escapement_domain::words::Words as _;
 use escapement_domain::workflow::{HostOrder, Step};
 use escapement_formats::json::{Encode, Field, ValidationErrors, read};
 use serde::Serialize;
@@ -26,6 +27,8 @@ use super::{ProgramsOffered, ValidationContext, labels};
 pub(super) const LOST_AFTER_MIN: Span = Span(5_000);
 /// The axis of the matrix of a step that runs on each host.
 pub(super) const HOST_AXIS: &str = "host";
+/// Holds the order among the labels of a document. No label has this name.
+const ORDER_KEY: &str = "";
 /// Maximum number of batch sizes.
 const BATCH_SIZES_MAX: usize = 32;
 const ACTIONS_ALLOWED: &str = "an action of type `http`, `process` or `container`";
@@ -82,13 +85,24 @@ impl From<&Hosts> for TaskHosts {
     }
 }
 
-/// The `hosts` of a task with their `order`, which is stored apart from them.
-pub(super) type OrderedHosts = (Box<Hosts>, Option<HostOrder>);
-
-impl Encode<OrderedHosts> for TaskHosts {
-    fn encode((hosts, order): &OrderedHosts) -> impl Serialize {
-        Self { order: order.map(super::enums::HostOrder), ..Self::from(&**hosts) }
+impl Encode<Box<Hosts>> for TaskHosts {
+    fn encode(hosts: &Box<Hosts>) -> impl Serialize {
+        let mut hosts = hosts.clone();
+        let order = take_order(&mut hosts).map(super::enums::HostOrder);
+        Self { order, ..Self::from(&*hosts) }
     }
+}
+
+/// The hosts as a [`TaskDefinition`](super::TaskDefinition) holds them. Its released type has no field for the order.
+pub(super) fn with_order(mut hosts: Box<Hosts>, order: Option<HostOrder>) -> Box<Hosts> {
+    hosts.selector.labels.extend(order.map(|order| (ORDER_KEY.into(), order.word().into())));
+    hosts
+}
+
+/// Reverses [`with_order`].
+pub(super) fn take_order(hosts: &mut Hosts) -> Option<HostOrder> {
+    let name = hosts.selector.labels.remove(ORDER_KEY)?;
+    [HostOrder::ByStep, HostOrder::ByHost].into_iter().find(|order| *order.word() == *name)
 }
 
 /// The context for the action of a task or a step. If it has `hosts`, they decide on programs and users.
@@ -99,15 +113,15 @@ pub(super) fn context_of<'a>(owner: &Field<'_>, context: &ValidationContext<'a>)
 
 /// Reads the `hosts` of a step. Returns `None` if any field is invalid.
 pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
-    let (hosts, order) = read_ordered(field, errors)?;
-    if order.is_some() {
+    let mut hosts = read_ordered(field, errors)?;
+    if take_order(&mut hosts).is_some() {
         errors.add(field.pointer_to("order"), "`order` applies to all steps; put it in the task's `hosts`");
     }
     Some(hosts)
 }
 
 /// Reads the `hosts` of a task.
-pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<OrderedHosts> {
+pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
     let before = errors.len();
     let mut fields = field.object(errors)?;
     let labels = fields.read("match", errors, labels).unwrap_or_default();
@@ -134,7 +148,7 @@ pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> 
     if hosts.wait.is_some() && hosts.if_offline != domain::IfOffline::Wait {
         errors.add(field.pointer_to("wait"), "`wait` is only allowed with `if_offline: wait`");
     }
-    (errors.len() == before).then(|| (Box::new(hosts), order))
+    (errors.len() == before).then(|| with_order(Box::new(hosts), order))
 }
 
 fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeSet<Arc<str>>> {
@@ -222,6 +236,9 @@ fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut Va
         errors.add(format!("{place}/matrix"), detail);
     }
     if let Some(action) = step.action() {
+        if action.extension().reboots && hosts.is_none() {
+            errors.add(format!("{place}/reboots"), "`reboots` requires `hosts`, in the step or in its task");
+        }
         check_completion(action, hosts, definition, &format!("{place}/action"), errors);
         super::kubernetes::check(action, hosts, &format!("{place}/action"), errors);
     }

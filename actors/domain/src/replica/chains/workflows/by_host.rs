@@ -19,7 +19,7 @@ use crate::replica::accounts::VALUE_BYTES;
 use crate::workflow::{KeptRollout, Plan};
 
 /// The hosts of one round, by their items.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostProgress {
     batches: Rollout,
     /// Those that have not begun in this round, in their order.
@@ -33,7 +33,7 @@ pub(super) struct HostProgress {
     ready: BTreeSet<(u32, u16)>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct HostSteps {
     steps: Vec<HostStep>,
     /// Why it does not take part. Each of its steps is skipped with this reason.
