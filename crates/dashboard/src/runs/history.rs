@@ -177,6 +177,7 @@ fn add_attempts(row: &ExecutionRow, add: &mut impl FnMut(Timestamp, String, Stri
     for attempt in &row.attempts {
         let started = match &attempt.worker {
             AttemptWorker::Cluster(_) => " started".into(),
+            worker if row.was_returned(attempt) => format!(" offered to {worker}"),
             worker => format!(" started on {worker}"),
         };
         add(attempt.started_at, format!("Attempt {}", attempt.number), started);
