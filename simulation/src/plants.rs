@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 77] = [
+    pub const ALL: [(&str, Self); 80] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -101,6 +101,7 @@ impl Plant {
         ("batches-by-step", Self::Defect(Defect::BatchesByStep)),
         ("postponed-failed-host", Self::Defect(Defect::PostponedFailedHost)),
         ("scattered-workspace", Self::Defect(Defect::ScatteredWorkspace)),
+        ("repeated-reboot", Self::Defect(Defect::RepeatedReboot)),
         ("forgotten-commit", Self::Defect(Defect::ForgottenCommit)),
         ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),

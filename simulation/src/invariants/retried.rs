@@ -119,6 +119,11 @@ impl RetryState {
                     .then_some(())
                     .ok_or_else(|| format!("is too early: the retry was due at {until:?}"))
             }
+            Event::TaskRequeued { cause, .. }
+                if self.rules.requirement.reboots() && cause.lost_token().is_some() =>
+            {
+                Err("repeats a reboot".into())
+            }
             Event::TaskFailed { ended, cause, .. } => self.give_up(Some(ended), *cause),
             Event::TaskTimedOut { ended, cause, .. } => self.give_up(ended.as_ref(), *cause),
             // The invariants `losses` and `independent` check these.
@@ -160,6 +165,7 @@ impl RetryState {
     fn may_have_been_done(&self, ended: &AttemptEnded) -> bool {
         let elsewhere = matches!(self.rules.requirement.work(), Requirement::Http | Requirement::Queue(_));
         let unknown = match ended.failure {
+            Some(FailureClass::TimedOut) if self.rules.requirement.reboots() => return true,
             Some(FailureClass::TimedOut | FailureClass::Connection) => elsewhere,
             class => class == Some(FailureClass::Died),
         };
