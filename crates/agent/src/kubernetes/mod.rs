@@ -10,11 +10,14 @@ mod credentials;
 mod job;
 mod key_secret;
 mod logs;
+mod outcome;
+mod pod_reader;
 mod policy;
 mod status;
 mod supervisors;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod watch;
 
 use std::path::PathBuf;
