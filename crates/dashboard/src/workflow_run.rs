@@ -190,7 +190,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
     let attempt = crate::runs::log::requested_attempt(&mut parameters);
     let is_full = parameters.flag("full");
     // The history and the grid read their own page numbers.
-    parameters.text(grid::PAGE_PARAMETER);
+    let is_grid_paged = parameters.text(grid::PAGE_PARAMETER).is_some();
     parameters.text("history");
     let chain_page = Chain::requested_page(&mut parameters);
     parameters.finish()?;
@@ -227,7 +227,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
         _ => Vec::new(),
     };
     approvals.retain(|approval| approval.waiting_runs().any(|(run, _)| run == row.id));
-    let grid = Grid::of(&run);
+    let grid = Grid::of(&run, is_grid_paged);
     let page = RunPage {
         frame: Frame::new("Executions", format!("{name} {number}").trim_end(), visitor),
         id: row.id,

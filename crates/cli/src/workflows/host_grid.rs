@@ -1,6 +1,6 @@
 //! The grid of hosts by steps in `run show`.
 
-use escapement_client::table::{Narrow, Table, shortened, visible};
+use escapement_client::table::{Narrow, Table, visible};
 use escapement_responses::workflows::run::{HostGridRow, RunExtension};
 
 /// With more hosts than this, those with the same statuses share a row.
@@ -29,7 +29,7 @@ pub(super) fn host_grid(id: &str, run: &RunExtension) -> String {
             for status in &group.statuses {
                 cells.push(if status == HostGridRow::NO_STATUS { "-".into() } else { status.clone() });
             }
-            cells.push(shortened(group.reason.as_deref().unwrap_or_default()));
+            cells.push(group.reason.clone().unwrap_or_default());
             table.row(cells);
         }
     }

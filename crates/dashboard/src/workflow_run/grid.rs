@@ -1,6 +1,7 @@
 //! The grid of hosts by steps on the page of a run.
 
 use escapement_domain::execution::state::Status;
+use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::host_grid::{HostGrid, HostRow};
 
@@ -20,11 +21,14 @@ pub(super) struct Grid {
     pub(super) summary: String,
     pub(super) steps: Vec<String>,
     pub(super) rows: Vec<GridRow>,
-    pub(super) pager: Pager,
+    /// `None` in the overview of a large run, where hosts with the same outcome share a row.
+    pub(super) pager: Option<Pager>,
 }
 
 pub(super) struct GridRow {
     pub(super) host: String,
+    /// The number of further hosts in this row, and the page on which they begin.
+    pub(super) more: Option<(usize, usize)>,
     pub(super) cells: Vec<Option<Cell>>,
     /// Why not all of its steps have succeeded.
     pub(super) detail: String,
@@ -39,32 +43,52 @@ pub(super) struct Cell {
 
 impl Grid {
     /// `None` for a task without steps of its own, whose page groups the hosts by their output.
-    pub(super) fn of(run: &Run<'_>) -> Option<Self> {
+    pub(super) fn of(run: &Run<'_>, is_paged: bool) -> Option<Self> {
         if run.hosts_step().is_some() {
             return None;
         }
         let mut grid = HostGrid::of(&run.view, run.plan.as_deref())?;
         let summary = summary(run, &grid);
 
-        let size = GRID_BYTES_MAX / (ROW_BYTES + CELL_BYTES * grid.steps.len());
-        let pager = Pager::cut_with(run.visitor, PAGE_PARAMETER, &mut grid.hosts, |_| size.max(1));
+        let size = (GRID_BYTES_MAX / (ROW_BYTES + CELL_BYTES * grid.steps.len())).max(1);
+        let pager = (is_paged || grid.hosts.len() <= size)
+            .then(|| Pager::cut_with(run.visitor, PAGE_PARAMETER, &mut grid.hosts, |_| size));
+        let page = pager
+            .as_ref()
+            .filter(|_| is_paged)
+            .map(|it| format!("{PAGE_PARAMETER}={}&", it.page))
+            .unwrap_or_default();
         let cell = |row: &ExecutionRow| Cell {
-            query: format!("{PAGE_PARAMETER}={}&select={}", pager.page, row.id),
+            query: format!("{page}select={}", row.id),
             icon: icon_of(run, row),
             is_selected: run.is_selected(row),
         };
-        let row = |host: &HostRow<'_>| GridRow {
-            host: host.name.to_string(),
-            cells: host.cells.iter().map(|row| row.map(cell)).collect(),
-            detail: host.cause.map(|row| explain(run, row)).unwrap_or_default(),
-        };
+
+        let mut rows = Vec::new();
+        let mut position = 0;
+        for group in grid.hosts.chunk_by(|one, other| pager.is_none() && are_alike(one, other)).take(size) {
+            let host = &group[0];
+            rows.push(GridRow {
+                host: host.name.to_string(),
+                more: (group.len() > 1).then(|| (group.len() - 1, (position + 1) / size + 1)),
+                cells: host.cells.iter().map(|row| row.map(cell)).collect(),
+                detail: host.cause.map(|row| explain(run, row)).unwrap_or_default(),
+            });
+            position += group.len();
+        }
         Some(Self {
             summary,
             steps: grid.steps.iter().map(|step| step.name.to_string()).collect(),
-            rows: grid.hosts.iter().map(row).collect(),
+            rows,
             pager,
         })
     }
+}
+
+fn are_alike(one: &HostRow<'_>, other: &HostRow<'_>) -> bool {
+    let status = |cell: &Option<&ExecutionRow>| cell.map(|row| (row.status, row.is_unreachable()));
+    one.cells.iter().map(status).eq(other.cells.iter().map(status))
+        && one.cause.map(error_of) == other.cause.map(error_of)
 }
 
 /// Such as `40 hosts, 1 failed, 30 not started`.

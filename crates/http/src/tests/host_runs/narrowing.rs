@@ -145,3 +145,16 @@ async fn a_step_that_runs_elsewhere_is_named_after_the_host_of_the_rollout() {
     assert!(causes.contains("\"web-2\""), "{causes}");
     assert!(page(&api, &format!("/executions/{run}"), Role::Viewer).await.contains("drain web-2"));
 }
+
+#[actix_web::test]
+async fn the_grid_of_a_large_run_groups_its_hosts_until_a_page_is_chosen() {
+    let names = Vec::from_iter((1..=100).map(|number| format!("web-{number}")));
+    let hosts = json!({ "names": names, "run": "each", "if_offline": "skip" });
+    let (api, task) =
+        fleet(hosts, json!({ "type": "workflow", "steps": { "a": { "action": program() } } })).await;
+    let run = text(&start_on(&api, &task, json!(names), 202).await, "id");
+    for (query, rows) in [("", 2), ("?hosts=2", 50)] {
+        let shown = page(&api, &format!("/executions/{run}{query}"), Role::Viewer).await;
+        assert_eq!(shown.matches("scope=\"row\"").count(), rows, "{shown}");
+    }
+}
