@@ -121,6 +121,8 @@ fn by_host() -> Definition {
     };
     let mut definition =
         Definition { action: Action::Workflow { steps, since: Since }, ..task(12_000, 0, 0, hosts) };
+    // With it, the calls would need a node as their host, and simulated nodes are none.
+    definition.lost_after = None;
     definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
     definition
 }
