@@ -146,6 +146,12 @@ impl RetryState {
             GiveUpCause::NotRetried => ended.is_some_and(|ended| !self.is_retryable(ended)),
             GiveUpCause::ExecutionTimeout => self.rules.execution_timeout.is_some(),
             GiveUpCause::QueueTimeout => self.rules.queue_timeout.is_some(),
+            // The first step of a rollout, which *host-steps* checks.
+            GiveUpCause::HostUnavailable { .. }
+                if ended.is_some_and(|ended| ended.failure == Some(FailureClass::Inputs)) =>
+            {
+                self.failures == 0
+            }
             GiveUpCause::HostUnavailable { .. } => {
                 self.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail)
             }

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::agent::Hosts;
-use escapement_domain::event::Event;
+use escapement_domain::event::{Event, GiveUpCause};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::workflow::WorkflowEvent;
@@ -99,6 +99,12 @@ impl Rollout {
                 })?;
                 if is_new { self.begin(run, item) } else { Ok(()) }
             }
+            // The host was unavailable, so it has not begun.
+            Event::TaskFailed { execution, cause: GiveUpCause::HostUnavailable { .. }, .. } => {
+                let Some((run, item, step)) = self.open.remove(&execution) else { return Ok(()) };
+                self.leave(run, item, true);
+                ensure(step == 0, "host-steps", || format!("host {item} is abandoned at step {step}"))
+            }
             Event::TaskCompleted { execution, .. } => self.end(execution, true),
             Event::TaskFailed { execution, .. }
             | Event::TaskTimedOut { execution, .. }
@@ -140,10 +146,16 @@ impl Rollout {
         let reached = run.reached.entry(item).or_default();
         *reached += u16::from(has_succeeded && step == *reached);
         if step == self.last_step {
-            self.in_progress.remove(&(id, item));
-            run.round.interrupted.remove(&item);
-            run.round.failures += u32::from(*reached <= step);
+            let has_failed = *reached <= step;
+            self.leave(id, item, has_failed);
         }
         Ok(())
+    }
+
+    fn leave(&mut self, run: ExecutionId, item: u32, has_failed: bool) {
+        self.in_progress.remove(&(run, item));
+        let round = &mut self.runs.entry(run).or_default().round;
+        round.interrupted.remove(&item);
+        round.failures += u32::from(has_failed);
     }
 }

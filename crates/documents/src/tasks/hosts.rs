@@ -275,9 +275,22 @@ fn conflict_with_rollout(step: &Step, definition: &Definition) -> Option<(&'stat
     })
 }
 
-/// Warns that a drain, an upgrade and an enable would drain all hosts first.
+/// Warns that a drain, an upgrade and an enable could leave all hosts drained.
 pub(super) fn order_warning(definition: &Definition) -> Option<String> {
     let is_batched = |hosts: &Hosts| !hosts.batch.is_empty();
+    if let Some(hosts) = definition.hosts.as_deref().filter(|_| definition.is_rollout()) {
+        let detail = match hosts.stop_after_failures {
+            _ if !is_batched(hosts) => {
+                "without `batch`, all hosts go through the steps at once; set `batch: [1]`, or `[\"100%\"]` to keep this"
+            }
+            None if hosts.batch != [BatchSize::Percent(100)] => {
+                "without `stop_after_failures`, a step that always fails is tried on every host"
+            }
+            _ => return None,
+        };
+        return Some(format!("/hosts: {detail}"));
+    }
+
     let steps = definition.action.steps().iter().filter(|step| step.approval().is_none());
     let batched =
         steps.filter(|step| step.hosts.iter().chain(&definition.hosts).any(|hosts| is_batched(hosts)));

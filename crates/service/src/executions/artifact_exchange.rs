@@ -170,7 +170,15 @@ impl InputFinder<'_> {
             let is_optional =
                 plan.steps[member.origin[0] as usize].step.call().is_some_and(|call| call.author.is_none());
             let list = if member.is_called { &mut called } else { &mut own };
-            for view in ArtifactView::of_member(member, attempt) {
+            for mut view in ArtifactView::of_member(member, attempt) {
+                // A script does not know the position of its host, so the path leaves it out.
+                match step.host.zip(view.step.as_deref()) {
+                    Some((item, path)) if path.contains('/') => {
+                        view.step = Some(path.replacen(&format!("/{item}/"), "/", 1).into())
+                    }
+                    Some(_) => view.item = None,
+                    None => {}
+                }
                 list.push(Input { view, is_optional });
             }
         }

@@ -119,7 +119,7 @@ fn a_rollout_keeps_its_order_and_refuses_steps_that_cannot_run_for_one_host() {
     let rollout = |order: Option<&str>, mut second: Value| {
         second["name"] = "two".into();
         let steps = json!([{ "name": "one", "script": "ls" }, second]);
-        json!({ "name": "patch", "hosts": { "run": "each", "batch": [1], "order": order }, "steps": steps })
+        json!({ "name": "patch", "hosts": { "run": "each", "batch": [1], "stop_after_failures": 1, "order": order }, "steps": steps })
     };
     for order in [None, Some("by_step"), Some("by_host")] {
         let definition = accepted(&rollout(order, json!({ "script": "ls" })));

@@ -179,11 +179,7 @@ impl WorkflowRun {
     }
 
     /// Why an active host, or the next pending one, takes no part.
-    pub(super) fn reason_to_exclude(
-        &self,
-        item: u32,
-        is_unavailable: &dyn Fn() -> bool,
-    ) -> Option<SkipReason> {
+    pub(super) fn reason_to_exclude(&self, item: u32, is_skipped: bool) -> Option<SkipReason> {
         let progress = self.hosts.as_ref()?;
         if let Some(host) = progress.active.get(&item) {
             host.exclusion.clone()
@@ -193,14 +189,38 @@ impl WorkflowRun {
             Some(SkipReason::FailureLimit { since: Since })
         } else {
             // Skipping an interrupted host would let the run succeed with that host half done.
-            (progress.interrupted == 0 && is_unavailable())
-                .then_some(SkipReason::HostUnavailable { since: Since })
+            (progress.interrupted == 0 && is_skipped).then_some(SkipReason::HostUnavailable { since: Since })
         }
+    }
+
+    /// Whether a host has only skipped steps so far, apart from open ones.
+    pub(super) fn is_untouched(&self, item: u32) -> bool {
+        let mut steps = self.steps_of_host(item).into_iter().flat_map(|host| &host.steps);
+        steps.all(|step| step.status().is_none_or(|status| status == Status::Skipped))
+    }
+
+    /// Skips the further steps of a host that was unavailable for its first one. A parallel step may need `finally`.
+    pub(super) fn exclude_absent_host(&mut self, item: u32) {
+        if let Some(host) = self.hosts.as_mut().and_then(|it| it.active.get_mut(&item))
+            && host.steps.iter().filter(|step| **step == HostStep::Open).count() == 1
+        {
+            host.exclusion = Some(SkipReason::HostUnavailable { since: Since });
+        }
+    }
+
+    /// Whether it is a rollout in which no host has begun, in any round.
+    pub(super) fn has_skipped_all_hosts(&self) -> bool {
+        let all = self.plan.rollout().and_then(|(first, _)| self.steps[first].items);
+        self.hosts.as_ref().is_some_and(|it| it.batches.batches == 0 && Some(it.batches.total) == all)
+    }
+
+    fn steps_of_host(&self, item: u32) -> Option<&HostSteps> {
+        self.hosts.as_ref().and_then(|it| it.active.get(&item).or(it.kept.get(&item)))
     }
 
     /// The run as if it had only this host, for conditions and references to other steps.
     pub(super) fn for_host(&self, item: u32) -> Self {
-        let host = self.hosts.as_ref().and_then(|it| it.active.get(&item).or(it.kept.get(&item)));
+        let host = self.steps_of_host(item);
         let mut view =
             Self::new(self.tenant, self.version, self.definition.clone(), self.plan.clone(), Vec::new());
         view.stopped = self.stopped;

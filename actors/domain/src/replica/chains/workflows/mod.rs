@@ -5,6 +5,7 @@
 //!
 //! Invariant: a run ends only when none of its steps is open, so its resources are held until then.
 
+mod absent_hosts;
 mod approvals;
 mod by_host;
 mod calls;
@@ -30,7 +31,7 @@ pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
 use crate::capability::Capability;
-use crate::event::Event;
+use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
@@ -210,6 +211,9 @@ impl Replica {
             }
             run.ended(step, item, open.id, status, result_in(event));
             if let Some(item) = item {
+                if lacked_inputs && matches!(event, Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. }) {
+                    run.exclude_absent_host(item);
+                }
                 run.advance_host(item, step, if lacked_inputs { HostStep::LackedInputs } else { HostStep::Ended(status) }, None);
             }
             if !was_stopped && run.has_reached_failure_limit(step) {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::absent_hosts::failed_for_absence;
 use super::run::{Move, WorkflowRun};
-use crate::agent::Hosts;
+use crate::agent::{Hosts, IfOffline};
 use crate::codec::Since;
 use crate::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
 use crate::execution::binding::Binding;
@@ -248,10 +249,9 @@ impl Decider<'_, '_> {
     /// Starts, skips or fails a step for one host of a rollout.
     fn decide_for_host(&self, step: usize, item: u32) -> Vec<Event> {
         let host = self.rollout_host(step, item).unwrap_or_default();
-        let on_host = self.run.plan.steps.iter().find(|planned| planned.each_host.is_some());
-        let is_unavailable =
-            || on_host.is_some_and(|planned| self.lacks_host(&planned.rules.bound_to(&host)));
-        if let Some(reason) = self.run.reason_to_exclude(item, &is_unavailable) {
+        let absence = self.replica.absence(self.run, item, &host);
+        if let Some(reason) = self.run.reason_to_exclude(item, matches!(absence, Some((IfOffline::Skip, _))))
+        {
             return vec![self.skipped(step, Some(item), reason)];
         }
 
@@ -264,6 +264,14 @@ impl Decider<'_, '_> {
             );
         }
         match run.reason_to_skip(step, &values) {
+            // A call is never queued, so it cannot wait.
+            Ok(None) if absence.is_some() && run.plan.steps[step].step.call().is_some() => {
+                let execution = self.identify(step, Some(item)).0;
+                vec![
+                    self.scheduled(step, Some(item), true),
+                    failed_for_absence(self.whole.task, execution, &host, self.now),
+                ]
+            }
             Ok(None) => vec![self.scheduled(step, Some(item), false)],
             Ok(Some(reason)) => vec![self.skipped(step, Some(item), reason)],
             Err(error) => self.failed(step, Some(item), error),
@@ -466,8 +474,8 @@ impl Decider<'_, '_> {
 
         let cause = if !named(|status| status == Status::Cancelled).is_empty() {
             CancelCause::StepCancelled { since: Since }
-        } else if self.run.lacks_workspace() {
-            // `if_offline: skip` has skipped the set-up, and with it all work.
+        } else if self.run.lacks_workspace() || self.run.has_skipped_all_hosts() {
+            // `if_offline: skip` has skipped all work.
             CancelCause::HostUnavailable { since: Since }
         } else {
             return Event::TaskCompleted { task, execution, ended: ended(None), result };

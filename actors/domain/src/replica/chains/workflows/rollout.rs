@@ -15,7 +15,7 @@ pub(super) struct Rollout {
     /// The number of hosts in this round.
     pub(super) total: u32,
     /// The number of batches that have begun.
-    batches: u32,
+    pub(super) batches: u32,
     /// Hosts that the current batch has yet to start.
     left_in_batch: u32,
     pub(super) failures: u32,

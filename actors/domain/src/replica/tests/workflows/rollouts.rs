@@ -2,7 +2,7 @@
 
 use super::super::agents::{each, on, one, succeeded};
 use super::*;
-use crate::agent::{BatchSize, Hosts};
+use crate::agent::{BatchSize, Hosts, IfOffline};
 use crate::start::{NewJob, StartRequest};
 use crate::task::action::ProcessAction;
 use crate::workflow::{HostOrder, KeptRollout, Plan};
@@ -72,6 +72,27 @@ fn a_cancelled_rollout_cleans_up_only_the_hosts_that_have_begun() {
 
     pass(&mut world, "enable", "a");
     assert_eq!(status_of_last(&world, TASK), Some(Status::Cancelled));
+}
+
+#[test]
+fn an_unavailable_host_is_not_drained() {
+    for (if_offline, expected) in [
+        (IfOffline::Wait, None),
+        (IfOffline::Fail, Some(Status::Failed)),
+        (IfOffline::Skip, Some(Status::Cancelled)),
+    ] {
+        let mut definition = rollout(1);
+        definition.hosts.as_mut().expect("hosts").if_offline = if_offline;
+        let mut world = World::with_agents("a", &definition);
+        world.connect("a", false);
+        world.run_patch();
+        while world.replica.left_over() {
+            world.scheduler(Request::Continue).expect("accepted");
+        }
+
+        assert!(world.open().iter().all(|open| open.grant().is_none()));
+        assert_eq!(status_of_last(&world, TASK), expected);
+    }
 }
 
 #[test]
