@@ -579,5 +579,5 @@ fn an_excluded_combination_that_runs_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_job_that_is_skipped_for_a_restart_is_found() {
-    check_found(Plant::Defect(Defect::SkippedRestart), Profile::Offline, 1, &["restart"]);
+    check_found(Plant::Defect(Defect::SkippedRestart), Profile::Agents, 1, &["restart"]);
 }
