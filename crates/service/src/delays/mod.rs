@@ -136,6 +136,16 @@ fn condensed(periods: Vec<Period>) -> Vec<Period> {
                 for (holder, time) in &period.held {
                     same.held.entry(*holder).or_default().0 += time.0;
                 }
+                if same.detail != period.detail && same.step != period.step {
+                    // The detail of the first item would charge the whole sum to its worker.
+                    match same.reason {
+                        "running" => same.detail = "ran, in total for several hosts or items".into(),
+                        "offered" => same.detail = "waited for hosts or workers to accept it".into(),
+                        "lost" => same.detail = "ran attempts that were lost".into(),
+                        "host" => same.detail = "waited for its hosts".into(),
+                        _ => {}
+                    }
+                }
                 same.step = if same.step == period.step { period.step } else { name(&period) };
             }
             None => joined.push(period),

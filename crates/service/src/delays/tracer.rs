@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::execution::state::Occurrence;
+use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::slots::Slots;
@@ -322,6 +322,12 @@ impl<'a> Tracer<'a> {
                     "outage",
                     "was not retried, because the cluster was down, had no leader, or was behind",
                 ),
+                Phase::Unreported
+                    if row.status == Status::Succeeded
+                        && rules.as_ref().is_some_and(|it| it.requirement.reboots()) =>
+                {
+                    period("host", "waited for its host to reconnect after the reboot")
+                }
                 Phase::Unreported => {
                     period("outage", "had ended, but the cluster was down or out of its host's reach")
                 }
