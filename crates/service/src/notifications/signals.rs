@@ -4,6 +4,7 @@
 //! labels cannot leave an incident open.
 
 mod agents;
+mod narrowed_runs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -184,7 +185,7 @@ impl<'a> Translator<'a> {
             }
             Event::Deadline(_) if is_selected => Kind::Overdue,
             Event::TaskCompleted { .. } => {
-                self.read_success(record, task);
+                self.read_success(record, task).await;
                 return false;
             }
             Event::TaskDeleted { .. } => {
@@ -225,11 +226,14 @@ impl<'a> Translator<'a> {
         self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
     }
 
-    fn read_success(&mut self, record: &Record, task: TaskId) {
+    async fn read_success(&mut self, record: &Record, task: TaskId) {
         let announce = self.rule.notifies_on(RECOVERED);
         for kind in [Kind::Failure, Kind::Missed, Kind::Overdue, Kind::Late] {
             let subject = Subject::of_task(task, kind);
-            if self.has_incident(&subject) && self.is_ended_by_success(&subject, record) {
+            if self.has_incident(&subject)
+                && self.is_ended_by_success(&subject, record)
+                && !self.remains_on_other_hosts(&subject, record).await
+            {
                 let detail = Detail { event: RECOVERED.into(), ..self.detail(record) };
                 self.clear(record, subject, detail, announce);
             }
