@@ -92,6 +92,8 @@ fn agents_that_are_drained_by_label_take_work_again_when_the_drain_ends() {
     let (_cluster, api, _agents) = fleet(1);
     let cli = |line: &str| run_cli(&api, &Vec::from_iter(line.split(' ')), None).expect(0).out;
     run_cli(&api, &["agent", "drain", "role=db"], None).expect(1);
+    run_cli(&api, &["agent", "drain", "web-1", "typo"], None).expect(1);
+    assert!(!cli("agent list").contains("drained"));
     cli(&format!("agent drain role=web --until {} --reason cabling", instant_in(3_600_000)));
     let id = run(&api, &api.create_id(&on_web("patch", "true")));
     let shown = cli("agent show web-1");

@@ -282,7 +282,7 @@ fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedE
         icon: status_icon(visitor, row),
         detail: shortened(&visitor.zone.localize(&detail)),
         trigger: trigger_name(row),
-        at: visitor.zone.day(row.scheduled_at),
+        at: visitor.zone.day(escapement_service::agents::history::listed_at(row)),
         duration: row.duration(service.now()).map(format_duration).unwrap_or_default(),
     }
 }

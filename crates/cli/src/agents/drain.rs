@@ -4,6 +4,7 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
+use escapement_client::table::visible;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::agents::Agent;
 use serde_json::json;
@@ -42,6 +43,24 @@ pub(crate) struct DrainOptions {
     reason: Option<String>,
 }
 
+/// Keeps one wrong name from leaving only some of the agents changed.
+async fn check_names(names: &[String], client: &Client) -> Result<(), Failure> {
+    let agents = client.fetch_all::<Agent>(&Request::get(["api", "agents", ""])).await?;
+    for name in names {
+        if !agents
+            .iter()
+            .any(|agent| agent.name == *name && !agent.node && agent.condition.as_str() != "revoked")
+        {
+            return Err(Failure::stopped(format!(
+                "there is no agent `{}`; nothing was changed",
+                visible(name)
+            ))
+            .advise("`escapement agent list` shows the agents"));
+        }
+    }
+    Ok(())
+}
+
 impl AgentSelection {
     async fn names(&self, is_drain: bool, client: &Client) -> Result<Vec<String>, Failure> {
         let mut labels = self.labels.clone();
@@ -53,6 +72,9 @@ impl AgentSelection {
             }
         }
         if labels.is_empty() {
+            if names.len() > 1 {
+                check_names(&names, client).await?;
+            }
             return Ok(names);
         }
         if !names.is_empty() {

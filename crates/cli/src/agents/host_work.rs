@@ -13,7 +13,9 @@ use crate::tasks::task_view::{self, Names, with_hold_in_state};
 /// The tasks among which the next fires are searched.
 const TASKS_READ_MAX: u32 = 1_000;
 const TASKS_SHOWN_MAX: usize = 25;
-const EXECUTIONS_SHOWN_MAX: u32 = 10;
+/// Only a page is ordered by time, so it should have all steps of the latest run.
+const EXECUTIONS_READ_MAX: u32 = 100;
+const EXECUTIONS_SHOWN_MAX: usize = 10;
 
 /// Warns of a misspelt `--host`. It is no error, because a revoked agent still has tasks and a history.
 pub(crate) async fn note_unknown(host: Option<&str>, client: &Client) {
@@ -47,16 +49,17 @@ pub(super) async fn show(host: &str, client: &Client, screen: &mut Screen<'_>) -
         screen.line("\nno task selects this host")?;
     } else {
         let names = Names::look_up(shown, client).await?;
-        screen.formatted(&format!("\ntasks\n{}", task_view::table(shown, &names, screen.zone)))?;
+        screen.formatted(&format!("\ntasks\n{}", task_view::table(shown, &names, true, screen.zone)))?;
     }
     if tasks.len() > shown.len() {
         screen.line(&format!("more: escapement task list --host {host}"))?;
     }
 
     let history: List<Execution> =
-        client.execute(&request("executions", EXECUTIONS_SHOWN_MAX)).await?.parse()?;
-    screen.formatted(&format!("\nrecent history\n{}", execution::table(&history.items, &[], screen.zone)))?;
-    if history.next_cursor.is_some() {
+        client.execute(&request("executions", EXECUTIONS_READ_MAX)).await?.parse()?;
+    let latest = &history.items[..history.items.len().min(EXECUTIONS_SHOWN_MAX)];
+    screen.formatted(&format!("\nrecent history\n{}", execution::table(latest, &[], screen.zone)))?;
+    if history.next_cursor.is_some() || history.items.len() > latest.len() {
         screen.line(&format!("older: escapement execution list --host {host}"))?;
     }
     Ok(())

@@ -405,12 +405,15 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
             ]);
     for (index, execution) in executions.iter().enumerate() {
         let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
+        // A step's `scheduled_at` is that of its run.
+        let reached_at =
+            execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
         table.row([
             execution.id.clone(),
             shortened(&task_and_step(execution)),
             execution.trigger.to_string(),
             execution.status.to_string(),
-            short_time(&execution.scheduled_at, zone),
+            short_time(reached_at.unwrap_or(&execution.scheduled_at), zone),
             or_dash(&execution.lateness_ms),
             execution.attempt.to_string(),
             shortened(summary.as_deref().unwrap_or_else(|| reason(execution))),

@@ -392,7 +392,7 @@ impl ListOptions {
         let filtered = self.is_filtered();
         screen.list(&response, |_: &[IgnoredAny], zone| match &tasks[..] {
             [] if filtered => "no matching tasks\n".into(),
-            tasks => table(tasks, &names, zone),
+            tasks => table(tasks, &names, self.host.is_some(), zone),
         })
     }
 

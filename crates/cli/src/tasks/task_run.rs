@@ -96,6 +96,11 @@ pub(crate) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<
 impl RunOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let given = by_name(&self.parameters)?;
+        if self.on.iter().any(|term| term.trim().is_empty()) {
+            return Err(Failure::Usage(
+                "--on has an empty value: give a host or a label, such as web-1 or zone=eu".into(),
+            ));
+        }
         let waits = self.wait || self.follow;
         if given.is_empty() && !waits && self.options().is_empty() {
             return self.tasks.run(&TaskOperation::Run, client, screen).await;
@@ -154,6 +159,9 @@ impl RunOptions {
     ) -> Result<(), Failure> {
         note_options(started, screen)?;
         let execution: Execution = started.parse()?;
+        if !self.on.is_empty() {
+            warn_of_other_hosts(&execution.task_id, client).await;
+        }
         note_obstacle(&execution);
         if self.override_calendar.is_some() && execution.status != Status::Skipped {
             warn_of_older(&execution, client).await;
@@ -297,6 +305,26 @@ fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failur
         note(&format!("{job} is delayed until {}", exact_time(&options.delayed_until, screen.zone)));
     }
     Ok(())
+}
+
+/// Names the steps that may run on hosts which `--on` left out. A caller who may only start the task gets no warning.
+async fn warn_of_other_hosts(task: &str, client: &Client) {
+    let Ok(task) = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", task])).await else {
+        return;
+    };
+    for section in ["steps", "finally"] {
+        let Some(steps) = task.definition.action[section].as_object() else { continue };
+        for (name, step) in steps {
+            let name = visible(name);
+            if step["hosts"]["run"] == "each" {
+                note(&format!(
+                    "warning: --on does not narrow the step `{name}`, which runs on each of its own hosts"
+                ));
+            } else if !step["call"].is_null() {
+                note(&format!("warning: --on does not narrow the task that the step `{name}` calls"));
+            }
+        }
+    }
 }
 
 fn announce(started: &ApiResponse) -> Result<(), Failure> {

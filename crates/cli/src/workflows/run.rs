@@ -280,7 +280,7 @@ fn tables(run: &Run, extension: &RunExtension, defined: &Value, zone: Zone) -> S
     let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
     let mut text = String::new();
     if !of_workflow.is_empty() {
-        text = format!("{text}\n{}", workflow_steps(of_workflow, defined, zone));
+        text = format!("{text}\n{}", workflow_steps(of_workflow, &extension.host_steps, defined, zone));
     }
 
     // A complete list of one step says more than a grid of one column. An older node sends no grid.
@@ -320,7 +320,7 @@ fn step_summary(run: &Run) -> Option<String> {
     summary.text().filter(|_| run.status.as_str() == "succeeded")
 }
 
-fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
+fn workflow_steps(steps: &[Step], host_steps: &[String], defined: &Value, zone: Zone) -> String {
     const NARROWING: &[Narrow] = &[
         Narrow::Below("DESCRIPTION"),
         Narrow::Below("DETAIL"),
@@ -338,6 +338,9 @@ fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
     for step in steps {
         let called = || step.called_execution_id.as_ref().map(|id| format!("calls {id}"));
         let detail = step.error.clone().or_else(|| step.reason.clone()).or_else(called);
+        // A step that has not begun has no item that shows its kind.
+        let hosts = step.matrix.as_ref().filter(|_| host_steps.contains(&or_empty(&step.name)));
+        let detail = detail.or_else(|| Some(item_counts(hosts?, true)));
         table.row([
             or_empty(&step.name),
             if step.needs.is_empty() { "-".into() } else { step.needs.join(", ") },
@@ -354,7 +357,9 @@ fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
 /// A step's cell with a text, or else with the counts of its items. The reason for a skip is not cut, because it ends with the
 /// values that decided it.
 pub(crate) fn step_detail(step: &Step, text: Option<String>) -> String {
-    let text = text.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default();
+    let text = text
+        .or_else(|| step.matrix.as_ref().map(|it| item_counts(it, are_hosts(&it.items))))
+        .unwrap_or_default();
     if step.status.as_ref().is_some_and(|status| status.as_str() == "skipped") {
         text
     } else {
@@ -362,13 +367,13 @@ pub(crate) fn step_detail(step: &Step, text: Option<String>) -> String {
     }
 }
 
-fn item_counts(matrix: &MatrixProgress) -> String {
+fn item_counts(matrix: &MatrixProgress, are_hosts: bool) -> String {
     let mut counts: Vec<String> =
         matrix.counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
     if matrix.not_started > 0 {
         counts.push(format!("{} not started", matrix.not_started));
     }
-    let noun = if are_hosts(&matrix.items) { "hosts" } else { "items" };
+    let noun = if are_hosts { "hosts" } else { "items" };
     if counts.is_empty() { "no items".into() } else { format!("{noun}: {}", counts.join(", ")) }
 }
 

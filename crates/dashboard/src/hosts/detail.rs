@@ -27,6 +27,8 @@ use crate::paging::ROWS_MAX;
 /// The tasks among which the next fires are searched.
 const TASKS_READ_MAX: usize = 1_000;
 const TASKS_SHOWN_MAX: usize = 25;
+/// Only a page is ordered by time, so it should have all steps of the latest run.
+const EXECUTIONS_READ_MAX: usize = 100;
 const EXECUTIONS_SHOWN_MAX: usize = 20;
 
 #[derive(Template)]
@@ -98,8 +100,10 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         });
         (task.id.to_string(), task.definition.name.clone(), next)
     });
-    let newest = ExecutionQuery::newest(EXECUTIONS_SHOWN_MAX);
-    let history = service.agent_service().history(&visitor.caller, &view.name, &newest, &[]).await?;
+    let newest = ExecutionQuery::newest(EXECUTIONS_READ_MAX);
+    let mut history = service.agent_service().history(&visitor.caller, &view.name, &newest, &[]).await?;
+    let has_older = history.next.is_some() || history.items.len() > EXECUTIONS_SHOWN_MAX;
+    history.items.truncate(EXECUTIONS_SHOWN_MAX);
 
     Ok(visitor.show(&HostPage {
         frame: Frame::new("Hosts", &*view.name, &visitor),
@@ -114,7 +118,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         tasks: tasks.collect(),
         has_more_tasks: found.len() > TASKS_SHOWN_MAX,
         rows: rows_of(&visitor, &history).await?,
-        has_older: history.next.is_some(),
+        has_older,
         is_node,
         may_manage: !is_node
             && !view.agent.is_revoked

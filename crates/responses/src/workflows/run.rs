@@ -65,7 +65,7 @@ pub struct HostGridRow {
     pub hosts: Vec<String>,
     /// For each of `host_steps`, the status of their executions; `none` if they have none.
     pub statuses: Vec<String>,
-    /// Why they were skipped or cancelled, or are unreachable.
+    /// Why they failed, were skipped or cancelled, or are unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -90,7 +90,10 @@ impl RunExtension {
             let statuses =
                 host.cells.iter().map(|cell| cell.map_or(HostGridRow::NO_STATUS, |row| row.status.name()));
             let statuses: Vec<String> = statuses.map(str::to_owned).collect();
-            let reason = host.cause.filter(|row| !row.status.is_failure()).and_then(host_reason);
+            let reason = host.cause.and_then(|row| match &row.error {
+                Some(error) if row.status.is_failure() => error.lines().next().map(str::to_owned),
+                _ => host_reason(row),
+            });
             let position = *positions.entry(format!("{statuses:?} {reason:?}")).or_insert(rows.len());
             if position == rows.len() {
                 rows.push(HostGridRow { hosts: Vec::new(), statuses, reason });

@@ -4,6 +4,7 @@
 
 use escapement_boxed::boxed;
 use escapement_domain::execution::state::Status;
+use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::AgentService;
@@ -14,6 +15,12 @@ use crate::read_models::{AttemptWorker, ExecutionPage, ExecutionQuery, Execution
 
 /// Scans of the history in one request. Each reads up to 20,000 executions.
 const SCANS_MAX: usize = 5;
+
+/// The time of an execution in a list. A step has the time at which its run reached it.
+#[must_use]
+pub fn listed_at(row: &ExecutionRow) -> Timestamp {
+    row.fired_at.or(row.finished_at).filter(|_| row.id.is_step()).unwrap_or(row.scheduled_at)
+}
 
 impl<'a> AgentService<'a> {
     /// Lists the executions and steps that ran on a host, were meant for it, or ran on its behalf, newest first. If
@@ -62,7 +69,11 @@ impl<'a> AgentService<'a> {
             page.items.retain(|row| self.access_service().reaches_task(caller, row.task));
             rest.limit -= page.items.len();
             rest.before = page.next;
-            found.items.append(&mut page.items);
+            // The ids of a run's steps are hashes, which say nothing about their order.
+            for row in page.items {
+                let position = found.items.partition_point(|other| listed_at(other) >= listed_at(&row));
+                found.items.insert(position, row);
+            }
             found.next = page.next;
             if rest.limit == 0 || found.next.is_none() {
                 break;

@@ -1,11 +1,14 @@
 //! Starts on some of a task's hosts, and the grid of hosts by steps.
 
+use std::time::Duration;
+
+use actix_web::http::Method;
 use escapement_security::Role;
 use serde_json::{Value, json};
 
 use super::{fail, held_by, join, page, succeed};
 use crate::tests::dashboard::submit;
-use crate::tests::{Api, interval, text, with};
+use crate::tests::{Api, ApiRequest, interval, text, with};
 
 const HOSTS: [&str; 4] = ["web-1", "web-2", "web-3", "other"];
 
@@ -117,7 +120,7 @@ async fn the_grid_begins_with_failures_and_has_steps_that_were_not_reached() {
     let shown = api.get(&format!("/api/runs/{run}")).await.expect(200);
     assert_eq!(shown["host_steps"], json!(["a", "b"]));
     let expected = json!([
-        { "hosts": ["web-3"], "statuses": ["failed", "none"] },
+        { "hosts": ["web-3"], "statuses": ["failed", "none"], "reason": shown["steps"][0]["matrix"]["items"][2]["error"] },
         { "hosts": ["web-1", "web-2"], "statuses": ["running", "none"] },
     ]);
     assert_eq!(shown["host_grid"], expected);
@@ -139,7 +142,11 @@ async fn a_step_that_runs_elsewhere_is_named_after_the_host_of_the_rollout() {
     fail(&api, "other");
 
     let shown = api.get(&format!("/api/runs/{run}")).await.expect(200);
-    assert_eq!(shown["host_grid"], json!([{ "hosts": ["web-2"], "statuses": ["failed", "skipped"] }]));
+    let error = &shown["steps"][0]["matrix"]["items"][0]["error"];
+    assert_eq!(
+        shown["host_grid"],
+        json!([{ "hosts": ["web-2"], "statuses": ["failed", "skipped"], "reason": error }])
+    );
     assert_eq!(shown["steps"][0]["matrix"]["items"][0]["host"], "web-2");
     let causes = api.get(&format!("/api/executions/{run}/causes")).await.text;
     assert!(causes.contains("\"web-2\""), "{causes}");
@@ -157,4 +164,63 @@ async fn the_grid_of_a_large_run_groups_its_hosts_until_a_page_is_chosen() {
         let shown = page(&api, &format!("/executions/{run}{query}"), Role::Viewer).await;
         assert_eq!(shown.matches("scope=\"row\"").count(), rows, "{shown}");
     }
+}
+
+#[actix_web::test]
+async fn narrowed_runs_resolve_an_incident_only_when_all_failed_hosts_have_succeeded() {
+    let (api, task) = fleet(json!({ "run": "each" }), program()).await;
+    let path = "/api/notifications/ops";
+    let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
+    api.send_as_admin(ApiRequest::of(Method::PUT, path).json(&channel)).await.expect(201);
+    let run = async |on: &[&str], failing: &str| {
+        api.node.advance(1_000);
+        start_on(&api, &task, json!(on), 202).await;
+        for host in on {
+            if *host == failing { fail(&api, host) } else { succeed(&api, host) }
+        }
+    };
+    let await_count = async |count: Value| {
+        while api.get(path).await.expect(200)["incidents"][0]["count"] != count {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+
+    // A wrong recovery would start the count over.
+    let scenario = async {
+        run(&HOSTS[..3], "web-2").await;
+        await_count(json!(1)).await;
+        run(&["web-1"], "").await;
+        run(&["web-1"], "web-1").await;
+        run(&["web-1"], "").await;
+        run(&["web-2"], "web-2").await;
+        await_count(json!(3)).await;
+        run(&["web-2"], "").await;
+        await_count(Value::Null).await;
+    };
+    tokio::select! {
+        done = tokio::time::timeout(Duration::from_secs(60), scenario) => done.expect("the counts"),
+        ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+    }
+}
+
+#[actix_web::test]
+async fn an_approval_names_the_hosts_and_a_hosts_history_is_ordered_by_time() {
+    let steps = json!({
+        "a": { "action": program() },
+        "b": { "needs": ["a"], "action": program() },
+        "c": { "needs": ["b"], "action": program() },
+        "d": { "needs": ["c"], "action": program() },
+        "gate": { "needs": ["d"], "approval": {} },
+    });
+    let (api, task) = fleet(json!({ "run": "each" }), json!({ "type": "workflow", "steps": steps })).await;
+    start_on(&api, &task, json!(["web-2"]), 202).await;
+    for _ in 0..4 {
+        api.node.advance(1_000);
+        succeed(&api, "web-2");
+    }
+
+    let history = api.get("/api/executions?host=web-2").await.expect(200);
+    assert_eq!([0, 1, 2, 3].map(|row| text(&history["items"][row], "step")), ["d", "c", "b", "a"]);
+    let id = text(&api.get("/api/approvals").await.expect(200)["items"][0], "id");
+    assert!(page(&api, &format!("/approvals/{id}"), Role::Viewer).await.contains("1 host: web-2"));
 }
