@@ -73,8 +73,6 @@ const KEYS: [(&str, &[&str]); 13] = [
             "container_mounts",
             "process_user",
             "process_users",
-            "users_with_groups",
-            "users_with_setuid",
             "egress_allow",
             "proxy",
             "proxy_resolves",

@@ -17,9 +17,6 @@ mod ledger;
 mod options;
 mod origin;
 mod process_identity;
-mod reboot;
-mod reloading;
-mod relocation;
 mod run;
 #[doc(hidden)]
 pub mod service_manager;

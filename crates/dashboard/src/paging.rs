@@ -111,8 +111,7 @@ impl Pager {
         })
     }
 
-    /// Like [`Self::cut`], with the size of the page that starts at the given rows.
-    pub(crate) fn cut_with<T>(
+    fn cut_with<T>(
         visitor: &Visitor,
         parameter: &'static str,
         rows: &mut Vec<T>,

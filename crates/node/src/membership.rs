@@ -336,10 +336,6 @@ impl Cluster for NodeCluster {
         Box::pin(async move { query.await.into_iter().chain([(here, Some(own))]).collect() })
     }
 
-    fn members(&self) -> Vec<NodeId> {
-        Cluster::members(&self.group)
-    }
-
     fn apis(&self) -> Vec<String> {
         self.group.apis()
     }

@@ -39,7 +39,6 @@ mod overlap;
 mod phantom;
 mod rates;
 mod retried;
-mod rollouts;
 mod run_origins;
 mod served;
 pub(crate) mod shards;

@@ -9,7 +9,6 @@ mod definition;
 mod matrix;
 mod messages;
 mod plan;
-mod rollout;
 mod workspace;
 
 pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
@@ -20,7 +19,6 @@ pub use messages::{
     WorkflowRejection, WorkflowRequest,
 };
 pub use plan::{Plan, PlannedStep};
-pub use rollout::{HostOrder, KeptRollout};
 pub(crate) use workspace::add_set_up;
 pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};
 

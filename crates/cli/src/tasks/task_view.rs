@@ -109,13 +109,12 @@ pub(crate) async fn add_step_summary(task: &mut Task, client: &Client) {
 }
 
 /// Tasks, a row each.
-pub(crate) fn table(tasks: &[Task], names: &Names, is_of_host: bool, zone: Zone) -> String {
+pub(crate) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
     if tasks.is_empty() {
         return "no tasks; create one with `escapement task create -f task.json`\n".into();
     }
     let next = format!("NEXT FIRE ({})", zone.name());
-    let last = if is_of_host { "LAST (ANY HOST)" } else { "LAST" };
-    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, last]).narrowing(&[
+    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, "LAST"]).narrowing(&[
         Narrow::IdEnd("ID"),
         Narrow::NoYear("NEXT"),
         Narrow::Cut("TRIGGER"),

@@ -92,8 +92,7 @@ impl StepList {
         true
     }
 
-    /// Beside a grid, hosts are listed only on request.
-    pub(super) fn of(run: &Run<'_>, filter: &ItemFilter, has_grid: bool) -> Result<Self, Problem> {
+    pub(super) fn of(run: &Run<'_>, filter: &ItemFilter) -> Result<Self, Problem> {
         let all = &run.view.steps;
         let selected = run.selected.as_ref().and_then(|row| row.step_name());
         let listed = match &filter.step {
@@ -102,7 +101,7 @@ impl StepList {
             }
             None => all
                 .iter()
-                .filter(|step| !(step.items.is_empty() || has_grid && step.is_on_each_host()))
+                .filter(|step| !step.items.is_empty())
                 .min_by_key(|step| Some(&*step.name) != selected),
         };
         let focus = filter.around.as_deref().or(filter.step.as_deref()).or(selected);

@@ -1,7 +1,6 @@
 //! Agents: their join tokens, their administration, and the requests that they send.
 
 pub mod gateway;
-pub mod history;
 pub mod input;
 mod inventory;
 mod join_tokens;

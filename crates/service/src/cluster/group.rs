@@ -50,10 +50,6 @@ impl Cluster for Group {
         async move { status }.boxed()
     }
 
-    fn members(&self) -> Vec<NodeId> {
-        Group::status(self).members.into_keys().map(NodeId).collect()
-    }
-
     fn apis(&self) -> Vec<String> {
         Group::status(self).members.into_values().map(|member| member.member.api).collect()
     }

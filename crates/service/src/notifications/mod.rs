@@ -19,7 +19,6 @@ mod link;
 mod lookups;
 mod mail;
 mod message;
-mod nodes;
 mod observation;
 mod payload;
 mod reasons;

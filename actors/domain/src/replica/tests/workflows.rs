@@ -1,7 +1,6 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
 mod joins;
-mod rollouts;
 mod workspaces;
 
 use std::collections::BTreeMap;

@@ -7,12 +7,11 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;
-use escapement_responses::workflows::run::{Run, RunExtension};
+use escapement_responses::workflows::run::Run;
 use escapement_responses::workflows::steps::{MatrixItem, items_of};
 use escapement_service::Caller;
-use escapement_service::workflows::host_grid::HostGrid;
 use escapement_service::workflows::step_retries::RunRetryBody;
-use escapement_service::workflows::steps::{WholeRun, WorkflowStep};
+use escapement_service::workflows::steps::WholeRun;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};
@@ -42,12 +41,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
         Some(workflow) => workflows.clean_up_of(&caller, workflow).await,
         None => None,
     };
-    let grid = match run.workflow.as_ref().filter(|it| it.steps.iter().any(WorkflowStep::is_on_each_host)) {
-        Some(workflow) => HostGrid::of(workflow, workflows.plan_of(&workflow.row).await?.as_deref()),
-        None => None,
-    };
-    let extension = RunExtension::new(clean_up, grid);
-    Ok(HttpResponse::Ok().json(response(&caller, run).extended(extension)))
+    Ok(HttpResponse::Ok().json(response(&caller, run).extended(clean_up)))
 }
 
 /// Lists the started items of a step's matrix, in the order of the matrix.

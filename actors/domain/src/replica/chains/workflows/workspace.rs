@@ -45,16 +45,12 @@ impl WorkflowRun {
     }
 
     /// The rules of a step's executions.
-    pub(in crate::replica) fn rules_of(&self, whole: &Execution, planned: &PlannedStep) -> Arc<Rules> {
-        let rules = match &whole.options().hosts {
-            Some(names) if self.plan.has_task_hosts(planned) => Arc::new(planned.rules.narrowed_to(names)),
-            _ => planned.rules.clone(),
-        };
+    pub(in crate::replica) fn rules_of(&self, planned: &PlannedStep) -> Arc<Rules> {
         match &self.workspace_host {
             Some(host) if planned.step.shares_workspace() && !Defect::ScatteredWorkspace.is_planted() => {
-                Arc::new(rules.in_workspace_on(host, planned.step.is_finally))
+                Arc::new(planned.rules.in_workspace_on(host, planned.step.is_finally))
             }
-            _ => rules,
+            _ => planned.rules.clone(),
         }
     }
 }
