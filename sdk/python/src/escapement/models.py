@@ -149,13 +149,14 @@ Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "duration_ms": NotRequired[int | None], "error": str | None, "failed_steps": NotRequired[list[str]],
     "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
     "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
-    "matrix": dict[str, Any] | None, "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
-    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
-    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None, "round": int | None,
-    "run_id": str, "scheduled_at": str, "skipped_steps": NotRequired[list[str]],
-    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
-    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
-    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None})
+    "matrix": dict[str, Any] | None, "missing_watermarks": NotRequired[list[str]], "number": NotRequired[int | None],
+    "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
+    "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
+    "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
+    "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
+    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
+    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
+    "waiting_for": str | None})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 ExecutionRetry = TypedDict("ExecutionRetry", {"override_calendar": NotRequired[str | None]})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
@@ -223,14 +224,15 @@ Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "duration_ms": NotRequired[int | None], "error": str | None, "failed_steps": NotRequired[list[str]],
     "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
     "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
-    "matrix": dict[str, Any] | None, "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
-    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
-    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None, "round": int | None,
-    "run_id": str, "scheduled_at": str, "skipped_steps": NotRequired[list[str]],
-    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
-    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
-    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int,
-    "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
+    "matrix": dict[str, Any] | None, "missing_watermarks": NotRequired[list[str]], "number": NotRequired[int | None],
+    "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
+    "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
+    "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
+    "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
+    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
+    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
+    "waiting_for": str | None, "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
+    "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
     "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
@@ -376,7 +378,7 @@ Publication = TypedDict("Publication", {"actor": NotRequired[Any], "at": NotRequ
     "hash": NotRequired[Any], "log_index": NotRequired[Any], "name": NotRequired[str], "payload": NotRequired[Any],
     "previous_hash": NotRequired[Any], "seq": NotRequired[Any], "tenant": NotRequired[Any], "type": NotRequired[Any]})
 Published = TypedDict("Published", {"at": str, "complete": bool, "executions": list[str], "id": str, "matched": int,
-    "name": str})
+    "name": str, "warnings": NotRequired[list[str]]})
 Queue = TypedDict("Queue", {"drained": bool, "name": str, "open": int, "paused": bool, "running": int, "waiting": int})
 QueueAction = TypedDict("QueueAction", {"payload": NotRequired[Any], "queue": str, "type": Literal['queue']})
 QueueChannel = TypedDict("QueueChannel", {"queue": str, "type": Literal['queue']})

@@ -4919,6 +4919,8 @@ export interface components {
             log_index: number;
             /** @description Its item of the step's matrix, with one value of each axis. */
             matrix: Record<string, unknown> | null;
+            /** @description For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks. */
+            missing_watermarks?: string[];
             /**
              * Format: int64
              * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
@@ -6265,6 +6267,8 @@ export interface components {
                 log_index: number;
                 /** @description Its item of the step's matrix, with one value of each axis. */
                 matrix: Record<string, unknown> | null;
+                /** @description For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks. */
+                missing_watermarks?: string[];
                 /**
                  * Format: int64
                  * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
@@ -7854,6 +7858,8 @@ export interface components {
             matched: number;
             /** @description The event name. */
             name: string;
+            /** @description The tasks that were not started because their filter could not be evaluated. */
+            warnings?: string[];
         };
         /** @description A queue. */
         Queue: {
