@@ -9,7 +9,7 @@ use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::definition::{Definition, Delivery, Overlap, Retry};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::{Step, StepWork, When, Workspace};
+use escapement_domain::workflow::{HostOrder, Step, StepWork, When, Workspace};
 
 use crate::definitions::{Behaviour, call, retry};
 use crate::rng::SimRng;
@@ -65,7 +65,7 @@ pub(crate) fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Ho
 
 /// The tasks that short simulations rely on: long jobs that outlast a partition, bound and unbound, a rollout
 /// that often reaches its failure limit, a frequent job on each host, a rollout that stalls, a job that always outlasts its timeout,
-/// and, as the last, steps in a workspace.
+/// a reboot, and, as the last two, a rollout by host and steps in a workspace.
 pub(crate) fn fixed() -> Vec<Definition> {
     let each = Hosts { run: RunOn::Each, wait: Some(Span::seconds(10)), ..Hosts::default() };
     let rollout = Hosts {
@@ -89,8 +89,56 @@ pub(crate) fn fixed() -> Vec<Definition> {
             Hosts { batch: vec![BatchSize::Hosts(2)], wait: Some(Span::seconds(30)), ..each },
         ),
         Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, Hosts::default()) },
+        rebooting(),
+        by_host(),
         in_workspace(),
     ]
+}
+
+fn by_host() -> Definition {
+    let step = |name: &str, need: Option<&str>, action| Step {
+        needs: Vec::from_iter(need.map(Into::into)),
+        ..Step::new(name, StepWork::Action(action))
+    };
+    let balancer = || call(Behaviour { takes_ms: 50, fails_per_mille: 30 });
+    let stdin = Behaviour { takes_ms: 300, fails_per_mille: 200 }.text();
+    let steps = vec![
+        step("drain", None, balancer()),
+        step(
+            "upgrade",
+            Some("drain"),
+            Action::Process(ProcessAction { stdin, ..ProcessAction::new("/bin/make") }),
+        ),
+        Step { is_finally: true, when: When::Always, ..step("enable", None, balancer()) },
+    ];
+
+    let hosts = Hosts {
+        run: RunOn::Each,
+        batch: vec![BatchSize::Hosts(1), BatchSize::Percent(40)],
+        stop_after_failures: Some(1),
+        wait: Some(Span::seconds(3)),
+        ..Hosts::default()
+    };
+    let mut definition =
+        Definition { action: Action::Workflow { steps, since: Since }, ..task(12_000, 0, 0, hosts) };
+    // With it, the calls would need a node as their host, and simulated nodes are none.
+    definition.lost_after = None;
+    definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
+    definition
+}
+
+/// It waits for the reboots among the faults, so most of its attempts time out.
+fn rebooting() -> Definition {
+    let stdin = Behaviour { takes_ms: 300, fails_per_mille: 100 }.text();
+    let mut action = Action::Process(ProcessAction { stdin, ..ProcessAction::new("/sbin/reboot") });
+    action.change_extension(|extension| extension.reboots = true);
+    Definition {
+        action,
+        timeout: Span::seconds(20),
+        retry: Retry { max_attempts: 2, ..Retry::NONE },
+        overlap: Overlap::Allow,
+        ..task(10_000, 0, 0, Hosts::default())
+    }
 }
 
 fn in_workspace() -> Definition {

@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 76] = [
+    pub const ALL: [(&str, Self); 80] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -81,6 +81,7 @@ impl Plant {
         ("skipped-chunk", Self::Program(Bug::SkippedChunk)),
         ("served-clone", Self::Program(Bug::ServedClone)),
         ("resent-attempt", Self::Program(Bug::ResentAttempt)),
+        ("skipped-restart", Self::Defect(Defect::SkippedRestart)),
         ("ignored-obstacle", Self::Program(Bug::IgnoredObstacle)),
         ("host-blocks-others", Self::Program(Bug::HostBlocksOthers)),
         ("unenforced-timeout", Self::Program(Bug::UnenforcedTimeout)),
@@ -97,7 +98,10 @@ impl Plant {
         ("forgotten-starts", Self::Program(Bug::ForgottenStarts)),
         ("freed-key", Self::Program(Bug::FreedKey)),
         ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
+        ("batches-by-step", Self::Defect(Defect::BatchesByStep)),
+        ("postponed-failed-host", Self::Defect(Defect::PostponedFailedHost)),
         ("scattered-workspace", Self::Defect(Defect::ScatteredWorkspace)),
+        ("repeated-reboot", Self::Defect(Defect::RepeatedReboot)),
         ("forgotten-commit", Self::Defect(Defect::ForgottenCommit)),
         ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),

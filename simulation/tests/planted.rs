@@ -342,6 +342,13 @@ fn a_bound_attempt_that_silence_revokes_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn a_rollout_that_takes_hosts_too_early_is_found() {
+    check_found(Plant::Defect(Defect::BatchesByStep), Profile::Agents, 1, &["one-batch"]);
+    check_found(Plant::Defect(Defect::PostponedFailedHost), Profile::Agents, 1, &["failed-first"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_step_without_the_directory_or_the_commit_of_its_run_is_found() {
     check_found(Plant::Defect(Defect::ScatteredWorkspace), Profile::Agents, 1, &["one-directory"]);
     check_found(Plant::Defect(Defect::ForgottenCommit), Profile::Agents, 1, &["one-commit"]);
@@ -457,6 +464,12 @@ fn a_host_that_holds_up_the_others_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn a_repeated_reboot_is_found() {
+    check_found(Plant::Defect(Defect::RepeatedReboot), Profile::Agents, 1, &["retried"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_timeout_that_is_left_to_the_host_is_found() {
     check_found(Plant::Program(Bug::UnenforcedTimeout), Profile::Agents, 13, &["convergence"]);
 }
@@ -561,4 +574,10 @@ fn an_allowed_failure_that_fails_its_run_is_found() {
 #[ignore = "long"]
 fn an_excluded_combination_that_runs_is_found() {
     check_found(Plant::Defect(Defect::IgnoredExclusion), Profile::Workflows, 1, &["step-order"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_job_that_is_skipped_for_a_restart_is_found() {
+    check_found(Plant::Defect(Defect::SkippedRestart), Profile::Agents, 1, &["restart"]);
 }

@@ -73,6 +73,8 @@ const KEYS: [(&str, &[&str]); 13] = [
             "container_mounts",
             "process_user",
             "process_users",
+            "users_with_groups",
+            "users_with_setuid",
             "egress_allow",
             "proxy",
             "proxy_resolves",

@@ -325,10 +325,10 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
     let maximum = OUTPUT_BYTES_MAX as u64;
     let output_bytes = reader.number("output_bytes", default, 1 << 10..=maximum);
     let output_bytes_max = reader.number("output_bytes_max", maximum, output_bytes..=maximum);
+    let users = users(reader);
     ProcessRules {
         policy: ProcessPolicy::Listed(listed),
         env_deny: EnvDeny(env_deny),
-        users: users(reader),
         output_bytes: usize::try_from(output_bytes).unwrap_or(OUTPUT_BYTES),
         output_bytes_max: usize::try_from(output_bytes_max).unwrap_or(OUTPUT_BYTES_MAX),
         artifact_bytes: reader.number(
@@ -337,11 +337,12 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
             1 << 10..=1 << 40,
         ),
         containers: containers(reader),
-        files: files(reader),
+        files: files(reader, &users),
+        users,
     }
 }
 
-fn files(reader: &mut Reader<'_>) -> FileRules {
+fn files(reader: &mut Reader<'_>, users: &ProcessUsers) -> FileRules {
     let mut files = FileRules::default();
     files.artifact_directories =
         reader.list("artifact_directories", "a list of absolute paths", FileRules::parse_path);
@@ -366,6 +367,12 @@ fn files(reader: &mut Reader<'_>) -> FileRules {
         Some(Some(sandbox))
     });
     files.sandbox = sandbox.flatten();
+
+    let users: Vec<ProgramUser> = users.all().cloned().collect();
+    files.users_with_groups =
+        reader.list("users_with_groups", "a list of users", |text| ProgramUser::among(text, &users));
+    files.users_with_setuid =
+        reader.list("users_with_setuid", "a list of users", |text| files.parse_setuid_user(text, &users));
     files
 }
 

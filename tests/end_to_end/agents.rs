@@ -88,6 +88,29 @@ fn an_agent_returns_output_and_artifacts_and_keeps_no_secret_on_disk() {
 }
 
 #[test]
+fn agents_that_are_drained_by_label_take_work_again_when_the_drain_ends() {
+    let (_cluster, api, _agents) = fleet(1);
+    let cli = |line: &str| run_cli(&api, &Vec::from_iter(line.split(' ')), None).expect(0).out;
+    run_cli(&api, &["agent", "drain", "role=db"], None).expect(1);
+    run_cli(&api, &["agent", "drain", "web-1", "typo"], None).expect(1);
+    assert!(!cli("agent list").contains("drained"));
+    cli(&format!("agent drain role=web --until {} --reason cabling", instant_in(3_600_000)));
+    let id = run(&api, &api.create_id(&on_web("patch", "true")));
+    let shown = cli("agent show web-1");
+    assert!(["drained until", "cabling", "patch"].iter().all(|part| shown.contains(part)), "{shown}");
+
+    // On a slow machine the end may have passed before the request arrives.
+    until("the drain is shortened", || {
+        let terms = json!({ "until": instant_in(500) }).to_string();
+        api.send("POST", "/api/agents/web-1/drain", &[], Some(&terms)).status == 200
+    });
+    await_status(&api, &id, "succeeded");
+    assert!(cli("agent show web-1").contains(&id));
+    assert!(cli("execution list --host web-1").contains(&id));
+    assert!(!cli("task list --host db-1").contains("patch"));
+}
+
+#[test]
 fn a_host_refuses_a_program_that_only_the_nodes_allow() {
     let (_cluster, api, _agents) = fleet(1);
     let fields = json!({

@@ -1,4 +1,4 @@
-//! Real agents that are cloned, reverted, frozen, dead, or unable to write.
+//! Real agents that are cloned, moved, rebooted, reverted, frozen, dead, or unable to write.
 
 use std::fs;
 use std::process::Command;
@@ -8,10 +8,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::agents::{fleet, on_web, start_counting};
-use crate::harness::agent::{CountingJob, listed_agent};
+use crate::harness::agent::{CountingJob, listed_agent, output_lines};
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_status, every_second, execution, executions, run, with};
-use crate::harness::program::{escapement, is_process_alive, run_cli};
+use crate::harness::definitions::{await_status, every_second, execution, executions, manual, run, with};
+use crate::harness::notice::skip;
+use crate::harness::program::{escapement, is_process_alive, prefixed, run_cli};
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until, within};
 
@@ -54,13 +55,125 @@ fn an_attempt_that_a_reverted_host_does_not_know_is_lost_and_never_sent_again() 
     let task = with(on_web("once", &job.script("0.1", 1)), json!({ "delivery": "at_most_once" }));
     let id = run(&api, &api.create_id(&task));
     job.await_progress();
-    agents[0].process.kill();
+    agents[0].kill_with_supervisors();
     for attempt in fs::read_dir(agents[0].data().join("attempts")).unwrap().flatten() {
         fs::remove_file(attempt.path().join("entry")).unwrap();
     }
     agents[0].restart_as(&cluster, |command| command);
     await_status(&api, &id, "lost");
     assert_eq!(job.starts().len(), 1);
+}
+
+#[test]
+fn a_job_keeps_its_outcome_when_the_data_directory_is_moved_or_restored() {
+    let (cluster, api, mut agents) = fleet(1);
+    let agent = &mut agents[0];
+    let parent = agent.data().with_file_name("");
+    let shell = |line| {
+        assert!(Command::new("sh").args(["-ec", line]).current_dir(&parent).status().unwrap().success())
+    };
+    shell("mkdir backup backup/attempts; cp -a data/agent.key backup");
+
+    // The link lets the harness start the agent, whose supervisors know only the real path.
+    for (number, (change, restarts, ends_first)) in [
+        ("rm -r data/*; cp -a backup/* data", true, false),
+        ("rm -r data/*; cp -a backup/* data", true, true),
+        ("mv data old; cp -a backup data", false, false),
+        ("mv data first; ln -s first data", true, false),
+        ("mv first second; ln -sfn second data", true, true),
+        ("cp -a second third; rm -r second; ln -sfn third data", true, true),
+        ("mv third fourth", false, false),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let job = CountingJob::new();
+        let id = run(&api, &api.create_id(&on_web(&format!("job-{number}"), &job.script("0.05", 1))));
+        job.await_progress();
+        if restarts {
+            agent.process.terminate(Duration::from_secs(60));
+        }
+        shell(change);
+        if ends_first {
+            job.release();
+            until("the job ends", || !is_process_alive(job.starts()[0]));
+        }
+        if restarts {
+            agent.restart_as(&cluster, |command| command);
+        }
+        if !ends_first {
+            let printed = job.printed().len();
+            until(change, || output_lines(&api, &id).is_some_and(|lines| lines.len() > printed));
+            job.release();
+        }
+        job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+    }
+}
+
+#[test]
+fn a_step_that_reboots_succeeds_only_with_a_new_boot_id_and_is_not_repeated() {
+    let (cluster, api, mut agents) = fleet(1);
+    let boot = cluster.scratch_dir().join("boot_id");
+    let mount = format!("mount --bind {} /proc/sys/kernel/random/boot_id && exec \"$@\"", boot.display());
+    let words = ["unshare", "--mount", "sh", "-c", &mount, "sh"];
+    fs::write(&boot, "").unwrap();
+    if !prefixed(&words, &Command::new("true")).status().is_ok_and(|status| status.success()) {
+        return skip("this machine does not allow mounting a file over the boot id");
+    }
+
+    let start = |name: &str, line: &str, timeout: &str| {
+        let steps = json!([
+            { "name": "reboot", "reboots": true, "timeout": timeout, "action": on_web("", line)["action"] },
+            { "name": "check", "action": on_web("", "true")["action"] },
+        ]);
+        let hosts = json!({ "names": ["web-1"], "if_offline": "fail" });
+        run(
+            &api,
+            &api.create_id(&json!({ "name": name, "trigger": manual(), "hosts": hosts, "steps": steps })),
+        )
+    };
+    let step_of = |run: &str| {
+        eventually("the step opens", || {
+            let steps = items(&api.get(&format!("/api/executions?run_id={run}")));
+            steps.iter().find(|step| step["step"] == "reboot").map(|step| text(step, "id"))
+        })
+    };
+    let await_program = |step: &str| {
+        until("the host awaits its reboot", || {
+            api.send("GET", &format!("/api/executions/{step}/logs"), &[], None)
+                .body
+                .contains("waiting for the host")
+        })
+    };
+
+    for (status, line, timeout) in
+        [("failed", "exit 3", "1h"), ("timed_out", "true", "1s"), ("cancelled", "true", "1h")]
+    {
+        let id = start(status, line, timeout);
+        if status == "cancelled" {
+            await_program(&step_of(&id));
+            run_cli(&api, &["execution", "cancel", &id], None).expect(0);
+        }
+        assert!(await_status(&api, &step_of(&id), status)["attempts"][1].is_null());
+    }
+
+    for name in ["exits", "is-killed"] {
+        let job = CountingJob::new();
+        let id = start(name, &job.script("0.05", 1), "1h");
+        job.await_progress();
+        if name == "exits" {
+            job.release();
+            await_program(&step_of(&id));
+        }
+        agents[0].process.terminate(Duration::from_secs(60));
+        agents[0].kill_with_supervisors();
+        assert_eq!(execution(&api, &step_of(&id))["status"], "running");
+
+        fs::write(&boot, name).unwrap();
+        agents[0].restart_as(&cluster, |command| prefixed(&words, &command));
+        await_status(&api, &id, "succeeded");
+        assert_eq!(job.starts().len(), 1);
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@
 
 mod access;
 mod activities;
+mod agent_configuration;
 mod agents;
 mod alert_rules;
 mod alerts;
@@ -88,6 +89,7 @@ mod reports;
 mod retention;
 mod retries;
 mod roles;
+mod rollouts;
 mod routine_operations;
 mod runbooks;
 #[cfg(feature = "s3")]

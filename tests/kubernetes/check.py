@@ -3,6 +3,7 @@
 Usage: check.py PROGRAM [CHECK...], as root. `.ci/long kubernetes` installs the programs that `cluster.py` starts.
 """
 
+import base64
 import collections
 import json
 import os
@@ -170,9 +171,6 @@ class Checks:
         sleeper = {"image": BUSYBOX, "command": ["sleep", "1000"]}
         cases = {
             "Unschedulable": job("nowhere", "true", {"nodeSelector": {"disk": "none"}}, timeout="8s"),
-            "exit code 5, but the container `side` still runs": job(
-                "sidecar", "exit 5", {"containers": [{}, {"name": "side", **sleeper}]}, timeout="8s", kill_grace="1s"
-            ),
             "the init container `slow`": job(
                 "init-hangs", "true", {"initContainers": [{"name": "slow", **sleeper}]}, timeout="8s", kill_grace="1s"
             ),
@@ -224,6 +222,48 @@ class Checks:
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
         self.kubectl("create", f"--raw=/api/v1/namespaces/batch/pods/{pod}/eviction", "-f-", stdin=json.dumps(eviction))
         self.ended(evicted, "failed", "EvictionByEvictionAPI")
+
+    def check_a_finished_program_is_not_repeated(self):
+        sidecar = {"containers": [{}, {"name": "side", "image": BUSYBOX, "command": ["sleep", "1000"]}]}
+        good, bad = [
+            self.start(job(f"sidecar-{code}", f"exit {code}", sidecar, timeout="20s", kill_grace="1s"))
+            for code in (0, 5)
+        ]
+        context = {"securityContext": {"seLinuxOptions": {}, "sysctls": []}}
+        spared = self.start(job("spared", "echo started; sleep 15", context))
+        self.await_wait(bad, "exit code 5, but the container `side` still runs")
+        self.await_output(spared, "started")
+        pod = self.objects("pods", spared)[0]["metadata"]["name"]
+        for status in ("True", "False"):
+            condition = {"type": "DisruptionTarget", "status": status, "reason": "PreemptionByScheduler"}
+            patch = json.dumps({"status": {"conditions": [condition]}})
+            self.kubectl("-n", "batch", "patch", "pod", pod, "--subresource=status", f"--patch={patch}")
+        self.ended(spared, "succeeded")
+        self.ended(good, "succeeded")
+        self.ended(bad, "failed", "exit code 5")
+        assert "`side` was stopped" in self.output(good)
+
+    def check_a_container_that_is_lost_as_in_a_reboot(self):
+        retry = {"max_attempts": 2, "initial_delay": "1ms"}
+        execution = self.start(job("rebooted", "echo started; sleep 60", retry=retry, delivery="at_most_once"))
+        self.await_output(execution, "started")
+        self.cluster.lose_container(self.objects("pods", execution)[0])
+        assert self.ended(execution, "failed", "its node lost the container")["attempt"] == 1
+
+    def check_a_rotated_log(self):
+        flood = "yes $(printf %01000d 0) | head -n 11000"
+        script = f"echo started; {flood}; until [ -e /go ]; do sleep 1; done; echo the cause; exit 3"
+        execution = self.start(job("rotated", script))
+        self.await_output(execution, "output exceeds")
+        until("the log is rotated", lambda: list(Path("/var/log/pods").glob(f"*{execution}*/job/0.log.*")))
+        self.scale_agent(0)
+        pod = self.objects("pods", execution)[0]["metadata"]["name"]
+        # The container can exit before this command does.
+        self.kubectl("-n", "batch", "exec", pod, "--", "touch", "/go", check=False)
+        self.scale_agent(1)
+        self.ended(execution, "failed", "exit code 3")
+        output = self.output(execution)
+        assert re.search("started.*lines may be missing.*the cause", output, re.DOTALL), output[-500:]
 
     def check_a_pod_that_is_deleted_while_the_agent_is_away(self):
         execution = self.start(job("unseen", "trap 'exit 0' TERM; echo started; while :; do sleep 1; done"))
@@ -307,17 +347,47 @@ class Checks:
         )
         (self.cluster.work / "token").write_text(token)
 
+    def configure_outside(self, name, access):
+        work = self.cluster.work
+        self.cluster.write("outside.yaml", access)
+        (work / "join").write_text(self.cli("agent", "token", f"--name={name}"))
+        (work / "outside.toml").write_text(f"""addresses = ["{NODE}"]\nname = "{name}"\njoin_file = "join"
+            execution = {{ container_images = ["{BUSYBOX}"], slots = {MANY + 1} }}
+            kubernetes = {{ namespaces = ["batch"], kubeconfig = "outside.yaml" }}""")
+
     def start_outside(self, name="outside"):
         self.cluster.start(self.program, "agent", "run", "--config=outside.toml", f"--data={name}", name=name)
+
+    def check_a_client_certificate_and_a_silent_kubelet(self):
+        # OpenSSL before 3.2 issues this as version 1.
+        certificate = shell(
+            """openssl req -new -key api.key -subj /CN=system:serviceaccount:escapement:escapement-agent |
+                openssl x509 -req -CA ca.crt -CAkey ca.key 2>/dev/null""",
+            cwd=self.cluster.work,
+        )
+        wrapped = base64.encodebytes(certificate.encode()).decode()
+        access = self.cluster.access({"client-certificate-data": wrapped, "client-key": "api.key"})
+        access["clusters"][0]["cluster"] |= {"server": "https://127.0.0.1", "tls-server-name": "api.invalid"}
+        self.configure_outside("certified", access)
+        self.start_outside("certified")
+        cancelled, patient = [self.counter(f"silent-{n}", 100, hosts={"names": ["certified"]}) for n in (1, 2)]
+        self.cluster.kill("certified")
+        until("both have ended", lambda: [it["status"].get("succeeded") for it in self.objects("jobs")] == [1, 1])
+
+        self.cluster.processes["kubelet"].send_signal(signal.SIGSTOP)
+        self.start_outside("certified")
+        self.cli("execution", "cancel", cancelled)
+        self.await_output(cancelled, "did not arrive in time")
+        self.ended(patient, "succeeded")
+        assert "the output may be incomplete" in self.output(patient)
+        self.cluster.processes["kubelet"].send_signal(signal.SIGCONT)
+        self.assert_nothing_is_left()
+        self.cluster.kill("certified")
 
     def check_many_jobs_throttling_and_tokens_with_a_kubeconfig(self):
         work = self.cluster.work
         self.rotate_token()
-        self.cluster.write("outside.yaml", self.cluster.access({"tokenFile": "token"}))
-        (work / "join").write_text(self.cli("agent", "token", "--name=outside"))
-        (work / "outside.toml").write_text(f"""addresses = ["{NODE}"]\nname = "outside"\njoin_file = "join"
-            execution = {{ container_images = ["{BUSYBOX}"], slots = {MANY + 1} }}
-            kubernetes = {{ namespaces = ["batch"], kubeconfig = "outside.yaml" }}""")
+        self.configure_outside("outside", self.cluster.access({"tokenFile": "token"}))
         (work / "typo.toml").write_text((work / "outside.toml").read_text().replace('"batch"', '"batch", "typo"'))
         self.cluster.start(self.program, "agent", "run", "--config=typo.toml", "--data=outside", name="typo")
         assert self.cluster.processes["typo"].wait(60) == 1
@@ -351,8 +421,15 @@ class Checks:
         print(f"  requests for {MANY} Jobs and a restart: {dict(verbs)}")
         assert verbs["create"] == MANY and verbs["get"] + verbs["list"] + verbs["watch"] < 50, verbs
         assert not verbs["delete"] and "is_lost=true" not in (work / "outside.log").read_text()
+        before, cancelled_at = len(self.requests()), time.time()
         self.cli("execution", "cancel", run)
         self.ended(run, "cancelled")
+        requests = [it for it in self.requests()[before:] if it["stage"] == "RequestReceived"]
+        verbs = collections.Counter(it["verb"] for it in requests)
+        first = next(it["requestReceivedTimestamp"] for it in requests if it["verb"] == "delete")
+        delay = datetime.fromisoformat(first).timestamp() - cancelled_at
+        print(f"  requests to cancel them: {dict(verbs)}; the first delete after {delay:.1f} s")
+        assert verbs["list"] < MANY / 4, verbs
 
     def throttle(self, hosts):
         """The server's own flow control refuses every request of the agents."""

@@ -8,6 +8,7 @@ import io
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tarfile
@@ -75,7 +76,7 @@ class Cluster:
             f"""openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
             openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -CA ca.crt -CAkey ca.key \
                 -keyout api.key -out api.crt -addext basicConstraints=CA:FALSE \
-                -addext subjectAltName=IP:{ADDRESS},IP:{SERVICE_ADDRESS}
+                -addext subjectAltName=IP:{ADDRESS},IP:{SERVICE_ADDRESS},DNS:api.invalid
             echo admin,admin,admin,system:masters >tokens""",
             cwd=work,
             stderr=subprocess.DEVNULL,
@@ -180,6 +181,16 @@ class Cluster:
         self.start("containerd", "--config=containerd.toml")
         until("containerd listens", Path("/run/containerd/containerd.sock").exists)
         self.add_image(BUSYBOX, {}, {"Cmd": ["sleep", "2000000"]})
+
+    def lose_container(self, pod):
+        """As in a reboot, the container and its shim end while the runtime is down."""
+        container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+        process = json.loads(shell(f"runc --root /run/containerd/runc/k8s.io state {container}"))["pid"]
+        shim = int(Path(f"/proc/{process}/stat").read_text().split()[3])
+        self.kill("containerd")
+        os.kill(shim, signal.SIGKILL)
+        os.kill(process, signal.SIGKILL)
+        self.start("containerd", "--config=containerd.toml")
 
     def add_image(self, name, files, settings):
         """Imports an image that has BusyBox and some files of this machine."""

@@ -150,6 +150,14 @@ capabilities! {
     CallArtifacts = 24,
     /// The error of a rejected approval has the comment.
     RejectionComments = 24,
+    /// Drains of agents have an end or a reason.
+    DrainTerms = 24,
+    /// A dead node has an incident.
+    NodeIncidents = 24,
+    /// An attempt that an older agent has no trace of is not repeated while its supervisor may run.
+    UntracedAttempts = 24,
+    /// `if_offline: skip` waits for an agent that may be restarting.
+    AwaitedRestarts = 24,
 }
 
 impl Capability {

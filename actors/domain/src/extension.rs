@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::Hosts;
 use crate::codec::Since;
 use crate::execution::binding::Binding;
 use crate::identifier::ExecutionId;
@@ -18,8 +19,9 @@ use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
 use crate::task::rules::Requirement;
 use crate::task::script::Script;
 use crate::task::sealed::Sealed;
+use crate::task::state::PauseTerms;
 use crate::timestamp::Span;
-use crate::workflow::{Workspace, WorkspaceUse};
+use crate::workflow::{HostOrder, Workspace, WorkspaceUse};
 
 /// Later variants of [`Request`](crate::command::Request).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +31,10 @@ pub enum RequestExtension {
     Memory(MemoryRequest, Since<24>),
     /// A request about starts.
     Start(Box<StartRequest>, Since<24>),
+    /// Drains the agent with this name, with an end or a reason.
+    DrainAgent(Arc<str>, PauseTerms, Since<24>),
+    /// Undrains the agents whose drains end at or before this time.
+    EndDrains(crate::timestamp::Timestamp, Since<24>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -39,6 +45,8 @@ pub enum EventExtension {
     Memory(Box<MemoryEvent>, Since<24>),
     /// An event about starts.
     Start(Box<StartEvent>, Since<24>),
+    /// The end and the reason of an agent's drain were set.
+    DrainTerms(Arc<str>, PauseTerms, Since<24>),
 }
 
 impl EventExtension {
@@ -46,6 +54,7 @@ impl EventExtension {
         match self {
             Self::Memory(event, _) => event.name(),
             Self::Start(event, _) => event.name(),
+            Self::DrainTerms(..) => "AgentDrainTermsSet",
         }
     }
 }
@@ -101,6 +110,8 @@ pub enum RequirementExtension {
     /// All of this work, of which the first is the action's own, on a host that has workspaces: on the one with this name, unless
     /// that is lost.
     Workspace(Vec<Requirement>, Option<Arc<str>>, Since<24>),
+    /// This work, which [reboots](crate::agent::reboot) its host.
+    Reboot(Arc<Requirement>, Since<24>),
 }
 
 /// Later fields of [`Definition`](crate::task::definition::Definition).
@@ -113,6 +124,8 @@ pub struct DefinitionExtension {
     pub triggers: Vec<TriggerExtension>,
     /// Whether a parameter comes from the [previous result](crate::task::parameters::PREVIOUS_RESULT).
     pub reads_previous: bool,
+    /// Its `hosts.order`.
+    pub host_order: Option<HostOrder>,
 }
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
@@ -170,6 +183,9 @@ pub struct StepExtension {
     /// Only in a plan: whether it refers to the run's commit.
     #[serde(skip)]
     pub reads_commit: bool,
+    /// Only in a plan: the hosts of the [rollout](crate::task::definition::Definition::is_rollout), if each goes through it.
+    #[serde(skip)]
+    pub rollout: Option<Arc<Hosts>>,
 }
 
 /// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
@@ -183,6 +199,8 @@ pub struct ActionExtension {
     pub inherited: BTreeSet<String>,
     /// The directory in which it runs.
     pub workspace: Option<Workspace>,
+    /// Whether it is the program of a step that [reboots](crate::agent::reboot) its host.
+    pub reboots: bool,
 }
 
 /// Implements [`Sparse`] for a struct whose empty value has these fields.
@@ -199,7 +217,7 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false }
+    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false, host_order: None }
     ActivityExtension { watermarks: None, latest_run: None }
     StepExtension {
         description: String::new(),
@@ -209,9 +227,10 @@ sparse! {
         exclude: Vec::new(),
         workspace: WorkspaceUse::Shared,
         reads_commit: false,
+        rollout: None,
         is_whole_task: false,
     }
-    ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None }
+    ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None, reboots: false }
     BindingExtension {
         key: None,
         delay: None,
@@ -221,6 +240,8 @@ sparse! {
         is_returned: false,
         number: None,
         is_exclusive: false,
+        hosts: None,
+        rollout_host: None,
         awaits_watermarks: false,
         moves_watermarks: false,
         is_whole_task: false,
@@ -257,6 +278,10 @@ pub struct BindingExtension {
     pub number: Option<u64>,
     /// Whether it takes turns with its task's executions even in a backfill or a manual retry.
     pub is_exclusive: bool,
+    /// The names to which its start narrowed its task's `hosts`.
+    pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// For a step of a rollout: the host that goes through it, even if it runs elsewhere.
+    pub rollout_host: Option<Arc<str>>,
     /// Whether its start will complete its parameters from the previous result.
     pub awaits_watermarks: bool,
     /// Whether that start makes it the run whose result the next one reads.

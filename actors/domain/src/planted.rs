@@ -153,6 +153,10 @@ pub enum Defect {
     BackfilledWatermark,
     /// The steps that share a workspace run on any host.
     ScatteredWorkspace,
+    /// The next batch of a rollout begins when the one before has ended its first step.
+    BatchesByStep,
+    /// The retry of a rollout takes the other hosts before those that failed.
+    PostponedFailedHost,
     /// A retry in a new workspace resolves the ref again.
     ForgottenCommit,
     /// A join passes every approval that was not granted.
@@ -163,6 +167,10 @@ pub enum Defect {
     CountedAllowedFailure,
     /// A matrix keeps the combinations that its step excludes.
     IgnoredExclusion,
+    /// A step that reboots its host is repeated although it may have done so.
+    RepeatedReboot,
+    /// `if_offline: skip` applies to an agent that is only restarting.
+    SkippedRestart,
 }
 
 impl Defect {

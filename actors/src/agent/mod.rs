@@ -61,7 +61,7 @@ pub struct AgentDependencies {
     pub clock: Arc<dyn Clock>,
     /// Spreads the retries of many agents.
     pub entropy: Arc<dyn Entropy>,
-    /// What the agent reports about itself. A change is sent with the next heartbeat.
+    /// What the agent reports about itself. A change is sent at once.
     pub report: watch::Receiver<AgentReport>,
 }
 
@@ -107,8 +107,9 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
     let supervisors = &dependencies.supervisors;
     let mut delay = None;
     let mut logged = (String::new(), Duration::ZERO);
+    let mut reports = dependencies.report.clone();
     loop {
-        let report = dependencies.report.borrow().clone();
+        let report = reports.borrow_and_update().clone();
         let request = session.request(report);
         let (sent, timeout) = (supervisors.now(), session.timeout_of(&request.sync));
         let is_held = request.sync.wait.0 > 0;
@@ -116,6 +117,7 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
             biased;
             response = tokio::time::timeout(timeout, dependencies.cluster.exchange(request)) => response,
             () = news(session, supervisors, loans), if is_held => continue,
+            Ok(()) = reports.changed(), if is_held => continue,
         };
         loans.exchanged.notify_one();
         let error = match response {

@@ -7,6 +7,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::event::{AttemptEnded, Event, RequeueCause, RunEvent};
 use escapement_domain::execution::artifact::{self, Artifact};
@@ -56,7 +57,8 @@ pub struct ExecutionRow {
     /// Estimated milliseconds by which the leader's clock was ahead of the voter majority at that time. By
     /// their clocks it fired this much earlier, or later if negative.
     pub clock_ahead_ms: i32,
-    /// When its first attempt was granted.
+    /// When its first attempt started; for a workflow, that of its first step. An attempt that its worker did not accept,
+    /// or returned without running it, does not count.
     pub started_at: Option<Timestamp>,
     /// When it ended, or was skipped.
     pub finished_at: Option<Timestamp>,
@@ -106,7 +108,7 @@ pub struct AttemptRow {
     pub worker: AttemptWorker,
     /// Its fencing token.
     pub token: u64,
-    /// When it started: the grant time, until the worker reports the actual time.
+    /// When it started: the time of the grant or the acceptance, until the worker reports the actual time.
     pub started_at: Timestamp,
     /// When it ended.
     pub finished_at: Option<Timestamp>,
@@ -228,7 +230,7 @@ impl ExecutionRow {
     /// How long it has run, or ran, without the time before a manual retry.
     #[must_use]
     pub fn duration(&self, now: Timestamp) -> Option<Span> {
-        let whole = self.finished_at.unwrap_or(now).since(self.started_at?);
+        let whole = self.finished_at.unwrap_or(now).since(self.running_since()?);
         Some(Span(whole.0.saturating_sub(self.ended_for_ms)))
     }
 
@@ -427,6 +429,7 @@ impl ExecutionRow {
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
             Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(event, &record.header),
+            Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => self.correct_start(Some(at)),
             Event::Agent(event, _) => {
                 if let Some(attempt) = self.running() {
                     attempt.worker.evolve(event, attempt.token);
@@ -443,6 +446,9 @@ impl ExecutionRow {
                 self.status = Status::Retrying;
             }
             Event::TaskRequeued { cause, .. } => {
+                if matches!(cause, RequeueCause::NotStarted { .. }) {
+                    self.correct_start(None);
+                }
                 if cause.lost_token().is_some() {
                     self.abort_attempt(Outcome::Lost, at);
                 } else if *cause != RequeueCause::RetryDue {
@@ -473,7 +479,9 @@ impl ExecutionRow {
     fn start(&mut self, number: u32, worker: AttemptWorker, token: u64, at: Timestamp) {
         self.status = Status::Running;
         self.attempt = number;
-        self.started_at.get_or_insert(at);
+        if self.id.is_step() || !matches!(worker, AttemptWorker::Cluster(_)) {
+            self.started_at.get_or_insert(at);
+        }
         self.progress = None;
         if self.attempts.len() >= ATTEMPTS_KEPT {
             self.attempts.remove(0);
@@ -499,6 +507,8 @@ impl ExecutionRow {
     fn finish(&mut self, event: &Event, at: Timestamp) {
         self.status = match event {
             Event::TaskCompleted { ended, result, .. } => {
+                // A workflow may have skipped every step.
+                self.started_at = self.running_since();
                 self.end_attempt(ended, Outcome::Succeeded);
                 self.result = result.clone();
                 // It finished before the cancellation took effect.
@@ -551,10 +561,8 @@ impl ExecutionRow {
         // An occurrence that was skipped is fired now.
         self.fired_at.get_or_insert(at);
         // A row without a number may have to stay readable by an older release.
-        if let Some(ended) =
-            self.finished_at.take().filter(|_| self.started_at.is_some() && self.number.is_some())
-        {
-            self.ended_for_ms += at.since(ended).0;
+        if let Some(ended) = self.finished_at.take().filter(|_| self.number.is_some()) {
+            self.ended_for_ms += self.started_at.map_or(0, |_| at.since(ended).0);
             self.attempts.last_mut().into_iter().for_each(|last| last.precedes_manual_retry = true);
         }
         self.result = None;
@@ -563,13 +571,17 @@ impl ExecutionRow {
     }
 
     /// Returns the running attempt.
-    fn running(&mut self) -> Option<&mut AttemptRow> {
+    pub(super) fn running(&mut self) -> Option<&mut AttemptRow> {
         self.attempts.last_mut().filter(|attempt| attempt.outcome.is_none())
     }
 
     fn end_attempt(&mut self, ended: &AttemptEnded, outcome: Outcome) {
+        let is_workflow = self.workflow.is_some();
         if let Some(attempt) = self.running() {
-            attempt.started_at = ended.started_at;
+            // The end of a workflow has the time at which it was queued instead.
+            if !is_workflow {
+                attempt.started_at = ended.started_at;
+            }
             attempt.finished_at = Some(ended.finished_at);
             attempt.outcome = Some(outcome);
             attempt.failure = ended.failure;

@@ -6,7 +6,7 @@
 //! finish: an open one is written only after a minute. After a crash, deferred executions are folded again
 //! from the event log.
 //!
-//! Invariant: an execution's rows depend only on its records, so folding them again gives the same rows.
+//! Invariant: an execution's rows depend only on its records and those of its steps, so folding them again gives the same rows.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry as Slot;
@@ -28,6 +28,7 @@ use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
 use super::parameters::reference_to;
 use super::rollup::LongestExecution;
+use super::start_times::StepStart;
 use super::timers;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
@@ -59,6 +60,8 @@ pub(super) struct Executions {
     copies: u64,
     /// How many of them are written.
     written_copies: u64,
+    /// The workflows whose start the last record changed.
+    pub(super) started_runs: Vec<Transition>,
 }
 
 /// An execution whose first write was deferred.
@@ -229,7 +232,9 @@ impl Executions {
         }
         let before = Some(ExecutionMetrics::of(&entry.row));
         let queue_time_before = entry.row.queue_time_ms();
+        let start_before = entry.row.started_at;
         entry.evolve(record);
+        let parent = entry.row.parent_run().zip(StepStart::of(&entry.row, start_before, record));
         let transition = Transition::to(&entry.row, before, queue_time_before);
         let after = &transition.after;
         if !entry.is_deferred || after.status.is_final() {
@@ -238,7 +243,38 @@ impl Executions {
         if after.status.is_final() {
             self.ended.insert(key, slot.remove());
         }
+        if let Some((run, start)) = parent {
+            self.start_run((key.0, run), start, storage)?;
+        }
         Ok((!execution.is_step()).then_some(transition))
+    }
+
+    /// Applies the start of a step to its workflow, and to the workflows that called that one.
+    fn start_run(&mut self, key: Key, start: StepStart, storage: &dyn Storage) -> Result<(), Failure> {
+        let entry = match self.open.entry(key) {
+            Slot::Occupied(occupied) => occupied.into_mut(),
+            Slot::Vacant(_) if self.ended.contains_key(&key) => return Ok(()),
+            Slot::Vacant(vacant) => {
+                let Some(row) = load(storage, key)?.filter(|row| !row.status.is_final()) else {
+                    return Ok(());
+                };
+                let status = row.status;
+                vacant.insert(Entry::new(row, Some(status)))
+            }
+        };
+        let started_at = start.applied_to(entry.row.started_at);
+        if started_at == entry.row.started_at {
+            return Ok(());
+        }
+
+        let before = ExecutionMetrics::of(&entry.row);
+        let queue_time_before = entry.row.queue_time_ms();
+        Arc::make_mut(&mut entry.row).started_at = started_at;
+        self.started_runs.push(Transition::to(&entry.row, Some(before), queue_time_before));
+        // Its write cannot be deferred any longer, because `replay` gives a row only its own records.
+        self.dirty.insert(key);
+
+        entry.row.parent_run().map_or(Ok(()), |caller| self.start_run((key.0, caller), start, storage))
     }
 
     /// Gives the execution that refers to one of `records` its own copy of the parameters, unless it ended before `cutoff`.

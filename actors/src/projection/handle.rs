@@ -321,7 +321,7 @@ impl Projections {
         tenant: TenantId,
         query: &ExecutionQuery,
     ) -> Result<ExecutionPage, Failure> {
-        list(&self.0.models, &*self.0.storage, tenant, query)
+        list(&self.0.models, &*self.0.storage, tenant, query, None)
     }
 
     /// Executions of a tenant, newest first.
@@ -329,7 +329,20 @@ impl Projections {
     /// # Errors
     /// As [`Projections::execution`].
     pub fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, Failure> {
-        let mut page = self.unresolved_executions(tenant, query)?;
+        self.executions_where(tenant, query, None)
+    }
+
+    /// As [`Projections::executions`], with a further filter, which sees steps too.
+    ///
+    /// # Errors
+    /// As [`Projections::execution`].
+    pub fn executions_where(
+        &self,
+        tenant: TenantId,
+        query: &ExecutionQuery,
+        only: Option<&dyn Fn(&ExecutionRow) -> bool>,
+    ) -> Result<ExecutionPage, Failure> {
+        let mut page = list(&self.0.models, &*self.0.storage, tenant, query, only)?;
         for mut row in std::mem::take(&mut page.items) {
             match parameters::resolve(&self.0.log, &mut row) {
                 Ok(false) => {}

@@ -27,6 +27,9 @@ const SCANNED_STEPS_MIN: usize = 8;
 /// Bytes of a UUID after the byte whose upper half is its version.
 const ID_BYTES_AFTER_VERSION: usize = 9;
 
+/// A condition that no index covers. With one, steps are listed too.
+type RowFilter<'f> = &'f dyn Fn(&ExecutionRow) -> bool;
+
 /// A filter for executions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExecutionQuery {
@@ -62,10 +65,11 @@ impl ExecutionQuery {
         Self { task: None, run: None, status: None, from: None, to: None, before: None, limit }
     }
 
-    fn matches(&self, row: &ExecutionRow) -> bool {
+    fn matches(&self, row: &ExecutionRow, only: Option<RowFilter<'_>>) -> bool {
         self.task.is_none_or(|task| task == row.task)
-            && self.run.map_or(!row.id.is_step(), |run| run == row.run())
+            && self.run.map_or(only.is_some() || !row.id.is_step(), |run| run == row.run())
             && self.status.is_none_or(|status| status == row.status)
+            && only.is_none_or(|only| only(row))
     }
 
     fn range(&self) -> Range<ExecutionId> {
@@ -75,11 +79,12 @@ impl ExecutionQuery {
     }
 
     /// Selects the narrowest indexes that cover every candidate, each as a tree and a key prefix.
-    fn lists(&self, tenant: TenantId) -> Vec<(Tree, Vec<u8>)> {
+    fn lists(&self, tenant: TenantId, has_steps: bool) -> Vec<(Tree, Vec<u8>)> {
         if let Some(run) = self.run {
             return vec![(Tree::RunExecutions, keys::run(tenant, run))];
         }
         match (self.task, self.status) {
+            _ if has_steps => vec![(Tree::Executions, keys::scope(tenant))],
             (Some(task), status) => {
                 let wanted = Status::ALL.into_iter().filter(|one| status.is_none_or(|only| only == *one));
                 wanted.map(|one| (Tree::TaskExecutions, keys::task_status(tenant, task, one))).collect()
@@ -100,18 +105,27 @@ struct Candidates {
     /// Entries read but not yet consumed, each with its row if that was read too.
     pairs: VecDeque<(ExecutionId, Option<Vec<u8>>)>,
     is_read: bool,
+    skips_steps: bool,
 }
 
 impl Candidates {
-    fn of((tree, prefix): (Tree, Vec<u8>), range: &Range<ExecutionId>) -> Self {
+    fn of((tree, prefix): (Tree, Vec<u8>), range: &Range<ExecutionId>, has_steps: bool) -> Self {
         let low = keys::with_execution(prefix.clone(), range.start);
         let high = keys::with_execution(prefix, range.end);
-        Self { tree, low, high, pairs: VecDeque::new(), is_read: false }
+        Self {
+            tree,
+            low,
+            high,
+            pairs: VecDeque::new(),
+            is_read: false,
+            skips_steps: tree == Tree::Executions && !has_steps,
+        }
     }
 
     /// Buffers the next entry, if there is one.
     fn fill(&mut self, storage: &dyn Storage, tenant: TenantId) -> Result<(), Failure> {
-        let skips_steps = self.tree == Tree::Executions;
+        let has_rows = self.tree == Tree::Executions;
+        let skips_steps = self.skips_steps;
         while !self.is_read && self.pairs.is_empty() {
             let pairs = storage.scan(self.tree, &self.low, &self.high, SCAN_BATCH, true)?;
             self.is_read = pairs.len() < SCAN_BATCH;
@@ -124,12 +138,13 @@ impl Candidates {
                     self.is_read |= self.high <= self.low;
                 }
             }
-            let named = |(key, value): (Vec<u8>, _)| {
-                Some((keys::last_execution(&key)?, skips_steps.then_some(value)))
-            };
+            let named =
+                |(key, value): (Vec<u8>, _)| Some((keys::last_execution(&key)?, has_rows.then_some(value)));
             let pairs = pairs.into_iter().filter_map(named);
             self.pairs.extend(pairs.filter(|(id, _)| !(skips_steps && id.is_step())));
-            self.read_steps(storage, tenant)?;
+            if !has_rows {
+                self.read_steps(storage, tenant)?;
+            }
         }
         Ok(())
     }
@@ -159,6 +174,7 @@ pub(super) fn list(
     storage: &dyn Storage,
     tenant: TenantId,
     query: &ExecutionQuery,
+    only: Option<RowFilter<'_>>,
 ) -> Result<ExecutionPage, Failure> {
     let wanted = query.limit.saturating_add(1);
     let mut range = query.range();
@@ -167,7 +183,7 @@ pub(super) fn list(
         tenant,
         range.clone(),
         query.status,
-        &|row| query.matches(row),
+        &|row| query.matches(row, only),
         wanted,
     );
     if in_memory.len() == wanted {
@@ -178,9 +194,9 @@ pub(super) fn list(
     if let Some(first) = query.run.filter(|first| range.contains(first)) {
         // The execution that started the run is not in the run's index.
         let row = newest_row(&models.read(), storage, tenant, first, None)?;
-        found.extend(row.filter(|row| query.matches(row)).map(|row| (row.id, row)));
+        found.extend(row.filter(|row| query.matches(row, only)).map(|row| (row.id, row)));
     }
-    let scanned_through = scan_storage(models, storage, tenant, query, range, &mut found)?;
+    let scanned_through = scan_storage(models, storage, tenant, query, only, range, &mut found)?;
     if let Some(end) = scanned_through {
         found = found.split_off(&end);
     }
@@ -197,23 +213,27 @@ fn scan_storage(
     storage: &dyn Storage,
     tenant: TenantId,
     query: &ExecutionQuery,
+    only: Option<RowFilter<'_>>,
     range: Range<ExecutionId>,
     found: &mut BTreeMap<ExecutionId, Arc<ExecutionRow>>,
 ) -> Result<Option<ExecutionId>, Failure> {
-    let mut lists: Vec<Candidates> =
-        query.lists(tenant).into_iter().map(|list| Candidates::of(list, &range)).collect();
+    let mut lists: Vec<Candidates> = query
+        .lists(tenant, only.is_some())
+        .into_iter()
+        .map(|list| Candidates::of(list, &range, only.is_some()))
+        .collect();
     let mut matching = 0;
     let mut scanned = 0;
     loop {
         // Hold the lock, so that nothing is evicted between reading the storage and reading memory.
         let memory = models.read();
-        // A changing execution moves between indexes, and a scan of both could miss it. A run has one index.
-        if query.run.is_none() || query.status.is_some() {
+        // A changing execution moves between indexes, and a scan of both could miss it. A run or a filter has one index.
+        if only.is_none() && (query.run.is_none() || query.status.is_some()) {
             let changed = memory.executions.newest_with_status(
                 tenant,
                 range.clone(),
                 query.status,
-                &|row| query.matches(row),
+                &|row| query.matches(row, only),
                 query.limit + 1,
             );
             found.extend(changed.into_iter().map(|row| (row.id, row)));
@@ -223,7 +243,7 @@ fn scan_storage(
             let newest = lists.iter_mut().max_by_key(|list| list.pairs.front().map(|(id, _)| *id));
             let Some((id, stored)) = newest.and_then(|list| list.pairs.pop_front()) else { return Ok(None) };
             let row = newest_row(&memory, storage, tenant, id, stored)?;
-            if let Some(row) = row.filter(|row| query.matches(row)) {
+            if let Some(row) = row.filter(|row| query.matches(row, only)) {
                 found.insert(id, row);
                 matching += 1;
             }

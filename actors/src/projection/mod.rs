@@ -39,6 +39,7 @@ mod rewriting;
 mod rollup;
 mod rollup_cache;
 mod scrub;
+mod start_times;
 mod starts;
 mod statistics;
 mod streams;

@@ -151,6 +151,9 @@ impl Models {
             self.forget(tenant, storage)?;
         }
         let moved = self.executions.fold(record, storage)?;
+        while let Some(started) = self.executions.started_runs.pop() {
+            self.quarters.fold(tenant, &started, record.header.at, storage)?;
+        }
         self.notes.fold(record);
         self.summaries.fold(record, storage)?;
         let statistics = self.statistics.entry(tenant).or_default();

@@ -30,7 +30,7 @@ pub struct Rollup {
 pub struct LongestExecution {
     /// The time from its first attempt to its end.
     pub ran: Span,
-    /// When its first attempt was granted.
+    /// When it started.
     pub started_at: Timestamp,
     /// Its id.
     pub id: ExecutionId,

@@ -19,6 +19,12 @@ impl ExecutionRow {
         BindingExtension::of(self.binding.as_deref())
     }
 
+    /// The host whose item it is, in a step that runs on each host or on a host's behalf.
+    #[must_use]
+    pub fn item_host(&self) -> Option<&Arc<str>> {
+        self.options().rollout_host.as_ref().or(self.bound_host())
+    }
+
     /// The end of its delay, if it was started with one.
     #[must_use]
     pub fn delayed_until(&self) -> Option<Timestamp> {

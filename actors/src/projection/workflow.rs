@@ -13,7 +13,7 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::CALL_DEPTH_MAX;
 use escapement_domain::record::Hash;
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{KeptStep, WorkflowEvent};
+use escapement_domain::workflow::{KeptRollout, KeptStep, WorkflowEvent};
 use serde::{Deserialize, Serialize};
 
 use super::execution::ExecutionRow;
@@ -34,6 +34,9 @@ pub struct WorkflowRow {
     /// The digest of each step's last matrix.
     #[serde(with = "Since::<23>")]
     pub matrices: BTreeMap<u16, Hash>,
+    /// For a retried rollout: the round of each outcome that it keeps, by item and step.
+    #[serde(with = "Since::<24>")]
+    kept_of_hosts: Option<BTreeMap<(u32, u16), u32>>,
 }
 
 /// The rounds of one step.
@@ -116,6 +119,7 @@ impl WorkflowRow {
             is_resuming: false,
             steps: BTreeMap::new(),
             matrices: BTreeMap::new(),
+            kept_of_hosts: None,
         }
     }
 
@@ -130,8 +134,17 @@ impl WorkflowRow {
     #[must_use]
     pub fn counts(&self, row: &ExecutionRow) -> bool {
         let Occurrence::Step { round, step, item, .. } = row.occurrence else { return false };
+        if let Some((kept, item)) = self.kept_of_hosts.as_ref().zip(item) {
+            return round == *kept.get(&(item, step)).unwrap_or(&self.round);
+        }
         let StepRounds { first, last, .. } = self.step(step);
         round == last || (first..last).contains(&round) && item.is_some() && row.status == Status::Succeeded
+    }
+
+    /// The number of outcomes on hosts that the current round of a rollout has kept.
+    #[must_use]
+    pub fn kept_outcomes(&self) -> usize {
+        self.kept_of_hosts.as_ref().map_or(0, BTreeMap::len)
     }
 
     /// Applies an event to a run that has had `attempts` rounds. One without a number may have to stay readable by an
@@ -150,13 +163,26 @@ impl WorkflowRow {
             }
             WorkflowEvent::WorkflowResumed { definition, kept, requesters, .. } => {
                 let round = attempts.saturating_add(1);
-                let steps = kept.iter().map(|kept| (kept.step, self.rounds_of_kept(kept, round))).collect();
+                // The further entries of a rollout's step are about single hosts.
+                let mut steps = BTreeMap::new();
+                for kept in kept {
+                    steps.entry(kept.step).or_insert_with(|| self.rounds_of_kept(kept, round));
+                }
+                let earlier = self.kept_of_hosts.take().unwrap_or_default();
+                let kept_of_hosts = KeptRollout::of_steps(kept).map(|rollout| {
+                    let mut rounds = BTreeMap::new();
+                    for key in rollout.outcomes.into_keys() {
+                        rounds.insert(key, *earlier.get(&key).unwrap_or(&self.round));
+                    }
+                    rounds
+                });
                 let (requesters, definition) = (requesters.clone(), Some(definition.clone()));
                 *self = Self {
                     round,
                     requesters,
                     definition,
                     is_resuming: true,
+                    kept_of_hosts,
                     steps,
                     matrices: std::mem::take(&mut self.matrices),
                 };

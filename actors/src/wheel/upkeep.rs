@@ -9,6 +9,8 @@ use std::time::Duration;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
+use escapement_domain::event::Event;
+use escapement_domain::extension::{EventExtension, RequestExtension};
 use escapement_domain::limits::{
     ATTENDANCES_PER_COMMAND_MAX, CLOCK_AHEAD_MAX, COMMAND_WINDOW, IDEMPOTENCY_WINDOW, STAGE_LIFETIME,
     WINDOW_TICK,
@@ -39,6 +41,8 @@ pub(super) struct Upkeep {
     breakers: Breakers,
     calendars: CalendarChecks,
     incidents: IncidentTimers,
+    /// No drain of an agent ends before this time.
+    drain_end: Option<Timestamp>,
     pauses: Pauses,
     expiries: Expiries,
     queues: UnattendedQueues,
@@ -57,6 +61,7 @@ impl Upkeep {
             breakers,
             calendars: CalendarChecks::of(replica),
             incidents,
+            drain_end: replica.agents().next_drain_end(),
             pauses,
             expiries,
             queues,
@@ -79,6 +84,11 @@ impl Upkeep {
             self.incidents.on_record(record);
             self.waits.on_record(record);
             self.queues.on_record(record, replica);
+            if let Event::Extension(EventExtension::DrainTerms(_, terms, _)) = &record.event
+                && let Some(until) = terms.until
+            {
+                self.drain_end = Some(self.drain_end.unwrap_or(until).min(until));
+            }
         }
         for slot in records.iter().filter_map(|record| slot_of(&record.event)) {
             timers.arm_slot(slot, replica);
@@ -124,6 +134,13 @@ impl Upkeep {
         let items = self.pauses.due(replica, now);
         if !items.is_empty() {
             return Some(Request::EndPauses { items, since: Since });
+        }
+        if self.drain_end.is_some_and(|end| end <= now) {
+            // The drain may have been ended or extended since.
+            self.drain_end = replica.agents().next_drain_end();
+            if self.drain_end.is_some_and(|end| end <= now) {
+                return Some(Request::Extension(RequestExtension::EndDrains(now, Since)));
+            }
         }
         let timers = replica.expired_monitor_timers(now);
         if !timers.is_empty() {
@@ -175,6 +192,7 @@ impl Upkeep {
             .into_iter()
             .chain([
                 self.calendars.next(),
+                self.drain_end,
                 attendance,
                 minute,
                 replica.queue().next_renewal(),

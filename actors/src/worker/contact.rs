@@ -11,7 +11,7 @@ use escapement_domain::agent::instance::{
     Acceptance, InstanceRequest, RESPONSE_TIMEOUT, STALLS_PER_COMMAND_MAX,
 };
 use escapement_domain::agent::protocol::AttemptId;
-use escapement_domain::agent::{AgentId, AgentRequest};
+use escapement_domain::agent::{AgentId, AgentRequest, reboot};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
@@ -40,6 +40,10 @@ struct AttemptState {
     is_offered: bool,
     outlasts_silence: bool,
     is_unreachable: bool,
+    /// Whether it reboots its host, and whether that has taken too long.
+    reboots: bool,
+    is_reboot_overdue: bool,
+    timeout: Duration,
 }
 
 /// Contact by agent, for one term.
@@ -73,6 +77,7 @@ pub(super) struct Findings {
     reached: Vec<AttemptId>,
     unaccepted: Vec<AttemptId>,
     stalled: Vec<ExecutionId>,
+    overdue_reboots: Vec<(AgentId, AttemptId)>,
     /// The numbers of overdue and of online agents, if an outage has just begun.
     pub(super) outage: Option<(usize, usize)>,
 }
@@ -84,7 +89,7 @@ impl Findings {
         let reached = self.reached.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         let unaccepted = self.unaccepted.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         let stalled = self.stalled.chunks(STALLS_PER_COMMAND_MAX);
-        online
+        let mut requests: Vec<AgentRequest> = online
             .map(|changes| AgentRequest::SetOnline(changes.to_vec()))
             .chain(
                 unaccepted.map(|ids| AgentRequest::Instance(InstanceRequest::Withdraw(ids.to_vec()), Since)),
@@ -92,7 +97,14 @@ impl Findings {
             .chain(silence_requests(&self.silent))
             .chain(reached.map(|ids| AgentRequest::SetContact { silent: Vec::new(), reached: ids.to_vec() }))
             .chain(stalled.map(|ids| AgentRequest::Instance(InstanceRequest::EndStalls(ids.to_vec()), Since)))
-            .collect()
+            .collect();
+        for (agent, id) in &self.overdue_reboots {
+            requests.push(AgentRequest::Instance(
+                InstanceRequest::Overdue(agent.clone(), vec![(*id, false)]),
+                Since,
+            ));
+        }
+        requests
     }
 }
 
@@ -135,6 +147,9 @@ impl ContactTable {
                     is_offered: replica.acceptance(open) == Some(Acceptance::Offered),
                     outlasts_silence: replica.outlasts_silence(open),
                     is_unreachable: held.is_unreachable,
+                    reboots: open.rules.requirement.reboots(),
+                    is_reboot_overdue: replica.is_reboot_overdue(open, wall_clock),
+                    timeout: open.rules.timeout.into(),
                 })
             });
             // The state does not record the connection of a revoked agent.
@@ -169,7 +184,7 @@ impl ContactTable {
         let (mut online, mut overdue) = (0, Vec::new());
         for (id, is_online, attempts) in agents {
             let contact = self.contact(id, now);
-            contact.check_attempts(attempts, now, &mut findings);
+            contact.check_attempts(id, attempts, now, &mut findings);
             let silence = now.saturating_sub(contact.silent_since);
             online += usize::from(is_online == Some(true));
             match is_online {
@@ -194,6 +209,7 @@ impl ContactTable {
 impl Contact {
     fn check_attempts(
         &mut self,
+        agent: &AgentId,
         attempts: impl Iterator<Item = AttemptState>,
         now: Duration,
         findings: &mut Findings,
@@ -206,7 +222,15 @@ impl Contact {
             if attempt.is_offered && now >= watched.first_seen + Duration::from(RESPONSE_TIMEOUT) {
                 findings.unaccepted.push(attempt.id);
             }
-            let is_silent = !attempt.is_offered && now >= self.silent_since.max(watched.first_seen) + allowed;
+
+            // The host may have returned in time, while the cluster had no leader.
+            let could_report = now >= watched.first_seen + attempt.timeout.min(reboot::REPORT_TIMEOUT.into());
+            if attempt.is_reboot_overdue && could_report {
+                findings.overdue_reboots.push((agent.clone(), attempt.id));
+            }
+
+            let may_be_silent = attempt.is_offered || attempt.reboots && attempt.outlasts_silence;
+            let is_silent = !may_be_silent && now >= self.silent_since.max(watched.first_seen) + allowed;
             watched.is_given_up |= is_silent && !attempt.outlasts_silence;
             if watched.is_given_up || (is_silent && !attempt.is_unreachable) {
                 findings.silent.push(attempt.id);
@@ -232,6 +256,9 @@ mod tests {
         is_offered: false,
         outlasts_silence: false,
         is_unreachable: false,
+        reboots: false,
+        is_reboot_overdue: false,
+        timeout: Duration::from_secs(600),
     };
     const BOUND: AttemptState = AttemptState { outlasts_silence: true, ..UNBOUND };
     const UNREACHABLE: AttemptState = AttemptState { is_unreachable: true, ..BOUND };
@@ -286,6 +313,15 @@ mod tests {
             let withdrawn = Findings { unaccepted: vec![ID], ..Findings::default() };
             assert_eq!(check_attempt(&mut table, offered, second), withdrawn);
         }
+    }
+
+    #[test]
+    fn a_rebooting_host_may_be_silent_and_a_new_leader_lets_it_report() {
+        let mut table = ContactTable::default();
+        let overdue = AttemptState { reboots: true, is_reboot_overdue: true, ..BOUND };
+        check_attempt(&mut table, overdue, 0);
+        assert_eq!(check_attempt(&mut table, overdue, 29), Findings::default());
+        assert_eq!(check_attempt(&mut table, overdue, 30).overdue_reboots, [(agent(0), ID)]);
     }
 
     #[test]

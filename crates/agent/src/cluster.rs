@@ -22,6 +22,7 @@ use escapement_security::agent_credentials::AgentKey;
 use escapement_security::certificates;
 use escapement_telemetry::keepalive::with_keepalive;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
@@ -34,8 +35,7 @@ const PROBLEM_BYTES_MAX: usize = 64 * 1024;
 
 /// The nodes that an agent was given.
 pub(crate) struct Nodes {
-    client: Client,
-    addresses: Vec<Url>,
+    endpoints: Mutex<(Client, Vec<Url>)>,
     current: AtomicUsize,
     /// The turn in which the node could not read a request with an instance. Its upgrade ends the turn.
     older_node: AtomicUsize,
@@ -88,7 +88,17 @@ impl Nodes {
         let client = builder.build().map_err(|error| Failure::caused_by(&error))?;
         // Many agents have the same list, and should not all load its first node.
         let current = AtomicUsize::new(usize::from(SystemEntropy.bits() as u16));
-        Ok(Self { client, addresses, current, older_node: AtomicUsize::new(usize::MAX) })
+        Ok(Self {
+            endpoints: Mutex::new((client, addresses)),
+            current,
+            older_node: AtomicUsize::new(usize::MAX),
+        })
+    }
+
+    /// Uses the addresses and certificates of `other` from the next request on.
+    pub(crate) fn replace(&self, other: Self) {
+        *self.endpoints.lock() = other.endpoints.into_inner();
+        self.older_node.store(usize::MAX, Ordering::Relaxed);
     }
 
     /// Moves on to the next node, unless another request has done so since `turn`.
@@ -104,12 +114,13 @@ impl Nodes {
         build: impl FnOnce(&Client, Url) -> RequestBuilder,
     ) -> Result<Response, RequestError> {
         let turn = self.current.load(Ordering::Relaxed);
-        let address = &self.addresses[turn % self.addresses.len()];
+        let (client, addresses) = self.endpoints.lock().clone();
+        let address = &addresses[turn % addresses.len()];
         let mut url = address.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(["api", "agent"]).extend(path);
         }
-        let error = match build(&self.client, url).send().await {
+        let error = match build(&client, url).send().await {
             Ok(response) if response.status().is_success() => return Ok(response),
             Ok(response) => {
                 let status = response.status();

@@ -88,6 +88,7 @@ fn content_of(path: PathBuf) -> BoxStream<'static, Result<Bytes, String>> {
 /// A supervisor's side of artifacts.
 pub(crate) struct SpooledExchange {
     pub files: AttemptFiles,
+    pub(crate) artifacts: std::fs::File,
     /// Whether the supervisor waits for the agent to stage the inputs.
     pub(crate) is_waiting: watch::Sender<bool>,
 }
@@ -103,7 +104,7 @@ impl ArtifactExchange for SpooledExchange {
     }
 
     fn create(&self, _: &AttemptOrder) -> Result<Box<dyn ArtifactWriter>, String> {
-        let file = std::fs::File::create(self.files.artifacts());
+        let file = self.artifacts.try_clone();
         Ok(Box::new(ArtifactSpool(file.map_err(|error| format!("cannot store artifacts: {error}"))?)))
     }
 }

@@ -21,6 +21,7 @@ use escapement_security::write_secret;
 use serde::{Deserialize, Serialize};
 
 use super::process_identity::ProcessIdentity;
+use super::relocation::DirectoryHandle;
 
 /// The mode of a directory that only its owner may use.
 pub(crate) const PRIVATE: u32 = 0o700;
@@ -40,13 +41,14 @@ const RESERVED_BYTES: u64 = 128 * 1024;
 #[derive(Debug)]
 pub(crate) struct Journal {
     attempts: PathBuf,
+    handle: DirectoryHandle,
     work: PathBuf,
 }
 
 /// The directories of one attempt.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AttemptFiles {
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     pub(crate) work: PathBuf,
 }
 
@@ -107,6 +109,12 @@ pub fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
+/// Parses the name of an attempt's directory.
+pub(crate) fn parse_attempt(name: &str) -> Option<AttemptId> {
+    let (execution, token) = name.split_once('.')?;
+    execution.parse().ok().zip(token.parse().ok())
+}
+
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
@@ -114,8 +122,9 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 impl Journal {
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
         let root = fs::canonicalize(root)?;
-        let journal = Self { attempts: root.join("attempts"), work: root.join("work") };
-        create_directory(&journal.attempts, PRIVATE)?;
+        let attempts = root.join("attempts");
+        create_directory(&attempts, PRIVATE)?;
+        let journal = Self { handle: DirectoryHandle::open(&attempts)?, attempts, work: root.join("work") };
         create_directory(&journal.work, TRAVERSABLE)?;
         File::open(root)?.sync_all()?;
         Ok(journal)
@@ -124,6 +133,19 @@ impl Journal {
     pub(crate) fn files(&self, (execution, token): AttemptId) -> AttemptFiles {
         let name = format!("{execution}.{token}");
         AttemptFiles { directory: self.attempts.join(&name), work: self.work.join(name) }
+    }
+
+    /// The files of an attempt at the journal's path, or else where the journal was renamed to. They are valid only in this process.
+    pub(crate) fn locate(&self, (execution, token): AttemptId) -> AttemptFiles {
+        self.reopen();
+        let name = format!("{execution}.{token}");
+        let attempts = self.handle.path();
+        AttemptFiles { directory: attempts.join(&name), work: attempts.join("../work").join(name) }
+    }
+
+    /// Makes all located files follow a journal that was replaced. Without a replacement, they stay.
+    pub(crate) fn reopen(&self) {
+        let _ = self.handle.point_to(&self.attempts);
     }
 
     /// The directory above the journal's own.
@@ -156,9 +178,7 @@ impl Journal {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.attempts)? {
             let name = entry?.file_name();
-            let parts = name.to_str().and_then(|name| name.split_once('.'));
-            let id = parts.and_then(|(execution, token)| execution.parse().ok().zip(token.parse().ok()));
-            let Some(id) = id else {
+            let Some(id) = name.to_str().and_then(parse_attempt) else {
                 if name != CHECK_FILE {
                     tracing::warn!(?name, "ignoring an unknown file in the journal of attempts");
                 }
@@ -176,8 +196,12 @@ impl Journal {
 }
 
 impl AttemptFiles {
-    fn entry(&self) -> PathBuf {
+    pub(crate) fn entry(&self) -> PathBuf {
         self.directory.join("entry")
+    }
+
+    pub(crate) fn socket(&self) -> PathBuf {
+        self.directory.join("socket")
     }
 
     pub(crate) fn output(&self) -> PathBuf {
@@ -201,7 +225,12 @@ impl AttemptFiles {
     /// Creates the attempt's directory, empty.
     pub(crate) fn create(&self) -> io::Result<()> {
         ignore_missing(fs::remove_dir_all(&self.directory))?;
-        create_directory(&self.directory, PRIVATE)
+        self.create_if_missing()
+    }
+
+    /// The journal is not created: it may have been renamed, or be about to be restored.
+    pub(crate) fn create_if_missing(&self) -> io::Result<()> {
+        if self.directory.is_dir() { Ok(()) } else { DirBuilder::new().mode(PRIVATE).create(&self.directory) }
     }
 
     /// Holds disk space for the end until the file is dropped, because the attempt's own output may fill the disk. Some file
@@ -289,6 +318,7 @@ impl AttemptFiles {
 
     /// Creates the socket on which the supervisor accepts the agent.
     pub(crate) fn listen(&self) -> io::Result<UnixListener> {
+        ignore_missing(fs::remove_file(self.socket()))?;
         self.with_socket(UnixListener::bind)
     }
 
@@ -297,7 +327,7 @@ impl AttemptFiles {
     }
 
     fn with_socket<T>(&self, open: impl FnOnce(PathBuf) -> io::Result<T>) -> io::Result<T> {
-        let path = self.directory.join("socket");
+        let path = self.socket();
         if path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX {
             return open(path);
         }

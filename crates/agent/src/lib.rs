@@ -17,6 +17,9 @@ mod ledger;
 mod options;
 mod origin;
 mod process_identity;
+mod reboot;
+mod reloading;
+mod relocation;
 mod run;
 #[doc(hidden)]
 pub mod service_manager;

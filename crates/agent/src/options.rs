@@ -31,7 +31,7 @@ const EXAMPLES: &str = "Examples:
   escapement agent run --address https://cluster:7070 --join TOKEN --name web-1 --data /var/lib/escapement-agent --allow /usr/local/bin/patch
   escapement agent run --config /etc/escapement/agent.toml
 
---address takes several nodes, separated by commas, and the agent fails over between them. The first start joins the cluster and keeps the agent's key in the data directory; later starts need neither --join nor --name. Nothing may run until it is allowed. Jobs keep running when the agent stops, and its next start reattaches to them.";
+--address takes several nodes, separated by commas, and the agent fails over between them. The first start joins the cluster and keeps the agent's key in the data directory; later starts need neither --join nor --name. Nothing may run until it is allowed. Jobs keep running when the agent stops, and its next start reattaches to them. SIGHUP reloads the configuration file.";
 
 /// Run an agent, which runs the cluster's jobs on this machine
 #[derive(Clone, Debug, Default, Args)]
@@ -73,6 +73,12 @@ pub struct RunOptions {
     /// The users that programs may run as; the first is the default [default: the agent's own user]
     #[arg(long, value_name = "USER", num_args = 1..)]
     user: Vec<String>,
+    /// Give the programs of these users their supplementary groups, such as docker
+    #[arg(long, value_name = "USER", num_args = 1..)]
+    user_with_groups: Vec<String>,
+    /// Let the programs of these users gain privileges, as sudo does
+    #[arg(long, value_name = "USER", num_args = 1..)]
+    user_with_setuid: Vec<String>,
     /// Environment variables that tasks may not set, by name or as a prefix such as LD_*
     #[arg(long, value_name = "NAME", num_args = 1..)]
     deny_env: Vec<String>,
@@ -100,6 +106,8 @@ struct Execution {
     slots: Option<u32>,
     process_allow: Vec<String>,
     process_users: Vec<String>,
+    users_with_groups: Vec<String>,
+    users_with_setuid: Vec<String>,
     env_deny: Vec<String>,
     container_engine: Option<String>,
     container_images: Vec<String>,
@@ -132,6 +140,17 @@ pub(crate) struct AgentConfig {
     pub(crate) users: Vec<ProgramUser>,
     pub(crate) settings: HostSettings,
     pub(crate) kubernetes: Option<KubernetesSettings>,
+}
+
+impl AgentConfig {
+    /// The settings, with the users.
+    pub(crate) fn settings_for(&self, tenant: &str) -> HostSettings {
+        let mut settings = self.settings.clone();
+        if !self.users.is_empty() {
+            settings.programs.users.by_tenant.insert(tenant.to_owned(), self.users.clone());
+        }
+        settings
+    }
 }
 
 impl File {
@@ -210,6 +229,18 @@ impl RunOptions {
             |text| ProgramUser::any(text).ok_or_else(|| format!("`{text}` is not a user name or UID:GID")),
         )?;
         let mut settings = self.settings(&file.execution, variables)?;
+        let files = &mut settings.programs.files;
+        files.users_with_groups = parse_each(
+            "--user-with-groups (execution.users_with_groups)",
+            self.user_with_groups.iter().chain(&file.execution.users_with_groups),
+            |text| ProgramUser::among(text, &users),
+        )?;
+        files.users_with_setuid = parse_each(
+            "--user-with-setuid (execution.users_with_setuid)",
+            self.user_with_setuid.iter().chain(&file.execution.users_with_setuid),
+            |text| files.parse_setuid_user(text, &users),
+        )?;
+
         if let Some(kubernetes) = &file.kubernetes {
             kubernetes.check().and_then(|()| check_only_jobs(&settings, &users)).map_err(Failure::Usage)?;
         }
@@ -406,6 +437,9 @@ mod tests {
             "process_allow = ['true']",
             "egress_allow = ['lan']",
             "slotz = 1",
+            "users_with_groups = ['unlisted']",
+            "users_with_setuid = ['unlisted']",
+            "users_with_setuid = ['a']\nprocess_users = ['a']\nsandbox = {}",
             "container_images = ['-v']",
             "container_mounts = ['srv']",
             "container_engine = 'podman'",

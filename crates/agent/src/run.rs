@@ -18,7 +18,7 @@ use escapement_executor::{
 };
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_telemetry::{LogFormat, start_logging};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +28,7 @@ use super::journal::{PRIVATE, TRAVERSABLE, create_directory};
 use super::kubernetes::{Api, JobSupervisors, KeySecret};
 use super::ledger::DiskLedger;
 use super::options::{AgentConfig, RunOptions};
+use super::reloading::{ConfigSource, Reloader};
 use super::settings::HostSettings;
 use super::supervisors::DiskSupervisors;
 use super::workspaces::{WORKSPACES, remove_or_warn, sweeping_workspaces};
@@ -43,10 +44,14 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn run(options: RunOptions, connection: &ConnectionOptions) -> Result<(), Failure> {
     let variables =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let config = options.resolve(connection, &variables.collect::<Vec<_>>())?;
+    let variables: Vec<_> = variables.collect();
+    let connection = connection.clone();
+    let source: ConfigSource = Box::new(move || options.clone().resolve(&connection, &variables));
+    let config = source()?;
+
     allocator::configure();
     start_logging(LogFormat::Human, "info").map_err(|error| Failure::caused_by(&error))?;
-    run_configured(config)
+    run_configured(config, Some(source))
 }
 
 /// Runs an agent for shell commands inside the process of the node at `address`, as the demo does. A failure is logged.
@@ -56,7 +61,7 @@ pub fn run_on_thread(address: SocketAddr, name: &str, data: PathBuf, join: Optio
     let span = tracing::error_span!("agent", name);
     let spawned = std::thread::Builder::new().spawn(move || {
         let _entered = span.enter();
-        if let Err(error) = config.and_then(run_configured) {
+        if let Err(error) = config.and_then(|config| run_configured(config, None)) {
             tracing::warn!(%error, "the agent has stopped");
         }
     });
@@ -65,11 +70,12 @@ pub fn run_on_thread(address: SocketAddr, name: &str, data: PathBuf, join: Optio
     }
 }
 
-fn run_configured(config: AgentConfig) -> Result<(), Failure> {
+/// Without a `source`, SIGHUP is left to the node whose process this is.
+fn run_configured(config: AgentConfig, source: Option<ConfigSource>) -> Result<(), Failure> {
     let _lock = lock(&config.data, !config.users.is_empty())?;
     take_all_descriptors();
     let runtime = escapement_client::runtime()?;
-    let outcome = runtime.block_on(serve(config));
+    let outcome = runtime.block_on(serve(config, source));
     // A name lookup may still hang.
     runtime.shutdown_background();
     outcome
@@ -94,7 +100,7 @@ fn lock(data: &Path, has_users: bool) -> Result<File, Failure> {
 }
 
 /// Finds now what would make every attempt fail, such as a user that does not exist.
-fn check_settings(data: &Path, settings: &HostSettings) -> Result<(), Failure> {
+pub(crate) fn check_settings(data: &Path, settings: &HostSettings) -> Result<(), Failure> {
     let (clock, work) = (Arc::new(SystemClock), data.join("check"));
     let programs = ProcessExecutor::new(
         settings.programs.clone(),
@@ -120,11 +126,12 @@ fn check_settings(data: &Path, settings: &HostSettings) -> Result<(), Failure> {
     Ok(())
 }
 
+fn install(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::stopped(format!("cannot install signal handlers: {error}")))
+}
+
 /// Fires on SIGTERM or SIGINT.
 fn stop_signal() -> Result<CancellationToken, Failure> {
-    let install = |kind| {
-        signal(kind).map_err(|error| Failure::stopped(format!("cannot install signal handlers: {error}")))
-    };
     let (mut terminate, mut interrupt) =
         (install(SignalKind::terminate())?, install(SignalKind::interrupt())?);
     let stop = CancellationToken::new();
@@ -142,9 +149,13 @@ fn stop_signal() -> Result<CancellationToken, Failure> {
 }
 
 /// Joins if necessary, and finds the attempts of earlier starts.
-async fn start(mut config: AgentConfig) -> Result<(HttpCluster, Arc<dyn Supervisors>, AgentReport), Failure> {
+async fn start(
+    config: AgentConfig,
+    source: Option<ConfigSource>,
+) -> Result<(HttpCluster, Arc<dyn Supervisors>, watch::Receiver<AgentReport>), Failure> {
+    let hangups = source.as_ref().map(|_| install(SignalKind::hangup())).transpose()?;
     let namespaces = config.kubernetes.as_ref().map(|it| it.namespaces.join(" "));
-    let api = match config.kubernetes.take() {
+    let api = match config.kubernetes.clone() {
         Some(settings) => Some(Arc::new(Api::new(settings).await?)),
         None => None,
     };
@@ -153,15 +164,33 @@ async fn start(mut config: AgentConfig) -> Result<(HttpCluster, Arc<dyn Supervis
         secret.restore(&config.data).await?;
     }
     let (key, token) = load_key(&config)?;
-    let AgentConfig { addresses, ca_file, data, users, mut settings, .. } = config;
-    let nodes = Arc::new(Nodes::new(addresses, ca_file.as_deref())?);
-    if !users.is_empty() {
-        settings.programs.users.by_tenant.insert(key.tenant.clone(), users);
-    }
+    let key = Arc::new(key);
+    let data = config.data.clone();
+    let nodes = Arc::new(Nodes::new(config.addresses.clone(), config.ca_file.as_deref())?);
+    let settings = config.settings_for(&key.tenant);
     if api.is_none() {
         check_settings(&data, &settings)?;
         settings.programs.containers.sweep();
     }
+
+    let mut report = settings.report();
+    report
+        .facts
+        .extend(namespaces.map(|it| (KUBERNETES_FACT.into(), it[..it.len().min(LABEL_BYTES_MAX)].into())));
+    let reloader = Reloader {
+        started_with: config,
+        key: key.clone(),
+        nodes: nodes.clone(),
+        settings: watch::Sender::new(settings),
+        report: watch::Sender::new(report),
+    };
+    let settings = reloader.settings.subscribe();
+    let report = reloader.report.subscribe();
+    // A reload can correct the address at which the join keeps failing.
+    if let Some((hangups, source)) = hangups.zip(source) {
+        tokio::spawn(reloader.run(hangups, source));
+    }
+
     // Before the join, so that a cluster that is down does not fail the unit.
     service_manager::notify_ready();
     // The key is stored before the cluster learns its digest, and again once it is confirmed.
@@ -173,27 +202,21 @@ async fn start(mut config: AgentConfig) -> Result<(HttpCluster, Arc<dyn Supervis
             join(&nodes, &data, &key, token).await?;
         }
     }
-    let (cluster, mut report) = (HttpCluster { nodes, key: Arc::new(key) }, settings.report());
-    report
-        .facts
-        .extend(namespaces.map(|it| (KUBERNETES_FACT.into(), it[..it.len().min(LABEL_BYTES_MAX)].into())));
+
+    let cluster = HttpCluster { nodes, key };
     let failure = |error| Failure::file("open the journal in", &data, &error);
     let supervisors: Arc<dyn Supervisors> = match api.clone() {
-        Some(api) => Arc::new(JobSupervisors::open(api, &data, &cluster.key, settings.programs).await?),
-        None => Arc::new(
-            DiskSupervisors::open(&data, watch::channel(settings).1, cluster.input_source())
-                .map_err(failure)?,
-        ),
+        Some(api) => Arc::new(JobSupervisors::open(api, &data, &cluster.key, settings).await?),
+        None => Arc::new(DiskSupervisors::open(&data, settings, cluster.input_source()).map_err(failure)?),
     };
     Ok((cluster, supervisors, report))
 }
 
-async fn serve(config: AgentConfig) -> Result<(), Failure> {
+async fn serve(config: AgentConfig, source: Option<ConfigSource>) -> Result<(), Failure> {
     let (stop, data) = (stop_signal()?, config.data.clone());
     let key_secret = config.kubernetes.as_ref().and_then(|it| it.key_secret.clone());
-    let Some(started) = stop.run_until_cancelled(start(config)).await else { return Ok(()) };
+    let Some(started) = stop.run_until_cancelled(start(config, source)).await else { return Ok(()) };
     let (cluster, supervisors, report) = started?;
-    let (_, report) = watch::channel(report);
     let ledger =
         DiskLedger::open(&data).map_err(|error| Failure::file("open the ledger in", &data, &error))?;
     let ledger = Arc::new(ledger);

@@ -16,6 +16,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::relocation::{create_readable, move_file};
+
 const HEADER_BYTES: usize = 8;
 /// The largest encoded chunk. The executors split lines far below it.
 const FRAME_BYTES_MAX: usize = UPLOAD_BYTES_MAX;
@@ -59,8 +61,13 @@ impl Tail {
 
 impl SpoolWriter {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        let tail = Tail { file: File::create(path)?, offset: 0, dropped: None };
+        let tail = Tail { file: create_readable(path)?, offset: 0, dropped: None };
         Ok(Self { tail: Mutex::new(tail), written: Notify::new() })
+    }
+
+    /// Continues at a path, with all output so far.
+    pub(crate) fn move_to(&self, path: &Path) -> io::Result<()> {
+        move_file(&mut self.tail.lock().file, path)
     }
 
     /// Makes the output durable.

@@ -48,6 +48,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::inputs::SpooledExchange;
 use super::journal::AttemptFiles;
+use super::reboot;
+use super::relocation::MovableFiles;
 use super::settings::HostSettings;
 use super::spool::SpoolWriter;
 
@@ -64,16 +66,14 @@ pub(crate) const INPUTS: u8 = b'i';
 const OUTPUT: u8 = b'o';
 
 /// The delay after a system call has failed for lack of resources.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How often, and how far apart, writing the end is tried. A full disk may get space again.
-const END_WRITES_MAX: u32 = 600;
-const END_RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The first line of a supervisor's standard input. The encoded order follows.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Briefing {
     pub(crate) id: AttemptId,
     pub(crate) files: AttemptFiles,
+    pub(crate) socket_prefix: String,
     pub(crate) deadline: Option<Duration>,
     pub(crate) settings: HostSettings,
     pub(crate) defaults: ProcessDefaults,
@@ -95,7 +95,7 @@ pub fn supervise_attempt() -> ExitCode {
 }
 
 /// Standard error is a file beside the journal, and `eprintln!` panics if its disk is full.
-fn report(error: std::fmt::Arguments<'_>) {
+pub(crate) fn report(error: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "{error}");
 }
 
@@ -111,26 +111,22 @@ fn supervise() -> io::Result<()> {
     keep_files_private();
     let listener = std::os::unix::net::UnixListener::from(io::stdout().as_fd().try_clone_to_owned()?);
     listener.set_nonblocking(true)?;
-    let spool = Arc::new(SpoolWriter::create(&briefing.files.output())?);
-    let reserve = briefing.files.reserve_space();
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let entered = runtime.enter();
+    let mut stored = MovableFiles::open(&briefing.socket_prefix, briefing.id, &briefing.files)?;
+    drop(entered);
+    let reserve = stored.files.reserve_space();
+
     let attempt = tokio::task::LocalSet::new();
-    let end = attempt.block_on(&runtime, run(&briefing, &order, &spool, listener));
+    let end = attempt.block_on(&runtime, run(&briefing, &order, &mut stored, listener));
     // This kills whatever still runs.
     drop(attempt);
-    runtime.shutdown_background();
+
     drop(reserve);
-    if let Err(error) = spool.finish(SystemClock.now()) {
-        report(format_args!("cannot sync the output: {error}"));
-    }
-    let end = end?;
-    for _ in 1..END_WRITES_MAX {
-        match briefing.files.write_end(&end) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => std::thread::sleep(END_RETRY_DELAY),
-            written => return written,
-        }
-    }
-    briefing.files.write_end(&end)
+    let written = end.and_then(|end| runtime.block_on(stored.finish(&end)));
+    runtime.shutdown_background();
+    written
 }
 
 /// The end of an attempt that was not started.
@@ -165,17 +161,30 @@ fn note(spool: &SpoolWriter, text: &str) {
 async fn run(
     briefing: &Briefing,
     order: &[u8],
-    spool: &Arc<SpoolWriter>,
+    stored: &mut MovableFiles,
     listener: std::os::unix::net::UnixListener,
 ) -> io::Result<AgentEnd> {
     let listener = UnixListener::from_std(listener)?;
     let is_waiting = watch::Sender::new(false);
-    let exchange = SpooledExchange { files: briefing.files.clone(), is_waiting: is_waiting.clone() };
+    let spool = &stored.spool;
+    let exchange = SpooledExchange {
+        files: stored.files.clone(),
+        artifacts: stored.artifacts.try_clone()?,
+        is_waiting: is_waiting.clone(),
+    };
     let (order, executor) = match prepare(briefing, order, exchange) {
         Ok(prepared) => prepared,
         Err(failure) => return Ok(refused(briefing.id, spool, failure)),
     };
     let (started_at, result_bytes_max) = (SystemClock.now(), order.result_bytes_max);
+    if order.action.extension().reboots {
+        if let Err(error) = reboot::expect(&stored.files, started_at) {
+            let failure = AttemptFailure::new(format!("cannot record the host's boot id: {error}"));
+            return Ok(refused(briefing.id, spool, failure));
+        }
+        stored.reboot = Some(started_at);
+    }
+
     let (send_end, ended) = oneshot::channel();
     // The attempt's task is first polled after the deadline below has been checked.
     let handle = attempt::start(AttemptDependencies {
@@ -196,8 +205,8 @@ async fn run(
             Ok(Some(finished)) => return Ok(end_of(briefing.id, started_at, finished, result_bytes_max)),
             _ => "killed: internal error in the supervisor",
         },
-        () = deadline_passed(briefing) => "killed: the host was out of contact with the cluster for `lost_after`",
-        () = link.serve_until_killed(listener) => "killed: the cluster no longer assigns this attempt to the host",
+        () = deadline_passed(briefing.deadline, &stored.files) => "killed: the host was out of contact with the cluster for `lost_after`",
+        () = link.serve_across_moves(listener, stored) => "killed: the cluster no longer assigns this attempt to the host",
         never = cancel => never,
     };
     note(spool, reason);
@@ -308,10 +317,10 @@ pub(crate) fn attempt_order((execution, fencing_token): AttemptId, order: Order)
 }
 
 /// Resolves at the deadline. The agent moves it in the journal, which is read whenever the known one is reached.
-async fn deadline_passed(briefing: &Briefing) {
-    let Some(mut deadline) = briefing.deadline else { return std::future::pending().await };
+async fn deadline_passed(deadline: Option<Duration>, files: &AttemptFiles) {
+    let Some(mut deadline) = deadline else { return std::future::pending().await };
     loop {
-        deadline = deadline.max(briefing.files.deadline().unwrap_or_default());
+        deadline = deadline.max(files.deadline().unwrap_or_default());
         let left = deadline.saturating_sub(SystemClock.monotonic());
         if left.is_zero() {
             return;
@@ -339,6 +348,15 @@ struct Link<'a> {
 }
 
 impl Link<'_> {
+    async fn serve_across_moves(&self, mut listener: UnixListener, stored: &MovableFiles) {
+        loop {
+            listener = tokio::select! {
+                () = self.serve_until_killed(listener) => return,
+                moved = stored.moved() => moved,
+            };
+        }
+    }
+
     async fn serve_until_killed(&self, listener: UnixListener) {
         loop {
             let Ok((mut agent, _)) = listener.accept().await else {

@@ -1,6 +1,6 @@
 //! The agent's side of its supervisors: it starts them, reattaches to them, and reads what they have spooled.
 //!
-//! One task follows each supervisor through its socket, so nothing is polled while attempts run or none does.
+//! One task follows each supervisor through its socket, and polls only whether that socket was replaced.
 //! Invariant: an attempt has an end only after its supervisor has exited. Journal writes block the calling thread.
 
 use std::collections::BTreeMap;
@@ -31,6 +31,8 @@ use super::inputs::{InputSource, stage};
 use super::journal::{AttemptFiles, Journal, Supervision};
 use super::origin::{origin_of, short_hash};
 use super::process_identity::ProcessIdentity;
+use super::reboot::Reboot;
+use super::relocation::{find_supervisors, inode_of, request_move, socket_prefix};
 use super::settings::{HostSettings, host_name};
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
 use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
@@ -45,6 +47,9 @@ const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(30);
 const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The shortest time between two scans of a spool.
 const SCAN_INTERVAL: Duration = Duration::from_millis(10);
+/// How soon a journal that is replaced under a running agent is noticed. It is well below the shortest `lost_after`.
+const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const DAMAGE_NOTE: &str = "the host's journal of this attempt was damaged; check its disk";
 
 /// The [`Supervisors`] of a real host.
 #[derive(Clone)]
@@ -53,6 +58,7 @@ pub struct DiskSupervisors(Arc<Inner>);
 struct Inner {
     journal: Journal,
     boot_id: String,
+    socket_prefix: String,
     settings: watch::Receiver<HostSettings>,
     inputs: InputSource,
     attempts: Mutex<BTreeMap<AttemptId, Followed>>,
@@ -63,6 +69,7 @@ struct Followed {
     output: SpoolReader,
     end: Option<AgentEnd>,
     messages: mpsc::UnboundedSender<u8>,
+    last_message: Option<u8>,
 }
 
 impl Followed {
@@ -84,10 +91,21 @@ impl DiskSupervisors {
         inputs: InputSource,
     ) -> io::Result<Self> {
         let journal = Journal::open(root)?;
+        let boot_id = boot_id()?;
+        let socket_prefix = socket_prefix(journal.root());
+        for (id, supervisor) in find_supervisors(&socket_prefix, &boot_id) {
+            let files = journal.files(id);
+            if !files.entry().exists() {
+                tracing::warn!(execution = %id.0, "found a running attempt that the journal lacks; was the data directory restored?");
+                files.create_if_missing()?;
+                files.commit(Some(supervisor))?;
+            }
+        }
+
         let found = journal.recover()?;
         let (attempts, changed) = (Mutex::default(), Notify::new());
         let this =
-            Self(Arc::new(Inner { journal, boot_id: boot_id()?, settings, inputs, attempts, changed }));
+            Self(Arc::new(Inner { journal, boot_id, socket_prefix, settings, inputs, attempts, changed }));
         for (id, supervisor) in found {
             tracing::info!(execution = %id.0, token = id.1, "reattaching to an attempt");
             this.follow(id, supervisor, None);
@@ -97,8 +115,9 @@ impl DiskSupervisors {
 
     fn follow(&self, id: AttemptId, supervision: Supervision, child: Option<Child>) {
         let (messages, mut outbox) = mpsc::unbounded_channel();
-        let files = self.0.journal.files(id);
-        let followed = Followed { output: SpoolReader::new(files.output()), end: None, messages };
+        let files = self.0.journal.locate(id);
+        let followed =
+            Followed { output: SpoolReader::new(files.output()), end: None, messages, last_message: None };
         self.0.attempts.lock().insert(id, followed);
         let inner = self.0.clone();
         tokio::spawn(async move {
@@ -112,14 +131,20 @@ impl DiskSupervisors {
                 delay = (delay * 2).min(EXIT_POLL_MAX);
             }
             let status = child.and_then(|mut child| child.wait().ok());
+            inner.journal.reopen();
             let end = files.end().unwrap_or_else(|error| {
                 tracing::error!(execution = %id.0, %error, "cannot read the end of an attempt");
-                None
+                Some((AgentEnd::Lost, true))
             });
             let is_damaged = supervision == Supervision::Unknown
                 || end.as_ref().is_some_and(|(_, is_damaged)| *is_damaged);
-            inner.note_damage(id, is_damaged);
-            let end = end.map(|(end, _)| end).unwrap_or_else(|| {
+            if is_damaged {
+                tracing::error!(execution = %id.0, "{DAMAGE_NOTE}");
+            }
+            inner.note(id, is_damaged.then_some(DAMAGE_NOTE));
+
+            let end = inner.await_reboot(id, &files, end.map(|(end, _)| end), &mut outbox).await;
+            let end = end.unwrap_or_else(|| {
                 let errors = std::fs::read_to_string(files.errors()).unwrap_or_default();
                 tracing::warn!(execution = %id.0, ?status, errors, "attempt lost: the host rebooted, or its supervisor died");
                 AgentEnd::Lost
@@ -136,7 +161,8 @@ impl DiskSupervisors {
     }
 
     fn send(&self, id: AttemptId, message: u8) {
-        if let Some(followed) = self.0.attempts.lock().get(&id) {
+        if let Some(followed) = self.0.attempts.lock().get_mut(&id) {
+            followed.last_message = Some(message);
             // The receiver is gone only if the attempt has ended.
             let _ = followed.messages.send(message);
         }
@@ -164,18 +190,46 @@ impl Inner {
         }
     }
 
-    /// Makes damage to the files of an attempt that has ended visible in its output.
-    fn note_damage(&self, id: AttemptId, is_journal_damaged: bool) {
-        let note = "the host's journal of this attempt was damaged; check its disk";
-        if is_journal_damaged {
-            tracing::error!(execution = %id.0, "{note}");
+    /// Withholds the end of an attempt that reboots this host. The cluster has it killed at its timeout.
+    async fn await_reboot(
+        &self,
+        id: AttemptId,
+        files: &AttemptFiles,
+        program: Option<AgentEnd>,
+        outbox: &mut mpsc::UnboundedReceiver<u8>,
+    ) -> Option<AgentEnd> {
+        match Reboot::of(id, files, program.as_ref(), &self.boot_id) {
+            None => program,
+            Some(Reboot::Ended(end, note)) => {
+                self.note(id, note);
+                Some(end)
+            }
+            Some(Reboot::Awaited(mut cancelled)) => {
+                self.note(id, Some("waiting for the host to reboot"));
+                self.refresh(id, None);
+                self.repeat_message(id);
+                let is_cancelled = outbox.recv().await == Some(CANCEL);
+                if let AgentEnd::Finished(result) = &mut cancelled {
+                    result.finished_at = SystemClock.now();
+                }
+                Some(if is_cancelled { cancelled } else { AgentEnd::Lost })
+            }
         }
+    }
+
+    /// A message may have gone into a connection that was closing.
+    fn repeat_message(&self, id: AttemptId) {
+        if let Some(Followed { messages, last_message: Some(message), .. }) = self.attempts.lock().get(&id) {
+            let _ = messages.send(*message);
+        }
+    }
+
+    /// Adds a note to the output of a supervisor that has exited, and makes damage to that output visible.
+    fn note(&self, id: AttemptId, note: Option<&str>) {
         if let Some(followed) = self.attempts.lock().get_mut(&id)
-            && let Err(error) = followed
-                .output
-                .note_damage(SystemClock.now(), Vec::from_iter(is_journal_damaged.then_some(note)))
+            && let Err(error) = followed.output.note_damage(SystemClock.now(), Vec::from_iter(note))
         {
-            tracing::error!(execution = %id.0, %error, "cannot note damage in the output of an attempt");
+            tracing::error!(execution = %id.0, %error, "cannot add a note to the output of an attempt");
         }
     }
 
@@ -187,15 +241,26 @@ impl Inner {
         supervision: &Supervision,
         outbox: &mut mpsc::UnboundedReceiver<u8>,
     ) -> io::Result<()> {
-        let stream = files.connect()?;
+        self.journal.reopen();
+        let socket = inode_of(&files.socket());
+        let stream = files.connect().inspect_err(|_| _ = request_move(&self.socket_prefix, id, files))?;
         stream.set_nonblocking(true)?;
         let mut stream = UnixStream::from_std(stream)?;
         let mut staging = Fuse::<BoxFuture<'static, io::Result<()>>>::terminated();
         let mut killing = Fuse::<BoxFuture<'static, ()>>::terminated();
         let mut received = [0; 512];
         self.refresh(id, None);
+        self.repeat_message(id);
+        let mut checks = tokio::time::interval(SOCKET_CHECK_INTERVAL);
         loop {
             tokio::select! {
+                _ = checks.tick() => {
+                    self.journal.reopen();
+                    // Until there is a journal to move to, this connection still carries cancellations.
+                    if inode_of(&files.socket()) != socket {
+                        request_move(&self.socket_prefix, id, files);
+                    }
+                }
                 Some(message) = outbox.recv() => {
                     if message == KILL && killing.is_terminated() {
                         killing = tokio::time::sleep(KILL_TIMEOUT).boxed().fuse();
@@ -291,6 +356,7 @@ impl Supervisors for DiskSupervisors {
         let mut briefing = serde_json::to_vec(&Briefing {
             id,
             files: files.clone(),
+            socket_prefix: self.0.socket_prefix.clone(),
             deadline,
             settings,
             defaults: ProcessDefaults::original(),
@@ -325,7 +391,7 @@ impl Supervisors for DiskSupervisors {
     }
 
     fn extend(&self, id: AttemptId, deadline: Duration) {
-        if let Err(error) = self.0.journal.files(id).write_deadline(deadline) {
+        if let Err(error) = self.0.journal.locate(id).write_deadline(deadline) {
             tracing::error!(execution = %id.0, %error, "cannot extend the deadline of an attempt; it may be killed");
         }
     }
@@ -340,7 +406,7 @@ impl Supervisors for DiskSupervisors {
 
     fn forget(&self, id: AttemptId) {
         self.0.attempts.lock().remove(&id);
-        self.0.journal.files(id).remove();
+        self.0.journal.locate(id).remove();
     }
 
     fn read(&self, id: AttemptId, from: Position, bytes_max: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)> {
@@ -348,7 +414,7 @@ impl Supervisors for DiskSupervisors {
         let followed = attempts.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
         let mut room = bytes_max;
         let output = followed.output.read(from.chunks, &mut room)?;
-        let (path, total) = (self.0.journal.files(id).artifacts(), followed.spooled().artifact_bytes);
+        let (path, total) = (self.0.journal.locate(id).artifacts(), followed.spooled().artifact_bytes);
         Ok((output, read_artifacts(&path, from.artifact_bytes, total, room)?))
     }
 
@@ -400,6 +466,22 @@ mod tests {
             supervisors.changed().await;
         }
         supervisors.attempts().remove(0)
+    }
+
+    #[test]
+    fn a_new_boot_id_proves_a_reboot_only_with_an_intact_record() {
+        let root = tempfile::tempdir().unwrap();
+        let files = Journal::open(root.path()).unwrap().files(attempt(1));
+        files.create().unwrap();
+        crate::reboot::expect(&files, Timestamp(1)).unwrap();
+        let state = |boot: &str| Reboot::of(attempt(1), &files, None, boot);
+        assert!(matches!(state(&boot_id().unwrap()), Some(Reboot::Awaited(_))));
+        assert!(matches!(state("later"), Some(Reboot::Ended(AgentEnd::Finished(_), _))));
+
+        for record in [b"damaged".to_vec(), crate::journal::with_checksum(b"elsewhere 1 1")] {
+            std::fs::write(files.directory.join("reboot"), record).unwrap();
+            assert!(matches!(state("later"), Some(Reboot::Ended(AgentEnd::Lost, _))));
+        }
     }
 
     #[tokio::test]

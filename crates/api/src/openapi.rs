@@ -9,6 +9,7 @@ mod tasks_schema;
 mod workflow_steps;
 
 use escapement_documents::tasks::RunRequestExtension;
+use escapement_responses::agents::AgentExtension;
 use escapement_responses::alerts::AlertExtension;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::{CalendarState, TaskHold};
@@ -70,6 +71,8 @@ pub(crate) fn served() -> String {
 /// Adds the optional fields that are declared apart from their object, because its released Rust type cannot grow.
 fn add_extensions(schemas: &mut Value) {
     for (object, extension) in [
+        ("/Agent", AgentExtension::schema()),
+        ("/List_Agent/properties/items/items", AgentExtension::schema()),
         ("/AlertDefinition", AlertExtension::schema()),
         ("/Alert", AlertExtension::schema()),
         ("/List_Alert/properties/items/items", AlertExtension::schema()),

@@ -343,6 +343,15 @@ pub struct Parameters {
 }
 
 impl Parameters {
+    /// The filter `host`.
+    pub(crate) fn host(&mut self) -> Option<String> {
+        let host = self.text("host")?;
+        if let Err(error) = escapement_service::agents::check_name(&host) {
+            self.refuse("host", error.detail);
+        }
+        Some(host)
+    }
+
     fn of(query: &str) -> Result<Self, Problem> {
         let pairs = web::Query::<Vec<(String, String)>>::from_query(query).map_err(|_| {
             let mut errors = ValidationErrors::default();

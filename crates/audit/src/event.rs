@@ -84,7 +84,9 @@ pub(crate) fn event_data(event: &Event) -> Value {
         }),
         Event::Change(event, _) => super::change::change_data(event),
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
-
+        Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
+            json!({ "agent": name, "until": terms.until.map(|at| at.to_string()), "reason": terms.reason })
+        }
         Event::WaitNoted(note, _) => super::change::wait_data(note),
         Event::Shard(event, _) => super::shard::shard_data(event),
         Event::Agent(event, _) => agent_data(event),

@@ -81,6 +81,8 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("step", binding.step.as_deref().map(Value::from)),
             ("matrix", binding.matrix.as_ref().map(sealed_text)),
             ("host", binding.host.as_deref().map(Value::from)),
+            ("rollout_host", binding.extension.rollout_host.as_deref().map(Value::from)),
+            ("narrowed_to", binding.extension.hosts.as_deref().map(|hosts| json!(hosts))),
             ("timer_key", binding.timer.as_ref().map(|timer| Value::from(&*timer.key))),
             ("key", binding.extension.key.as_deref().map(Value::from)),
             ("delay", binding.extension.delay.map(|delay| delay.to_string().into())),

@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
 use super::paging::{ROWS_MAX, first_row};
+use super::runs::narrowed_hosts;
 
 #[derive(Template)]
 #[template(path = "approvals.html")]
@@ -46,6 +47,7 @@ struct ApprovalPage {
     task: String,
     task_version: u32,
     run: String,
+    narrowed_to: Option<String>,
     later_steps: String,
     parameters: Vec<(String, String)>,
     artifacts: Vec<ReviewedArtifact>,
@@ -137,6 +139,7 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     };
     let has_hidden_artifacts = review.has_hidden_artifacts();
     let ApprovalReview { approval, artifacts, subject } = review;
+    let run = visitor.call.service.execution_service().execution(&visitor.caller, approval.run).await?;
 
     let mut tests = String::new();
     if artifacts.iter().any(|artifact| *artifact.covered.path == *RESULTS_PATH) {
@@ -158,6 +161,7 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
             task: approval.task.to_string(),
             task_version: approval.task_version,
             run: approval.run.to_string(),
+            narrowed_to: narrowed_hosts(&run),
             later_steps: approval.later_steps().collect::<Vec<_>>().join(", "),
             parameters: parameters.into_iter().map(|(name, value)| (name, value.get().to_owned())).collect(),
             artifacts: artifacts.into_iter().skip(start).take(ROWS_MAX).collect(),

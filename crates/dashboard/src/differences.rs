@@ -12,7 +12,7 @@ use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 45] = [
+const FIELD_LABELS: [(&str, &str); 46] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),
@@ -44,6 +44,7 @@ const FIELD_LABELS: [(&str, &str); 45] = [
     ("/hosts/names", "Host names"),
     ("/hosts/run", "Run on"),
     ("/hosts/batch", "Batches of hosts"),
+    ("/hosts/order", "Order of hosts"),
     ("/hosts/stop_after_failures", "Stop after failed hosts"),
     ("/hosts/if_offline", "If a host is offline"),
     ("/hosts/wait", "Wait for a host"),

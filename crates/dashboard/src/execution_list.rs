@@ -7,6 +7,7 @@ use askama::Template;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_service::TaskFilter;
+use escapement_service::agents::check_name;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
 use escapement_service::workflows::step_summary::StepSummary;
@@ -44,6 +45,7 @@ struct Executions {
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Filters {
     task: String,
+    host: String,
     status: String,
     from: String,
     to: String,
@@ -56,16 +58,16 @@ struct StatusChoice {
     is_on: bool,
 }
 
-struct ListedExecution {
-    id: String,
-    name: String,
-    /// Its number and title, with a leading space.
-    number: String,
-    icon: StatusIcon,
-    detail: String,
-    trigger: &'static str,
-    at: DisplayTime,
-    duration: String,
+pub(crate) struct ListedExecution {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    /// Its number, step and title, with a leading space.
+    pub(crate) number: String,
+    pub(crate) icon: StatusIcon,
+    pub(crate) detail: String,
+    pub(crate) trigger: &'static str,
+    pub(crate) at: DisplayTime,
+    pub(crate) duration: String,
 }
 
 impl Filters {
@@ -75,7 +77,8 @@ impl Filters {
 
     fn query(&self) -> String {
         let fields = [("task", &self.task), ("status", &self.status), ("from", &self.from), ("to", &self.to)];
-        fields.map(|(name, value)| format!("{name}={}", encoded(value))).join("&")
+        let query = fields.map(|(name, value)| format!("{name}={}", encoded(value))).join("&");
+        if self.host.is_empty() { query } else { format!("{query}&host={}", encoded(&self.host)) }
     }
 }
 
@@ -158,8 +161,13 @@ async fn find_tasks(visitor: &Visitor, text: &str) -> Result<Vec<TaskId>, PageEr
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let mut text = |name| parameters.text(name).unwrap_or_default().trim().to_owned();
-    let mut fields =
-        Filters { task: text("task"), status: text("status"), from: text("from"), to: text("to") };
+    let mut fields = Filters {
+        task: text("task"),
+        host: text("host"),
+        status: text("status"),
+        from: text("from"),
+        to: text("to"),
+    };
     let mut query = ExecutionQuery { before: parameters.id("before"), ..ExecutionQuery::newest(ROWS) };
     parameters.finish()?;
     let first_page = fields.query();
@@ -177,6 +185,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     query.to = read_time(&mut fields.to, &mut errors.to);
     if query.to.is_some() && query.to <= query.from {
         errors.to = "“To” must be later than “From”.".into();
+    }
+    if !fields.host.is_empty() && check_name(&fields.host).is_err() {
+        errors.host = "This is not the name of a host.".into();
     }
     let mut candidates = Vec::new();
     if !fields.task.is_empty() {
@@ -201,8 +212,18 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     match statuses.iter().find(|choice| choice.is_on) {
         None => errors.status = format!("There is no status “{}”.", fields.status),
         Some(choice) if errors.is_empty() => {
-            let executions = visitor.call.service.execution_service();
-            found = executions.executions_by_status(&visitor.caller, &query, &choice.statuses).await?;
+            let service = &visitor.call.service;
+            found = match fields.host.as_str() {
+                "" => {
+                    service
+                        .execution_service()
+                        .executions_by_status(&visitor.caller, &query, &choice.statuses)
+                        .await?
+                }
+                host => {
+                    service.agent_service().history(&visitor.caller, host, &query, &choice.statuses).await?
+                }
+            };
             if !choice.statuses.is_empty() {
                 let wants_waiting = choice.value == "waiting";
                 found.items.retain(|row| {
@@ -221,8 +242,6 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         count => counted(count, "execution", "executions"),
     };
     let of_task = query.task.map(|id| format!(" of {}", task_name(&visitor, id))).unwrap_or_default();
-    let summaries =
-        visitor.call.service.workflow_service().step_summaries(&visitor.caller, &found.items).await?;
     let page = Executions {
         frame: Frame::new("Executions", "Executions", &visitor),
         headline: format!("{headline}{of_task}"),
@@ -230,12 +249,21 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         errors,
         statuses,
         candidates,
-        rows: found.items.iter().zip(&summaries).map(|(row, steps)| listed(&visitor, row, steps)).collect(),
+        rows: rows_of(&visitor, &found).await?,
         older: found.next.map(|next| format!("{first_page}&before={next}")),
         newest: query.before.map(|_| first_page),
     };
     Ok(visitor
         .render_with_status(if is_valid { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY }, &page))
+}
+
+pub(crate) async fn rows_of(
+    visitor: &Visitor,
+    page: &ExecutionPage,
+) -> Result<Vec<ListedExecution>, PageError> {
+    let summaries =
+        visitor.call.service.workflow_service().step_summaries(&visitor.caller, &page.items).await?;
+    Ok(page.items.iter().zip(&summaries).map(|(row, steps)| listed(visitor, row, steps)).collect())
 }
 
 fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedExecution {
@@ -249,12 +277,12 @@ fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedE
             .number
             .into_iter()
             .map(|number| format!(" #{number}"))
-            .chain(row.title().map(|it| format!(" · {}", shortened(it))))
+            .chain(row.step_name().or(row.title()).map(|it| format!(" · {}", shortened(it))))
             .collect(),
         icon: status_icon(visitor, row),
         detail: shortened(&visitor.zone.localize(&detail)),
         trigger: trigger_name(row),
-        at: visitor.zone.day(row.scheduled_at),
+        at: visitor.zone.day(escapement_service::agents::history::listed_at(row)),
         duration: row.duration(service.now()).map(format_duration).unwrap_or_default(),
     }
 }

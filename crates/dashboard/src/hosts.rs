@@ -40,6 +40,8 @@ struct HostRow {
     /// When it went offline, if it is.
     offline_since: Option<DisplayTime>,
     last_contact: String,
+    drained_until: Option<DisplayTime>,
+    drain_reason: Option<std::sync::Arc<str>>,
     /// The page, the task's name, the status and the end of the execution that ended on it last.
     last_result: Option<(String, String, StatusIcon, DisplayTime)>,
     /// Each label with the address of the hosts that have it.
@@ -118,6 +120,7 @@ impl HostRow {
             && !agent.is_revoked
             && !is_node_host(&view.name);
         let (change, button) = if view.is_drained { ("undrain", "Undrain") } else { ("drain", "Drain") };
+        let terms = service.agent_service().drain_terms(&visitor.caller, &view.name);
         Self {
             name: view.name.to_string(),
             condition: condition(view),
@@ -125,6 +128,8 @@ impl HostRow {
             is_offline: condition(view) == "offline",
             offline_since: (!agent.is_online).then(|| visitor.zone.relative(service.now(), agent.changed_at)),
             last_contact: last_contact(visitor, view),
+            drained_until: terms.until.map(|until| visitor.zone.day(until)),
+            drain_reason: terms.reason,
             last_result: agent.last_result.map(|last| {
                 let at = visitor.zone.relative(service.now(), last.at);
                 (

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use actix_web::web::Form;
 use askama::Template;
+use escapement_domain::agent::is_node_host;
 use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::Kind;
@@ -69,7 +70,7 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Breaker => "Circuit breaker open".into(),
         Kind::Queue => "Queue has no worker".into(),
         Kind::Destination => "Destination failing".into(),
-        Kind::Agent(_) => "Agent offline".into(),
+        Kind::Agent(_) => "Host offline".into(),
         Kind::Duplicate(_) => "Agent started twice".into(),
         Kind::Blocked(_) => "Agent cannot start work".into(),
         Kind::Extension(KindExtension::Memory(_)) => "Near the memory limit".into(),
@@ -124,6 +125,7 @@ impl IncidentLine {
                 (Some(task), _) => format!("/tasks/{task}"),
                 (None, Kind::Alert) => "/alerts".into(),
                 (None, Kind::Breaker | Kind::Queue) => "/limits".into(),
+                (None, Kind::Agent(_)) if is_node_host(&incident.subject) => "/cluster".into(),
                 (None, Kind::Agent(_) | Kind::Duplicate(_) | Kind::Blocked(_))
                     if caller.may(Permission::ReadAgents).is_ok() =>
                 {

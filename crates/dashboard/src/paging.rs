@@ -111,7 +111,8 @@ impl Pager {
         })
     }
 
-    fn cut_with<T>(
+    /// Like [`Self::cut`], with the size of the page that starts at the given rows.
+    pub(crate) fn cut_with<T>(
         visitor: &Visitor,
         parameter: &'static str,
         rows: &mut Vec<T>,

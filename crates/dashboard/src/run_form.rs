@@ -1,21 +1,28 @@
-//! Starts a task manually, with a form for its parameters.
+//! Starts a task manually, with a form for its hosts and parameters.
 
 use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_documents::tasks::{is_required_parameter, typed_value};
+use escapement_documents::tasks::{host_terms, is_required_parameter, typed_value};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
 use escapement_domain::task::parameters::Parameter;
-use escapement_formats::json::{self, ValidationError};
+use escapement_formats::json::{self, ValidationError, read};
 use escapement_service::{ServiceError, TaskView};
 use serde_json::Value;
 
+use super::formatting::counted;
 use super::frame::{Frame, Page, Visitor, see_other};
+use super::hosts::condition;
 
 /// Keeps the names of inputs apart from the page's own ids.
 const INPUT_PREFIX: &str = "parameter.";
+/// These have the prefix too, with a name that no parameter can have. An older node behind the same load balancer then
+/// rejects the form, and does not run the task on all hosts.
+const HOSTS_INPUT: &str = "parameter..on";
+const PREVIEW_BUTTON: &str = "parameter..preview";
+const HOSTS_SHOWN_MAX: usize = 100;
 
 type Entries = Vec<(String, String)>;
 
@@ -25,9 +32,20 @@ struct RunFormPage {
     frame: Frame,
     id: TaskId,
     name: String,
+    description: String,
+    hosts: Option<HostsInput>,
     inputs: Vec<ParameterInput>,
     /// The errors that belong to no input.
     errors: Vec<String>,
+}
+
+struct HostsInput {
+    sentence: String,
+    /// The first hosts, each with its condition unless it is online.
+    shown: Vec<(String, Option<&'static str>)>,
+    more: usize,
+    value: String,
+    error: String,
 }
 
 struct ParameterInput {
@@ -109,9 +127,84 @@ impl ParameterInput {
     }
 }
 
-fn page(visitor: &Visitor, task: TaskView, entered: &Entries, mut errors: Vec<ValidationError>) -> Page {
+fn entry<'a>(entered: &'a Entries, name: &str) -> &'a str {
+    entered.iter().find(|(input, _)| input == name).map_or("", |(_, text)| text.trim())
+}
+
+/// The `on` of the request as JSON, unless its input is empty.
+fn entered_hosts(entered: &Entries) -> Option<String> {
+    let text = entry(entered, HOSTS_INPUT);
+    let terms = text.split(',').map(str::trim).filter(|term| !term.is_empty());
+    (!text.is_empty()).then(|| Value::from_iter(terms).to_string())
+}
+
+impl HostsInput {
+    /// `None` if the task has no hosts that a start can narrow.
+    async fn of(
+        visitor: &Visitor,
+        task: &TaskView,
+        entered: &Entries,
+        errors: &mut Vec<ValidationError>,
+    ) -> Option<Self> {
+        let tasks = visitor.call.service.task_service();
+        let mut hosts = tasks.hosts_of_start(&visitor.caller, task, None).ok()?;
+        let total = hosts.len();
+        if let Some(terms) = entered_hosts(entered) {
+            let on = read::document(json::parse(terms.as_bytes()).ok()?, host_terms);
+            match on.map(|on| tasks.hosts_of_start(&visitor.caller, task, Some(&on))) {
+                Ok(Ok(narrowed)) => hosts = narrowed,
+                Err(faults) | Ok(Err(ServiceError::Invalid { faults })) => {
+                    errors.extend(
+                        faults.into_iter().map(|fault| ValidationError { pointer: "/on".into(), ..fault }),
+                    );
+                }
+                Ok(Err(_)) => return None,
+            }
+        }
+        let error =
+            errors.iter().find(|error| error.pointer.starts_with("/on")).map(|error| error.detail.clone());
+        errors.retain(|error| !error.pointer.starts_with("/on"));
+
+        let how = if task.definition.hosts.as_ref()?.is_each() { "each" } else { "one" };
+        let narrowed = if hosts.len() < total { format!(", narrowed from {total}") } else { String::new() };
+        let sentence = match hosts.len() {
+            0 => "No host matches this task.".into(),
+            _ if error.is_some() => format!("This task has {}:", counted(total, "host", "hosts")),
+            1 => format!("Runs on 1 host{narrowed}:"),
+            count => format!("Runs on {how} of {count} hosts{narrowed}:"),
+        };
+
+        // The user may lack the right to read agents.
+        let agents = visitor.call.service.agent_service().agents(&visitor.caller).await.unwrap_or_default();
+        let shown = hosts.iter().take(HOSTS_SHOWN_MAX).map(|name| {
+            let agent = agents.iter().find(|agent| agent.name == *name);
+            (name.to_string(), agent.map(condition).filter(|condition| *condition != "online"))
+        });
+        Some(Self {
+            sentence,
+            shown: shown.collect(),
+            more: hosts.len().saturating_sub(HOSTS_SHOWN_MAX),
+            value: entry(entered, HOSTS_INPUT).to_owned(),
+            error: error.unwrap_or_default(),
+        })
+    }
+}
+
+/// Whether a start leaves the user something to choose: values, or one of several hosts.
+pub(crate) fn needs_form(task: &TaskView) -> bool {
+    let hosts = task.definition.hosts.as_ref();
+    !task.definition.parameters.is_empty() || hosts.is_some_and(|hosts| hosts.selector.names.len() != 1)
+}
+
+async fn page(
+    visitor: &Visitor,
+    task: TaskView,
+    entered: &Entries,
+    mut errors: Vec<ValidationError>,
+) -> Page {
     visitor.caller.may_start_task(&task)?;
     let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    let hosts = HostsInput::of(visitor, &task, entered, &mut errors).await;
     let parameters = task.definition.parameters.iter();
     let inputs =
         parameters.map(|(name, parameter)| ParameterInput::new(name, parameter, entered, &mut errors));
@@ -120,6 +213,8 @@ fn page(visitor: &Visitor, task: TaskView, entered: &Entries, mut errors: Vec<Va
         id: task.id,
         inputs: inputs.collect(),
         name: task.definition.name,
+        description: task.definition.description,
+        hosts,
         errors: errors.into_iter().map(|error| error.detail).collect(),
     };
     Ok(visitor.render_with_status(status, &page))
@@ -127,10 +222,10 @@ fn page(visitor: &Visitor, task: TaskView, entered: &Entries, mut errors: Vec<Va
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let task = visitor.call.service.task_service().task(&visitor.caller, visitor.call.task()?).await?;
-    page(&visitor, task, &Entries::new(), Vec::new())
+    page(&visitor, task, &Entries::new(), Vec::new()).await
 }
 
-/// Starts the task. A task with parameters is started only from its form, which other buttons lead to.
+/// Starts the task. If it [needs its form](needs_form), other buttons lead there.
 pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_web::Error>) -> Page {
     let service = visitor.call.service.task_service();
     let task = service.task(&visitor.caller, visitor.call.task()?).await?;
@@ -147,19 +242,24 @@ pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_we
                 task,
                 &Vec::new(),
                 vec![ValidationError { pointer: String::new(), detail }],
-            );
+            )
+            .await;
         }
     };
-    if entered.is_empty() && !task.definition.parameters.is_empty() {
+    if entered.is_empty() && needs_form(&task) {
         return Ok(see_other(&format!("/tasks/{}/run", task.id)));
     }
+    if !entry(&entered, PREVIEW_BUTTON).is_empty() {
+        return page(&visitor, task, &entered, Vec::new()).await;
+    }
+
     // Finding a value's type can match its patterns.
     let form = (task.clone(), entered.clone());
     let body = visitor.call.service.compute(&visitor.caller, move || request_body(&form.0, &form.1)).await;
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
     match service.run_task_with(&visitor.caller, task.id, Some(node)).await {
         Ok(execution) => Ok(see_other(&format!("/executions/{}", execution.id))),
-        Err(ServiceError::Invalid { faults }) => page(&visitor, task, &entered, faults),
+        Err(ServiceError::Invalid { faults }) => page(&visitor, task, &entered, faults).await,
         Err(error) => Err(error.into()),
     }
 }
@@ -167,7 +267,7 @@ pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_we
 /// An unchanged input gives no value. Nor does an empty one, unless the user has cleared a default text.
 fn request_body(task: &TaskView, entered: &Entries) -> String {
     let values = entered.iter().filter_map(|(input, text)| {
-        let name = input.strip_prefix(INPUT_PREFIX)?;
+        let name = input.strip_prefix(INPUT_PREFIX).filter(|_| input != HOSTS_INPUT)?;
         let parameter = task.definition.parameters.get(name);
         let schema = parameter.map(schema_of).unwrap_or_default();
         let initial = parameter.and_then(initial_text);
@@ -177,5 +277,6 @@ fn request_body(task: &TaskView, entered: &Entries) -> String {
         let is_given = initial.as_ref() != Some(&text) && (!text.is_empty() || is_cleared);
         is_given.then(|| (name.to_owned(), Json::Plain(typed_value(&schema, &text))))
     });
-    format!(r#"{{"parameters":{}}}"#, Json::Object(values.collect()))
+    let on = entered_hosts(entered).map(|terms| format!(r#","on":{terms}"#)).unwrap_or_default();
+    format!(r#"{{"parameters":{}{on}}}"#, Json::Object(values.collect()))
 }

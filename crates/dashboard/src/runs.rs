@@ -23,7 +23,7 @@ use super::chain::Chain;
 use super::confirm::Confirmation;
 use super::csv::{optional_cell, pages};
 use super::execution_list::status_icon;
-use super::formatting::{DisplayTime, StatusIcon, format_duration, format_rough_duration};
+use super::formatting::{DisplayTime, StatusIcon, counted, format_duration, format_rough_duration};
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::paging::{cut_text, shrunk};
 
@@ -183,9 +183,16 @@ pub(crate) fn step_heading(row: &ExecutionRow) -> Option<String> {
     })
 }
 
+/// The hosts to which a start was narrowed, such as `2 hosts: web-1, web-2`.
+pub(crate) fn narrowed_hosts(row: &ExecutionRow) -> Option<String> {
+    let hosts = row.options().hosts.as_ref().filter(|_| !row.id.is_step())?;
+    let names: Vec<&str> = hosts.iter().map(|name| &**name).collect();
+    Some(format!("{}: {}", counted(names.len(), "host", "hosts"), names.join(", ")))
+}
+
 /// The host or the matrix item of a step's execution.
 pub(crate) fn item_name(row: &ExecutionRow) -> Option<String> {
-    row.bound_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label))
+    row.item_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label))
 }
 
 /// The name of an execution's task, followed by its number or the name of its step.

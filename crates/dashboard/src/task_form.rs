@@ -344,7 +344,7 @@ impl<'a> Editor<'a> {
         match saved {
             Err(error) => self.show(draft, errors_of(error)).await,
             Ok(task) if button != "run" => Ok(see_other(&format!("/tasks/{}", task.id))),
-            Ok(task) if !task.definition.parameters.is_empty() => {
+            Ok(task) if crate::run_form::needs_form(&task) => {
                 Ok(see_other(&format!("/tasks/{}/run", task.id)))
             }
             Ok(task) => {

@@ -1,5 +1,6 @@
 //! The page of a workflow's run: its steps or hosts, and the selected one beside them.
 
+mod grid;
 mod host_groups;
 mod pane;
 pub(crate) mod retry;
@@ -22,6 +23,7 @@ use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::clean_up::CleanUp;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
 
+use self::grid::Grid;
 use self::host_groups::{HostFacts, HostGroups};
 use self::pane::Pane;
 use self::rollout::RolloutChart;
@@ -32,7 +34,7 @@ use crate::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use crate::frame::{Frame, Page, Visitor};
 use crate::paging::{excerpt, shrunk};
 use crate::runs::history::ExecutionHistory;
-use crate::runs::{DELETED_TASK, state};
+use crate::runs::{DELETED_TASK, narrowed_hosts, state};
 
 /// The matrix items of a run whose page needs little memory.
 const SMALL_RUN_ITEMS_MAX: usize = 1_000;
@@ -73,6 +75,7 @@ struct RunPage {
     has_failed_cases: bool,
     chart: Option<RolloutChart>,
     hosts: Option<HostGroups>,
+    grid: Option<Grid>,
     steps: Option<StepList>,
     pane: Option<Pane>,
     history: ExecutionHistory,
@@ -165,6 +168,7 @@ impl Run<'_> {
             ("Trigger", trigger_name(row).into(), row.calling_run().map(|run| format!("/executions/{run}"))),
             ("Duration", self.duration(row), None),
             ("Hosts", excerpt(selector.unwrap_or_default()), None),
+            ("Narrowed to", excerpt(narrowed_hosts(row).unwrap_or_default()), None),
             ("Definition", format!("Version {}", row.task_version), history),
         ];
         facts.into_iter().filter(|(_, value, _)| !value.is_empty()).collect()
@@ -185,7 +189,8 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
     let selected: Option<ExecutionId> = parameters.id("select");
     let attempt = crate::runs::log::requested_attempt(&mut parameters);
     let is_full = parameters.flag("full");
-    // The history reads its own page number.
+    // The history and the grid read their own page numbers.
+    let is_grid_paged = parameters.text(grid::PAGE_PARAMETER).is_some();
     parameters.text("history");
     let chain_page = Chain::requested_page(&mut parameters);
     parameters.finish()?;
@@ -222,6 +227,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
         _ => Vec::new(),
     };
     approvals.retain(|approval| approval.waiting_runs().any(|(run, _)| run == row.id));
+    let grid = Grid::of(&run, is_grid_paged);
     let page = RunPage {
         frame: Frame::new("Executions", format!("{name} {number}").trim_end(), visitor),
         id: row.id,
@@ -253,7 +259,8 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
             Some(step) => Some(HostGroups::of(&run, step, &host_facts).await),
             None => None,
         },
-        steps: hosts_step.is_none().then(|| StepList::of(&run, &filter)).transpose()?,
+        steps: hosts_step.is_none().then(|| StepList::of(&run, &filter, grid.is_some())).transpose()?,
+        grid,
         pane: Pane::of(&run, attempt, may_retry, &host_facts).await?,
         history: ExecutionHistory::of(visitor, &row, is_full).await,
         is_full,

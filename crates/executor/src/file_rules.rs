@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::launcher::check_sandbox_support;
+use super::user::ProgramUser;
 
 /// A host's rules for files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,12 @@ pub struct FileRules {
     pub private: Vec<PathBuf>,
     /// Where the workspaces of runs are stored. Of the nodes' own workers, only that of `try` has such a directory.
     pub workspaces: Option<PathBuf>,
+    /// The users whose programs have their supplementary groups.
+    #[serde(default)]
+    pub users_with_groups: Vec<ProgramUser>,
+    /// The users whose programs may gain privileges from setuid files, such as `sudo`.
+    #[serde(default)]
+    pub users_with_setuid: Vec<ProgramUser>,
 }
 
 /// What confined programs may use, in addition to their attempt's directory.
@@ -60,6 +67,19 @@ impl FileRules {
         Ok(text.into())
     }
 
+    /// Parses an entry of `users_with_setuid`.
+    ///
+    /// # Errors
+    /// A message, if it is not among `users` or the sandbox would defeat it.
+    pub fn parse_setuid_user(&self, text: &str, users: &[ProgramUser]) -> Result<ProgramUser, String> {
+        if self.sandbox.is_some() {
+            return Err(
+                "no program can gain privileges under execution.sandbox; remove one of the two".into()
+            );
+        }
+        ProgramUser::among(text, users)
+    }
+
     /// Checks that this machine can enforce the sandbox, if there is one.
     ///
     /// # Errors
@@ -86,7 +106,13 @@ impl FileRules {
             };
             Some(format!("execution.{key}: {} has no effect: {problem}", path.display()))
         });
-        self.check_enforceable().err().into_iter().chain(problems).collect()
+        let is_defeated =
+            !self.users_with_setuid.is_empty() && nix::sys::prctl::get_no_new_privs() == Ok(true);
+        let defeated = is_defeated.then(|| {
+            "execution.users_with_setuid has no effect: this process itself runs with NoNewPrivileges"
+                .to_owned()
+        });
+        self.check_enforceable().err().into_iter().chain(problems).chain(defeated).collect()
     }
 }
 

@@ -65,6 +65,10 @@ pub(crate) struct Launch {
     pub(crate) umask: Option<u32>,
     /// The user to run as, if not the node's.
     pub(crate) run_as: Option<RunAs>,
+    /// The supplementary groups of `run_as`.
+    pub(crate) groups: Vec<u32>,
+    /// Whether `run_as` may gain privileges.
+    pub(crate) allows_setuid: bool,
     /// The cgroup that enforces the memory limit, if cgroups are available.
     pub(crate) memory_group: Option<PathBuf>,
     /// Removed with all its contents at the end; the program works in [`Launch::working_directory`].

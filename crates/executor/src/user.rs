@@ -1,8 +1,9 @@
 //! The user that programs run as, if it differs from the node's.
 //!
-//! Invariant: a process that switches to this user keeps none of the node's groups and cannot gain
-//! privileges, even through a setuid program. Does not contain: the user's supplementary groups.
+//! Invariant: a process that switches to this user keeps none of the node's groups. It has the user's supplementary
+//! groups, and can gain privileges through a setuid program, only if the host allows that for the user.
 
+use std::ffi::CString;
 use std::fs::Metadata;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, fchown};
@@ -11,7 +12,7 @@ use std::str::FromStr;
 use std::{fmt, io};
 
 use nix::sys::prctl::set_no_new_privs;
-use nix::unistd::{Gid, Uid, User, setgid, setgroups, setuid};
+use nix::unistd::{Gid, Uid, User, getgrouplist, setgid, setgroups, setuid};
 use rustix::fs::{FileType, fstat};
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,32 @@ impl ProgramUser {
     pub fn any(text: &str) -> Option<Self> {
         let is_name = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':');
         (is_name || text.parse::<RunAs>().is_ok()).then(|| Self(text.into()))
+    }
+
+    /// Finds a user among those that a host allows.
+    ///
+    /// # Errors
+    /// A message that names the setting which lacks it.
+    pub fn among(text: &str, users: &[Self]) -> Result<Self, String> {
+        let found = users.iter().find(|user| user.0 == text).cloned();
+        found.ok_or_else(|| format!("`{text}` is not a user in execution.process_users"))
+    }
+
+    /// The user's groups on this machine.
+    pub(crate) fn groups(&self, run_as: RunAs) -> Result<Vec<u32>, UserError> {
+        // Memberships go by name, and several names may share a uid.
+        let name = if self.0.contains(':') {
+            let known =
+                User::from_uid(Uid::from_raw(run_as.uid)).map_err(|error| UserError::Users(error.into()))?;
+            known.ok_or_else(|| UserError::Unknown(self.0.clone()))?.name
+        } else {
+            self.0.clone()
+        };
+
+        let name = CString::new(name).map_err(|error| UserError::Users(error.into()))?;
+        let groups =
+            getgrouplist(&name, Gid::from_raw(run_as.gid)).map_err(|error| UserError::Users(error.into()))?;
+        Ok(groups.iter().map(|group| group.as_raw()).collect())
     }
 
     /// The user as written in the configuration.
@@ -91,6 +118,11 @@ impl FromStr for RunAs {
         let (uid, gid) = text.split_once(':').ok_or(())?;
         Ok(Self { uid: uid.parse().map_err(drop)?, gid: gid.parse().map_err(drop)? })
     }
+}
+
+/// Replaces the supplementary groups of this process.
+pub(crate) fn set_groups(groups: &[u32]) -> nix::Result<()> {
+    setgroups(&groups.iter().map(|group| Gid::from_raw(*group)).collect::<Vec<_>>())
 }
 
 /// The account details that a program gets in its environment.
@@ -160,7 +192,7 @@ impl RunAs {
     }
 
     /// Permanently switches this process to the user, and transfers ownership of its standard pipes.
-    pub(crate) fn assume(self) -> io::Result<()> {
+    pub(crate) fn assume(self, groups: &[u32], allows_setuid: bool) -> io::Result<()> {
         let stdin = io::stdin();
         let stdout = io::stdout();
         let stderr = io::stderr();
@@ -170,9 +202,12 @@ impl RunAs {
                 fchown(pipe, Some(self.uid), Some(self.gid))?;
             }
         }
-        setgroups(&[])?;
+        set_groups(groups)?;
         setgid(Gid::from_raw(self.gid))?;
         setuid(Uid::from_raw(self.uid))?;
-        Ok(set_no_new_privs()?)
+        if !allows_setuid {
+            set_no_new_privs()?;
+        }
+        Ok(())
     }
 }

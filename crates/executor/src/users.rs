@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::file_rules::FileRules;
 use super::user::{ProgramUser, RunAs, UserAccount, UserError};
 
 /// The users that programs run as.
@@ -55,7 +56,8 @@ impl ProcessUsers {
         ))
     }
 
-    fn all(&self) -> impl Iterator<Item = &ProgramUser> {
+    /// Every configured user.
+    pub fn all(&self) -> impl Iterator<Item = &ProgramUser> {
         self.by_tenant.values().flatten().chain(&self.others)
     }
 }
@@ -66,13 +68,22 @@ pub(crate) struct Identity {
     /// The user to switch to, if not the node's own.
     pub(crate) run_as: Option<RunAs>,
     pub(crate) account: UserAccount,
+    /// The supplementary groups after the switch.
+    pub(crate) groups: Vec<u32>,
+    pub(crate) allows_setuid: bool,
 }
 
 impl Identity {
-    fn find(user: &ProgramUser, work: &Path) -> Result<Self, UserError> {
+    fn find(user: &ProgramUser, files: &FileRules, work: &Path) -> Result<Self, UserError> {
         let run_as = RunAs::find(user)?;
         run_as.map_or(Ok(()), |run_as| run_as.check_reachable(user, work))?;
-        Ok(Self { run_as, account: UserAccount::of(run_as) })
+
+        let groups = match run_as {
+            Some(run_as) if files.users_with_groups.contains(user) => user.groups(run_as)?,
+            _ => Vec::new(),
+        };
+        let allows_setuid = files.users_with_setuid.contains(user);
+        Ok(Self { run_as, account: UserAccount::of(run_as), groups, allows_setuid })
     }
 }
 
@@ -87,13 +98,18 @@ pub(crate) struct Identities {
 
 impl Identities {
     /// Looks up all users and checks that they can reach the working directories.
-    pub(crate) fn find(users: &ProcessUsers, work: &Path) -> Result<Self, UserError> {
-        let found = users.all().map(|user| Ok((user.clone(), Identity::find(user, work)?)));
+    pub(crate) fn find(users: &ProcessUsers, files: &FileRules, work: &Path) -> Result<Self, UserError> {
+        let found = users.all().map(|user| Ok((user.clone(), Identity::find(user, files, work)?)));
         let found = found.collect::<Result<_, _>>()?;
         Ok(Self {
             users: users.clone(),
             found,
-            node: Identity { run_as: None, account: UserAccount::of(None) },
+            node: Identity {
+                run_as: None,
+                account: UserAccount::of(None),
+                groups: Vec::new(),
+                allows_setuid: true,
+            },
         })
     }
 
@@ -165,7 +181,9 @@ mod tests {
 
     #[test]
     fn programs_run_as_the_node_only_if_no_user_is_configured() {
-        let find = |users: &ProcessUsers| Identities::find(users, Path::new("/")).expect("users");
+        let find = |users: &ProcessUsers| {
+            Identities::find(users, &FileRules::default(), Path::new("/")).expect("users")
+        };
         let unconfigured = find(&ProcessUsers::default());
         assert!(unconfigured.of("acme", None).is_ok() && unconfigured.of("acme", Some("root")).is_err());
         let own = ProgramUser::any(&UserAccount::of(None).name).expect("a user");

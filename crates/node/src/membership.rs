@@ -336,6 +336,10 @@ impl Cluster for NodeCluster {
         Box::pin(async move { query.await.into_iter().chain([(here, Some(own))]).collect() })
     }
 
+    fn members(&self) -> Vec<NodeId> {
+        Cluster::members(&self.group)
+    }
+
     fn apis(&self) -> Vec<String> {
         self.group.apis()
     }

@@ -71,6 +71,18 @@ pub struct Agent {
     pub last_result: Option<AgentResult>,
 }
 
+/// Later fields of an [`Agent`]. A client reads both from the same JSON object.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AgentExtension {
+    /// When its drain ends automatically.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drained_until: Option<String>,
+    /// Why it is drained.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain_reason: Option<String>,
+}
+
 /// An execution that has ended on an agent.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]

@@ -25,6 +25,12 @@ pub struct ExecutionExtension {
     /// Why it may run despite enforced calendars. Absent in leases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub override_calendar: Option<String>,
+    /// The hosts to which `on` narrowed its start. Absent in steps and leases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub narrowed_to: Vec<String>,
+    /// For a step of a task with `order: by_host`: the host on whose behalf it runs. `host` is where it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout_host: Option<String>,
     /// In the response to a start with options: whether it was already waiting with that key, so that no job was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<bool>,
@@ -70,8 +76,12 @@ impl Execution {
             key: options.key.as_deref().map(str::to_owned),
             delayed_until: row.delayed_until().map(|until| until.to_string()),
             override_calendar: options.override_reason.as_deref().map(str::to_owned),
+            rollout_host: options.rollout_host.as_deref().map(str::to_owned),
             ..ExecutionExtension::default()
         };
+        if let Some(hosts) = options.hosts.as_ref().filter(|_| !row.id.is_step()) {
+            extension.narrowed_to = hosts.iter().map(ToString::to_string).collect();
+        }
         if !options.is_none() && matches!(row.occurrence, Occurrence::Manual(_)) {
             extension.requesters = row.requesters().into_iter().map(str::to_owned).collect();
         }

@@ -81,7 +81,8 @@ pub struct Execution {
     /// is the start on the host, or null if that is unknown.
     #[schema(required = true)]
     pub fired_at: Option<String>,
-    /// When its first attempt was granted.
+    /// When its first attempt started; for a workflow, that of its first step. An attempt that its host did not accept, or
+    /// that its worker returned without running it, does not count.
     #[schema(required = true)]
     pub started_at: Option<String>,
     /// The end time.

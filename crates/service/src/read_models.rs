@@ -71,6 +71,18 @@ pub trait ReadModels: Send + Sync + 'static {
     /// # Errors
     /// [`HistoryError`].
     fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError>;
+    /// The executions and steps that also pass a filter, newest first.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn executions_where(
+        &self,
+        _tenant: TenantId,
+        _query: &ExecutionQuery,
+        _only: &dyn Fn(&ExecutionRow) -> bool,
+    ) -> Result<ExecutionPage, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
     /// The execution of the last timer with a key that fired, among those set up to the tenant's record `as_of`.
     ///
     /// # Errors
@@ -304,6 +316,15 @@ impl ReadModels for Projections {
 
     fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError> {
         Projections::executions(self, tenant, query).map_err(|failure| failed(&failure))
+    }
+
+    fn executions_where(
+        &self,
+        tenant: TenantId,
+        query: &ExecutionQuery,
+        only: &dyn Fn(&ExecutionRow) -> bool,
+    ) -> Result<ExecutionPage, HistoryError> {
+        Projections::executions_where(self, tenant, query, Some(only)).map_err(|failure| failed(&failure))
     }
 
     fn bearing_on(

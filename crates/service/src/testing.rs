@@ -248,6 +248,10 @@ impl Cluster for TestCluster {
             .boxed()
     }
 
+    fn members(&self) -> Vec<NodeId> {
+        (1..=self.apis().len() as u64).map(NodeId).collect()
+    }
+
     fn apis(&self) -> Vec<String> {
         std::iter::once("127.0.0.1:7070".to_owned()).chain(self.others.lock().clone()).collect()
     }

@@ -19,8 +19,12 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut external = BTreeSet::new();
     // Runs of workflows and their held steps, such as approvals. They end without a worker, and so without a token.
     let mut workerless = BTreeSet::new();
+    let mut rebooting = BTreeSet::new();
     for record in &evidence.records {
         match &record.event {
+            Event::TaskCreated { task, rules, .. } if rules.requirement.reboots() => {
+                rebooting.insert(*task);
+            }
             Event::TaskStarted { execution, holder: Holder::Cluster { .. }, .. } => {
                 workerless.insert(*execution);
             }
@@ -52,9 +56,10 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
         let seen = witnessed.get(&(execution, ended.token));
         let at = evidence.committed_at(record);
         // The leader decides the timeout of an external attempt. Its worker may be dead, still running, or
-        // may never have received it.
+        // may never have received it. The same holds for a reboot.
         let timed_out = ended.failure == Some(FailureClass::TimedOut);
-        let decided_by_leader = timed_out && external.contains(&(execution, ended.token));
+        let reboots = record.event.task().is_some_and(|task| rebooting.contains(&task));
+        let decided_by_leader = timed_out && (reboots || external.contains(&(execution, ended.token)));
         let fits = match seen {
             Some(attempt) => decided_by_leader || attempt.how == wanted && attempt.ended <= at,
             None => decided_by_leader,

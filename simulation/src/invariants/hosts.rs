@@ -53,6 +53,7 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut model = HostModel { witnessed, ..HostModel::default() };
     evidence.records.iter().for_each(|record| model.read(record, evidence.committed_at(record)));
     model.found.extend(super::independent::violations(evidence));
+    model.found.extend(super::rollouts::violations(evidence));
     model.found.extend(super::stalls::violations(evidence));
     model.found.extend(super::workspaces::violations(evidence));
     model.found
@@ -117,7 +118,12 @@ impl HostModel<'_> {
         let event = &record.event;
         match event {
             Event::TaskCreated { task, definition, .. } => {
-                let hosts = definition.open_definition().ok().and_then(|definition| definition.hosts);
+                // Rollouts by host have their own model.
+                let hosts = definition
+                    .open_definition()
+                    .ok()
+                    .filter(|it| !it.is_rollout())
+                    .and_then(|definition| definition.hosts);
                 self.tasks.extend(hosts.map(|hosts| (*task, Hosts::clone(&hosts))));
             }
             Event::Agent(AgentEvent::Joined { name, labels, .. }, _) => {

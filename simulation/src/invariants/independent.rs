@@ -3,6 +3,7 @@
 //! *independent*: a healthy host's occurrences run whatever other hosts do. With `run: each` and no batches, an
 //! occurrence is skipped or held for a host only because of that host's own executions. *accepted*: an attempt starts
 //! once, after its acceptance was committed. *blocked*: a host that cannot start work is granted none.
+//! *restart*: `if_offline: skip` drops no job while a matching agent is only stopped or unresponsive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::agent::{AgentEvent, Hosts, IfOffline, Labels};
 use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::state::{Holder, Occurrence};
+use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::definition::{Definition, Overlap};
 
@@ -100,11 +101,56 @@ impl HostTask {
     }
 }
 
+fn skipped_restarts(evidence: &Evidence) -> Vec<Violation> {
+    let mut tasks = BTreeMap::new();
+    let mut agents = BTreeMap::new();
+    // An agent, and a condition that justifies a skip.
+    let mut excuses = BTreeSet::new();
+    let mut found = Vec::new();
+    for event in evidence.records.iter().map(|record| &record.event) {
+        match event {
+            Event::TaskCreated { task, definition, .. } | Event::TaskUpdated { task, definition, .. } => {
+                let definition = definition.open_definition().ok().filter(|it| !it.has_steps());
+                tasks.insert(*task, definition.and_then(|it| it.hosts).filter(|it| !it.is_each()));
+            }
+            Event::Agent(AgentEvent::Joined { name, labels, key: Some(_), .. }, _) => {
+                agents.insert(name, labels);
+            }
+            Event::Agent(event, _) => {
+                let (excuse, applies) = match event {
+                    AgentEvent::Connection { name, is_online } => ((name, "offline"), !is_online),
+                    AgentEvent::Drained { name, drained } => ((name, "drained"), *drained),
+                    AgentEvent::Revoked { name } => ((name, "revoked"), true),
+                    AgentEvent::Instance { name, fact: InstanceFact::Obstacle(it), .. } => {
+                        ((name, "blocked"), it.is_some())
+                    }
+                    _ => continue,
+                };
+                excuses.remove(&excuse);
+                excuses.extend(applies.then_some(excuse));
+            }
+            Event::TaskSkipped { task, execution, reason: SkipReason::HostUnavailable { .. }, .. }
+            | Event::TaskCancelled { task, execution, cause: CancelCause::HostUnavailable { .. }, .. } => {
+                let Some(Some(hosts)) = tasks.get(task) else { continue };
+                for (name, labels) in &agents {
+                    if hosts.selector.matches(name, labels) && excuses.iter().all(|(other, _)| other != name)
+                    {
+                        let detail = format!("{execution} is skipped although {name} is not offline");
+                        found.push(Violation { invariant: "restart", detail });
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
 /// Checks every task with independent hosts, and every attempt on a host.
 pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut tasks: BTreeMap<TaskId, HostTask> = BTreeMap::new();
     let (mut agents, mut blocked, mut accepted) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-    let mut found = Vec::new();
+    let mut found = skipped_restarts(evidence);
     let mut violate = |invariant, detail| found.push(Violation { invariant, detail });
     for record in &evidence.records {
         match &record.event {

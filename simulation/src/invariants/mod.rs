@@ -39,6 +39,7 @@ mod overlap;
 mod phantom;
 mod rates;
 mod retried;
+mod rollouts;
 mod run_origins;
 mod served;
 pub(crate) mod shards;

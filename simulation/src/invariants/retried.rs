@@ -119,6 +119,11 @@ impl RetryState {
                     .then_some(())
                     .ok_or_else(|| format!("is too early: the retry was due at {until:?}"))
             }
+            Event::TaskRequeued { cause, .. }
+                if self.rules.requirement.reboots() && cause.lost_token().is_some() =>
+            {
+                Err("repeats a reboot".into())
+            }
             Event::TaskFailed { ended, cause, .. } => self.give_up(Some(ended), *cause),
             Event::TaskTimedOut { ended, cause, .. } => self.give_up(ended.as_ref(), *cause),
             // The invariants `losses` and `independent` check these.
@@ -141,6 +146,12 @@ impl RetryState {
             GiveUpCause::NotRetried => ended.is_some_and(|ended| !self.is_retryable(ended)),
             GiveUpCause::ExecutionTimeout => self.rules.execution_timeout.is_some(),
             GiveUpCause::QueueTimeout => self.rules.queue_timeout.is_some(),
+            // The first step of a rollout, which *host-steps* checks.
+            GiveUpCause::HostUnavailable { .. }
+                if ended.is_some_and(|ended| ended.failure == Some(FailureClass::Inputs)) =>
+            {
+                self.failures == 0
+            }
             GiveUpCause::HostUnavailable { .. } => {
                 self.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail)
             }
@@ -160,6 +171,7 @@ impl RetryState {
     fn may_have_been_done(&self, ended: &AttemptEnded) -> bool {
         let elsewhere = matches!(self.rules.requirement.work(), Requirement::Http | Requirement::Queue(_));
         let unknown = match ended.failure {
+            Some(FailureClass::TimedOut) if self.rules.requirement.reboots() => return true,
             Some(FailureClass::TimedOut | FailureClass::Connection) => elsewhere,
             class => class == Some(FailureClass::Died),
         };

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::event::{Event, RequeueCause, SkipReason};
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::start::StartEvent;
 
 use crate::evidence::{Evidence, Violation};
 
@@ -31,6 +32,10 @@ impl OpenWork {
             {
                 self.held_runs.remove(&execution);
                 self.runs.insert(execution);
+            }
+            _ if matches!(event.start_event(), Some(StartEvent::Yielded(..))) => {
+                self.runs.remove(&execution);
+                self.held_runs.insert(execution);
             }
             Event::Agent(AgentEvent::Contact { is_reachable, .. }, _) => {
                 self.steps.entry(execution).and_modify(|it| *it = !is_reachable);

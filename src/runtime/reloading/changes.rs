@@ -10,13 +10,15 @@ use escapement_domain::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 23] = [
+const RELOADED: [&str; 25] = [
     "execution.container_engine",
     "execution.container_images",
     "execution.container_mounts",
     "execution.env_deny",
     "execution.process_user",
     "execution.process_users",
+    "execution.users_with_groups",
+    "execution.users_with_setuid",
     "execution.output_bytes",
     "execution.output_bytes_max",
     "execution.artifact_bytes",

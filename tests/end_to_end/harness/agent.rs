@@ -71,11 +71,9 @@ impl Agent {
         }
         found
     }
-}
 
-impl Drop for Agent {
     /// Supervisors outlive their agent by design. Their standard error is a file in this agent's directory.
-    fn drop(&mut self) {
+    pub(crate) fn kill_with_supervisors(&mut self) {
         self.process.kill();
         let Ok(directory) = fs::canonicalize(self.directory.path()) else { return };
         for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -87,6 +85,12 @@ impl Drop for Agent {
                 let _ = kill_process(pid, Signal::KILL);
             }
         }
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.kill_with_supervisors();
     }
 }
 

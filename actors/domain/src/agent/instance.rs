@@ -276,6 +276,11 @@ impl Instances {
         self.taken_over_at
     }
 
+    /// Whether an instance of another boot or data directory has made contact since this time.
+    pub(crate) fn has_arrival_since(&self, since: Timestamp) -> bool {
+        self.taken_over_at > Some(since) || self.claims.values().any(|claim| claim.at > since)
+    }
+
     /// When an instance last replaced one whose machine or data directory it does not have.
     pub(crate) fn copied_at(&self) -> Option<Timestamp> {
         self.copied_at

@@ -9,6 +9,7 @@ pub mod instance;
 pub mod loan;
 mod messages;
 pub mod protocol;
+pub mod reboot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +31,8 @@ crate::released::format_constant!(FORMAT = Agents);
 crate::released::format_constant!(TOKEN_NAMES_SINCE = JoinTokenNames);
 /// The fact with which an agent says that it runs Kubernetes Jobs. Its value lists the namespaces.
 pub const KUBERNETES_FACT: &str = "kubernetes";
-/// The fact with which an agent says that it knows scripts and the [values of runs](crate::run_values).
+/// The fact with which an agent says that it knows scripts, the [values of runs](crate::run_values) and [reboots](reboot),
+/// and finds supervisors that its journal lacks.
 pub const SCRIPTS_FACT: &str = "scripts";
 /// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
 pub const LOST_AFTER: Span = Span::minutes(10);

@@ -110,6 +110,8 @@ fn failed(execution: &Execution, ended: AttemptEnded, failure: &Failure, now: Ti
 fn is_known_to_have_failed(execution: &Execution, class: FailureClass) -> bool {
     let is_remote = matches!(execution.rules.requirement.work(), Requirement::Http | Requirement::Queue(_));
     match class {
+        // The host may be rebooting, or about to.
+        FailureClass::TimedOut if execution.rules.requirement.reboots() => false,
         FailureClass::TimedOut | FailureClass::Connection => !is_remote,
         FailureClass::Died => false,
         _ => true,

@@ -12,6 +12,7 @@
 mod decide;
 mod event;
 mod evolve;
+mod nodes;
 mod outbox;
 mod tracker;
 
@@ -26,6 +27,7 @@ use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
 pub use event::{IncidentEvent, IncidentRequest, Log, Outcome, Selection};
+pub use nodes::NodeWatch;
 pub use outbox::{Envelope, Item, Outbox, Undelivered};
 pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
 
@@ -51,7 +53,7 @@ pub enum Kind {
     Queue,
     /// A destination of a notification does not accept messages.
     Destination,
-    /// An agent is offline.
+    /// An agent or a node is offline.
     Agent(Since<20>),
     /// An attempt that is bound to its host is out of contact.
     Unreachable(Since<20>),

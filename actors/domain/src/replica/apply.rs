@@ -488,6 +488,8 @@ impl<'a> ApplyContext<'a> {
         match request {
             RequestExtension::Memory(request, _) => Ok(self.memory(*request)),
             RequestExtension::Start(request, _) => self.start_request(request),
+            RequestExtension::DrainAgent(name, terms, _) => self.drain_agent(name, Some(terms)),
+            RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
         }
     }
 

@@ -84,6 +84,9 @@ impl Replica {
             Event::Change(event, _) => self.evolve_change(record, event),
             Event::Extension(EventExtension::Memory(event, _)) => self.memory.evolve(header.tenant, event),
             Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(record, event),
+            Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
+                self.agents.set_drain_terms((header.tenant, name.clone()), terms);
+            }
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Shard(event, _) => self.evolve_shard(record, event),

@@ -87,6 +87,10 @@ impl Replica {
             Some(caller) => self.without_shared_claims(rules, caller, whole.as_deref()),
             None => rules,
         };
+        let rules = match &BindingExtension::of(binding.as_deref()).hosts {
+            Some(names) => Arc::new(rules.narrowed_to(names)),
+            None => rules,
+        };
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
         let actor = requester.or_else(|| Some(actor.clone()));
         let actor = actor.filter(|actor| self.supports(Capability::Requesters) && !actor.is_empty());
@@ -153,7 +157,8 @@ impl Replica {
         let run = self.workflow_run(whole.id)?;
         let planned = run.plan().steps.get(usize::from(step))?;
         let host = binding.and_then(|binding| binding.host.as_ref());
-        let rules = host.map_or_else(|| run.rules_of(planned), |host| Arc::new(planned.rules.bound_to(host)));
+        let rules =
+            host.map_or_else(|| run.rules_of(whole, planned), |host| Arc::new(planned.rules.bound_to(host)));
         let definition = planned.definition.clone();
         Some(Source { task: whole.task, version: whole.task_version, rules, definition })
     }

@@ -25,9 +25,9 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Cancels a queued execution whose task is deleted or has a disabled owner, or parks one that is held. Returns whether it did.
+    /// Cancels a queued execution whose task is deleted or has a disabled owner, or sets aside one that must wait. Returns whether it did.
     pub(super) fn dequeue_if_disallowed(&mut self, id: ExecutionId) -> bool {
-        if self.park_if_held(id) {
+        if self.park_if_held(id) || id.is_step() && self.defer_for_host(id) {
             return true;
         }
         // Called for every grant, and most clusters have no disabled user.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::budget::JSON_BYTE_COST;
+use crate::capability::Capability;
 use crate::command::Client;
 use crate::event::Event;
 use crate::execution::binding::Binding;
@@ -41,11 +42,13 @@ impl Replica {
             Event::TaskReopened { scheduled_at, .. } => (*scheduled_at, None),
             _ => return 0,
         };
-        let definition =
-            (task.rules.has_parameters || task.rules.has_title).then(|| task.definition.open_definition());
+        let may_be_rollout = task.rules.is_workflow() && task.definition.may_use(Capability::Scripts);
+        let definition = (task.rules.has_parameters || task.rules.has_title || may_be_rollout)
+            .then(|| task.definition.open_definition());
         let Ok(definition) = definition.transpose() else { return 0 };
         let mut work = definition.as_ref().map_or(0, |_| task.definition.size());
         let reads_previous = definition.as_ref().is_some_and(|it| it.extension.reads_previous);
+        let is_exclusive = definition.as_ref().is_some_and(|it| it.is_exclusive());
         let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
         let (mut parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
         let mut cause = Json::Object([].into());
@@ -103,7 +106,7 @@ impl Replica {
         let caller = binding.as_ref().and_then(|binding| binding.caller.clone());
         let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
         let mut extension = binding.as_ref().map(|binding| binding.extension.clone()).unwrap_or_default();
-        if reads_previous {
+        if is_exclusive {
             extension.change(|options| {
                 options.is_exclusive = true;
                 options.awaits_watermarks |= awaits_watermarks;

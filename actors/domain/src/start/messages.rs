@@ -1,5 +1,6 @@
 //! Requests, events and rejections about starts, holds and enforced calendars.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub struct NewJob {
     pub delay: Option<Span>,
     /// Replaces its task's priority.
     pub priority: Option<u8>,
+    /// Of its task's `hosts`, it uses only those with these names.
+    pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
 }
 
 impl NewJob {

@@ -21,7 +21,7 @@ use crate::extension::DefinitionExtension;
 use crate::sparse_box::SparseBox;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
-use crate::workflow::{Step, StepWork, Workspace, add_set_up};
+use crate::workflow::{HostOrder, Step, StepWork, Workspace, add_set_up};
 
 pub use crate::released::in_task_definition::*;
 
@@ -207,6 +207,25 @@ impl Definition {
         self.hosts.as_ref().is_some_and(|hosts| hosts.is_each())
     }
 
+    /// Whether it is a workflow with `order: by_host`.
+    #[must_use]
+    pub fn is_rollout(&self) -> bool {
+        self.extension.host_order == Some(HostOrder::ByHost)
+            && self.runs_on_each_host()
+            && !self.action.steps().is_empty()
+    }
+
+    /// Whether its `overlap` also applies to backfills and manual retries.
+    pub(crate) fn is_exclusive(&self) -> bool {
+        self.extension.reads_previous || self.is_rollout()
+    }
+
+    /// Whether one of its steps has an item for each host, and so `matrix.host`.
+    #[must_use]
+    pub fn has_host_axis(&self, step: &Step) -> bool {
+        self.is_rollout() && !step.precedes_rollout() || self.hosts_of(step).is_some_and(Hosts::is_each)
+    }
+
     /// Whether its executions are runs with steps: it is a workflow, it runs on each host, or it has a workspace.
     #[must_use]
     pub fn has_steps(&self) -> bool {
@@ -236,7 +255,8 @@ impl Definition {
     /// The hosts of one of its steps.
     #[must_use]
     pub fn hosts_of<'a>(&'a self, step: &'a Step) -> Option<&'a Hosts> {
-        let hosts = step.hosts.as_deref().or(self.hosts.as_deref());
+        let is_on_nodes = self.is_rollout() && matches!(step.action(), Some(Action::Http(_)));
+        let hosts = step.hosts.as_deref().or(self.hosts.as_deref().filter(|_| !is_on_nodes));
         hosts.filter(|_| step.action().is_some_and(Action::runs_on_hosts))
     }
 

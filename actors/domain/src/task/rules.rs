@@ -16,6 +16,7 @@ use crate::codec::Since;
 use crate::deadline::DeadlineRule;
 use crate::extension::RequirementExtension;
 use crate::identifier::TaskId;
+use crate::planted::Defect;
 use crate::timestamp::{Span, Timestamp};
 
 /// The part of a definition that decisions read.
@@ -172,12 +173,21 @@ impl Requirement {
     pub fn work(&self) -> &Self {
         match self {
             Self::Host(needs, _) => needs.work.work(),
-            Self::Extension(RequirementExtension::Scripts(work, _)) => work,
+            Self::Extension(
+                RequirementExtension::Scripts(work, _) | RequirementExtension::Reboot(work, _),
+            ) => work,
             Self::Extension(RequirementExtension::Workspace(works, ..)) => {
                 works.first().unwrap_or(&Self::Builtin)
             }
             _ => self,
         }
+    }
+
+    /// Whether the work [reboots](agent::reboot) its host.
+    #[must_use]
+    pub fn reboots(&self) -> bool {
+        self.host()
+            .is_some_and(|needs| matches!(needs.work, Self::Extension(RequirementExtension::Reboot(..))))
     }
 
     /// Whether the work is a program or a container.
@@ -212,6 +222,9 @@ impl Requirement {
         let work = match workspace {
             Some(workspace) => {
                 Self::Extension(RequirementExtension::Workspace(workspace.needs.clone(), None, Since))
+            }
+            None if definition.action.extension().reboots => {
+                Self::Extension(RequirementExtension::Reboot(Arc::new(work), Since))
             }
             None if definition.has_run_references() => {
                 Self::Extension(RequirementExtension::Scripts(Arc::new(work), Since))
@@ -250,11 +263,12 @@ impl Rules {
             let largest: &mut u32 = step_resources.entry(pool.as_str().into()).or_default();
             *largest = (*largest).max(*share);
         }
+        let is_unrepeatable = requirement.reboots() && !Defect::RepeatedReboot.is_planted();
         Self {
             timing,
             misfire: definition.misfire,
             overlap: definition.overlap,
-            delivery: definition.delivery,
+            delivery: if is_unrepeatable { Delivery::AtMostOnce } else { definition.delivery },
             priority: definition.priority,
             retry: definition.retry,
             retry_on: definition.retry_on.clone().map(Box::new),
@@ -319,6 +333,23 @@ impl Rules {
         let selector = Some(HostSelector { labels, names: [host.clone()].into() });
         let needs = HostRequirement { selector, if_offline: needs.if_offline, work: needs.work.clone() };
         Self { requirement: Requirement::Host(Arc::new(needs), Since), ..self.clone() }
+    }
+
+    /// These rules for those of the matching hosts that have one of these names.
+    #[must_use]
+    pub fn narrowed_to(&self, names: &std::collections::BTreeSet<Arc<str>>) -> Self {
+        let mut rules = self.clone();
+        if let Requirement::Host(needs, _) = &mut rules.requirement
+            && let Some(selector) = &mut Arc::make_mut(needs).selector
+        {
+            selector.names =
+                names.iter().filter(|name| selector.matches(name, &selector.labels)).cloned().collect();
+            // Without names, every host would match. No host can have this one.
+            if selector.names.is_empty() {
+                selector.names.insert("(none)".into());
+            }
+        }
+        rules
     }
 
     /// These rules for a step whose workspace is on a host. With `may_move`, the other hosts still match.

@@ -101,7 +101,7 @@ pub struct KeptStep {
     pub status: Option<Status>,
     /// The number of items of its matrix.
     pub items: Option<u32>,
-    /// The items of its matrix that succeeded.
+    /// The items of its matrix that succeeded. For a rollout, see [`KeptRollout`](super::KeptRollout).
     pub succeeded: Vec<u32>,
     /// Its results by item, or at 0 without a matrix, if [a later step reads them](super::PlannedStep::is_read).
     pub results: Vec<(u32, Sealed)>,

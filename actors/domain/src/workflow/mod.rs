@@ -9,6 +9,7 @@ mod definition;
 mod matrix;
 mod messages;
 mod plan;
+mod rollout;
 mod workspace;
 
 pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
@@ -19,6 +20,7 @@ pub use messages::{
     WorkflowRejection, WorkflowRequest,
 };
 pub use plan::{Plan, PlannedStep};
+pub use rollout::{HostOrder, KeptRollout};
 pub(crate) use workspace::add_set_up;
 pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};
 

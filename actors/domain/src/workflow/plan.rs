@@ -62,6 +62,12 @@ impl PlannedStep {
         self.step.workspace().is_some_and(|workspace| workspace.is_set_up)
     }
 
+    /// Whether each host of a rollout goes through it.
+    #[must_use]
+    pub fn is_by_host(&self) -> bool {
+        self.step.extension.rollout.is_some()
+    }
+
     /// Whether it is an approval that its own expression can waive.
     #[must_use]
     pub fn is_conditional_approval(&self) -> bool {
@@ -76,6 +82,7 @@ impl Plan {
     #[must_use]
     pub fn of(definition: &Definition) -> Self {
         let mut steps: Vec<PlannedStep> = Vec::new();
+        let rollout = definition.hosts.as_deref().filter(|_| definition.is_rollout()).cloned().map(Arc::new);
         for step in definition.steps().iter() {
             let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
             let mut needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
@@ -126,6 +133,9 @@ impl Plan {
             if has_set_up && (text.contains("run.commit") || text.contains("ESCAPEMENT_RUN_COMMIT")) {
                 planned.extension.change(|extension| extension.reads_commit = true);
             }
+            if rollout.is_some() && !step.precedes_rollout() {
+                planned.extension.change(|extension| extension.rollout.clone_from(&rollout));
+            }
             steps.push(PlannedStep {
                 step: planned,
                 each_host: definition.hosts_of(step).filter(|hosts| hosts.is_each()).cloned(),
@@ -163,6 +173,22 @@ impl Plan {
     #[must_use]
     pub fn of_sealed(definition: &Sealed) -> Self {
         definition.open_definition().map(|definition| Self::of(&definition)).unwrap_or_default()
+    }
+
+    /// If it is a rollout: the first step that each host goes through, and the hosts.
+    #[must_use]
+    pub fn rollout(&self) -> Option<(usize, &Hosts)> {
+        self.steps
+            .iter()
+            .enumerate()
+            .find_map(|(position, it)| Some((position, it.step.extension.rollout.as_deref()?)))
+    }
+
+    /// Whether a step takes its hosts from its task. The set-up has those of the steps that share its directory.
+    pub(crate) fn has_task_hosts(&self, planned: &PlannedStep) -> bool {
+        let users =
+            self.steps.iter().skip(1).filter(|it| planned.is_set_up() && it.step.workspace().is_some());
+        users.min_by_key(|it| !it.step.shares_workspace()).unwrap_or(planned).step.hosts.is_none()
     }
 
     /// Whether its first step prepares a workspace.
@@ -237,10 +263,14 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
     };
     let (retry, retry_on, max_losses) = match step.retry {
         Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
+        // A program may fail after it has requested the reboot, so only the step can ask for retries.
+        None if action.extension().reboots => (crate::task::definition::Retry::NONE, None, None),
         None => (workflow.retry, workflow.retry_on.clone(), workflow.max_losses),
     };
     let hosts = workflow.hosts_of(step).map(|hosts| {
-        let default_wait = workflow.queue_timeout.or(hosts.is_each().then_some(Hosts::WAIT_OF_EACH));
+        let default_wait = workflow
+            .queue_timeout
+            .or((hosts.is_each() || workflow.is_rollout()).then_some(Hosts::WAIT_OF_EACH));
         Box::new(Hosts { run: RunOn::One, wait: hosts.wait.or(default_wait), ..hosts.clone() })
     });
     let is_set_up = action.workspace().is_some_and(|workspace| workspace.is_set_up);

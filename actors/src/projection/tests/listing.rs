@@ -83,6 +83,12 @@ fn lists_are_complete_across_memory_and_storage() {
             assert!(found.is_sorted_by(|newer, older| newer > older), "newest first");
             let of_task = ExecutionQuery { task: Some(TaskId(1)), ..ExecutionQuery::newest(limit) };
             assert_eq!(all(&projections, of_task).len(), 20);
+            let newest = ExecutionQuery::newest(limit);
+            let filtered = projections.executions_where(ACME, &newest, Some(&|row| row.task == TaskId(1)));
+            assert_eq!(
+                filtered.expect("memory").items,
+                projections.executions(ACME, &of_task).expect("memory").items
+            );
             let by_status = |status| {
                 let query = ExecutionQuery { status: Some(status), ..ExecutionQuery::newest(limit) };
                 all(&projections, query).len()

@@ -89,6 +89,41 @@ fn an_upload_continues_after_what_was_written_before_a_restart() {
 }
 
 #[test]
+fn a_log_that_is_read_again_adds_only_its_new_lines_and_notes_a_gap() {
+    let log = [(1, "a"), (3, "b"), (2, "c"), (3, "d"), (4, "e"), (5, "f"), (5, "g")];
+    let mut cases = vec![(5, 2, "abcdefg"), (4, 5, "abcd!fg"), (0, 5, "fg")];
+    cases.extend((0..=log.len()).map(|stored| (stored, 0, "abcdefg")));
+    for (stored, rotated, expected) in cases {
+        for has_node_restarted in [false, true] {
+            let storage = Arc::new(FakeStorage::default());
+            let output = CapturedOutput::open(storage.clone(), storage.files()).expect("empty");
+            let execution = ExecutionId::from_parts(1, 1);
+            let resume = || {
+                crate::output::UploadedOutput::resume(output.clone(), TenantId(1), execution, 1)
+                    .expect("readable")
+            };
+
+            let mut upload = resume();
+            for lines in [&log[..stored], &log[rotated..6], &log[rotated..]] {
+                if has_node_restarted {
+                    upload = resume();
+                }
+                upload.rewind();
+                for (at, text) in lines {
+                    upload.append(OutputChunk { at: Timestamp(AT + at), ..chunk(*text) });
+                }
+                assert_eq!(upload.chunks(), lines.len() as u64);
+            }
+
+            let texts = texts(&output, execution, Some(1), 20);
+            let short: String =
+                texts.iter().map(|it| if it.contains("missing") { "!" } else { it.as_str() }).collect();
+            assert_eq!(short, expected, "{stored} stored, {rotated} rotated");
+        }
+    }
+}
+
+#[test]
 fn excess_output_is_truncated_with_a_notice_and_system_lines_are_kept() {
     let storage = Arc::new(FakeStorage::default());
     let output = CapturedOutput::open(storage.clone(), storage.files()).expect("empty");

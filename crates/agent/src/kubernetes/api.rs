@@ -1,12 +1,13 @@
 //! Requests to the Kubernetes API server, with JSON bodies. Decision 32 says why no client library is used.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_client::failure::{Failure, with_causes};
 use escapement_node::clock::{SystemClock, SystemEntropy};
-use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
+use reqwest::header::{CONTENT_TYPE, HOST, RETRY_AFTER};
 use reqwest::{Method, Response};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
@@ -20,6 +21,12 @@ pub(super) const LINE_BYTES_MAX: usize = 4 << 20;
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// The requests that wait for their response at once.
 const REQUESTS_MAX: usize = 16;
+/// How long a request for a log counts towards its own such limit, so that a silent node does not hold up the logs of others.
+const LOG_TURN_MAX: Duration = Duration::from_secs(1);
+/// A quota is full, or its use is not counted yet. A server that has just started denies everything until it has read its roles
+/// and filled the caches of its admission plugins.
+const TRANSIENT_DENIALS: [&str; 4] =
+    ["exceeded quota", "status unknown for quota", "is forbidden: User ", "not yet ready to handle request"];
 /// How long after an outage the nodes of Kubernetes may take to report on their Pods.
 const RECOVERY: Duration = Duration::from_secs(45);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,11 +45,16 @@ pub(super) struct ApiError {
     pub(super) status: Option<u16>,
     pub(super) message: String,
     pub(super) retry_after: Duration,
+    pub(super) is_timeout: bool,
 }
 
 impl ApiError {
     pub(super) fn unanswered(message: impl Into<String>) -> Self {
-        Self { status: None, message: message.into(), retry_after: Duration::ZERO }
+        Self { status: None, message: message.into(), retry_after: Duration::ZERO, is_timeout: false }
+    }
+
+    pub(super) fn timeout(message: &str) -> Self {
+        Self { is_timeout: true, ..Self::unanswered(message) }
     }
 
     fn of(error: reqwest::Error) -> Self {
@@ -60,10 +72,7 @@ impl ApiError {
     pub(super) fn is_transient(&self) -> bool {
         match self.status {
             None | Some(401 | 408 | 409 | 429 | 500..) => true,
-            // A server that has just started denies everything until it has read its roles.
-            Some(403) => {
-                self.message.contains("exceeded quota") || self.message.contains("is forbidden: User ")
-            }
+            Some(403) => TRANSIENT_DENIALS.iter().any(|it| self.message.contains(it)),
             Some(_) => false,
         }
     }
@@ -93,6 +102,7 @@ pub(crate) struct Api {
     /// With the times at which they were read and expire.
     credentials: Mutex<(Credentials, Duration, Duration)>,
     requests: Semaphore,
+    log_requests: Semaphore,
     /// Until when the status of Pods may be out of date because of an outage. It is the maximum during one.
     recovers_at: parking_lot::Mutex<Duration>,
 }
@@ -107,12 +117,19 @@ impl Api {
             settings,
             credentials,
             requests: Semaphore::new(REQUESTS_MAX),
+            log_requests: Semaphore::new(REQUESTS_MAX),
             recovers_at: Default::default(),
         })
     }
 
     pub(super) fn is_recovering(&self) -> bool {
         SystemClock.monotonic() < *self.recovers_at.lock()
+    }
+
+    /// Whether the server itself serves this agent, and has had no recent outage.
+    pub(super) async fn is_healthy(&self) -> bool {
+        let probe = self.call(Method::GET, "version", &[], None).await;
+        !probe.is_err_and(|error| error.is_transient()) && !self.is_recovering()
     }
 
     fn note_contact(&self, is_reached: bool) {
@@ -141,8 +158,11 @@ impl Api {
         query: &[(&str, &str)],
         body: Option<&Value>,
     ) -> Result<Response, ApiError> {
-        let _turn = self.requests.acquire().await;
-        let Credentials { client, server: mut url, token } = self.credentials().await;
+        // A log also fails to arrive if only its node is down.
+        let is_log = path.ends_with("/log");
+        let turn = if is_log { &self.log_requests } else { &self.requests }.acquire().await;
+
+        let Credentials { client, server: mut url, host, token } = self.credentials().await;
         url.set_path(&format!("{}/{path}", url.path().trim_end_matches('/')));
         url.query_pairs_mut().extend_pairs(query.iter().filter(|(_, value)| !value.is_empty()));
         let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
@@ -153,9 +173,23 @@ impl Api {
         if let Some(body) = body {
             request = request.header(CONTENT_TYPE, kind).body(body.to_string());
         }
-        let sent = within_timeout(request.send()).await.and_then(|sent| sent.map_err(ApiError::of));
-        // A log also fails to arrive if only its node is down.
-        self.note_contact(sent.is_ok() || path.ends_with("/log"));
+        if let Some(host) = host {
+            request = request.header(HOST, host);
+        }
+
+        let mut sending = pin!(within_timeout(request.send()));
+        let sent = tokio::select! {
+            sent = &mut sending => sent,
+            () = tokio::time::sleep(LOG_TURN_MAX), if is_log => {
+                drop(turn);
+                sending.await
+            }
+        };
+        let sent = sent.and_then(|sent| sent.map_err(ApiError::of));
+        if sent.is_ok() || !is_log {
+            self.note_contact(sent.is_ok());
+        }
+
         let error = match sent {
             Ok(response) if response.status().is_success() => return Ok(response),
             Ok(response) => refusal(response).await,
@@ -211,7 +245,7 @@ impl Api {
 async fn within_timeout<T>(work: impl Future<Output = T>) -> Result<T, ApiError> {
     tokio::time::timeout(RESPONSE_TIMEOUT, work)
         .await
-        .map_err(|_| ApiError::unanswered("the Kubernetes API server does not respond"))
+        .map_err(|_| ApiError::timeout("the Kubernetes API server does not respond"))
 }
 
 async fn refusal(response: Response) -> ApiError {
@@ -225,6 +259,7 @@ async fn refusal(response: Response) -> ApiError {
         status: Some(status.as_u16()),
         message: message.unwrap_or_else(|| format!("the Kubernetes API server responds with {status}")),
         retry_after: Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX),
+        is_timeout: false,
     }
 }
 

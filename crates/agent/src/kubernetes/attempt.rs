@@ -21,15 +21,17 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::api::{Api, Backoff, collection};
-use super::job::{ATTEMPT_LABEL, MASKED_KEY, NewJob, Terms, name_of, not_allowed};
+use super::job::{MASKED_KEY, NewJob, Terms, name_of, not_allowed};
 use super::logs::LogCopy;
-use super::status::{Status, Verdict, has_stopped, items, text};
+use super::outcome::{Stage, Verdict, outcome};
+use super::pod_reader::PodReader;
+use super::status::{Status, has_stopped, text};
 use crate::supervisor::end_of;
 
 /// How long the watches get to show that an attempt's objects are gone, before the API server is asked.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
-/// How long the log of a deleted Pod may still arrive.
+/// How long the log may still arrive after a deletion, a cancel or the timeout.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an attempt that the cluster has given up may keep those of its task from starting. Its deletion continues.
 const KILL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -60,16 +62,23 @@ impl Log<'_> {
         }
     }
 
-    async fn finish(&mut self) {
-        if !self.copy.is_terminated() {
-            self.problem = (&mut self.copy).await;
+    async fn finish(&mut self, deadline: BoxFuture<'_, ()>) {
+        if self.copy.is_terminated() {
+            return;
         }
+        self.problem = tokio::select! {
+            biased;
+            problem = &mut self.copy => problem,
+            () = deadline => Some("the end of its log did not arrive in time".into()),
+        };
+        self.copy = Fuse::terminated();
     }
 }
 
 /// What the watches, the agent's loop and the task of one attempt share.
 pub(super) struct Attempt {
     pub(super) api: Arc<Api>,
+    pub(super) pods: Arc<PodReader>,
     pub(super) id: AttemptId,
     pub(super) namespace: String,
     pub(super) terms: Terms,
@@ -93,11 +102,16 @@ impl Attempt {
 
     /// Reads its Pods directly, because the watch may be behind.
     async fn read_pods(&self) -> Vec<Value> {
-        let selector = format!("{ATTEMPT_LABEL}={}", name_of(self.id));
-        let list = self
-            .insist(Method::GET, &collection(&self.namespace, "pods"), &[("labelSelector", &selector)])
-            .await;
-        let pods = items(&list.unwrap_or_default()["items"]).to_vec();
+        let mut backoff = Backoff::default();
+        let pods = loop {
+            match self.pods.read(name_of(self.id)).await {
+                Ok(pods) => break pods,
+                Err(error) => {
+                    (self.report_wait)(Some(&error.message));
+                    backoff.wait(&error).await;
+                }
+            }
+        };
         self.status
             .send_modify(|status| pods.iter().for_each(|pod| status.take_pod(pod, &self.terms.container)));
         pods
@@ -176,12 +190,13 @@ impl Attempt {
         }
     }
 
-    async fn await_verdict(&self) -> Verdict {
+    /// The error is the reason for which the Job must be stopped first.
+    async fn await_verdict(&self) -> Result<Verdict, Verdict> {
         let (mut status, mut is_read) = (self.status.subscribe(), false);
-        let verdict = loop {
+        loop {
             let known = status.borrow_and_update().clone();
-            if let Some(verdict) = known.verdict() {
-                break verdict;
+            if let Some(verdict) = outcome(&known, Stage::Watching) {
+                return Ok(verdict);
             }
             let stop = self.reason_to_stop();
             // The Pod may have ended by itself, and its Job tells too little.
@@ -191,10 +206,12 @@ impl Attempt {
                 // The container may have exited in time during an outage. If not, its node enforces the timeout too.
                 let is_stale = self.api.is_recovering();
                 let stop = stop.filter(|it| *it != Verdict::TimedOut || !is_stale);
-                if let Some(verdict) =
-                    known.verdict().or(known.verdict_without_pod().filter(|_| !has_pod)).or(stop)
+                if let Some(verdict) = outcome(&known, if has_pod { Stage::Watching } else { Stage::PodGone })
                 {
-                    break verdict;
+                    return Ok(verdict);
+                }
+                if let Some(reason) = stop {
+                    return Err(reason);
                 }
                 is_read = true;
             }
@@ -211,16 +228,20 @@ impl Attempt {
                 () = self.killed.cancelled() => {}
                 () = SystemClock.sleep_until(next) => {}
             }
-        };
-        // Kubernetes, or another instance, has enforced the timeout first.
-        let is_overdue =
-            SystemClock.now() >= self.terms.deadline() && status.borrow().job_end == Some(Verdict::TimedOut);
-        let is_seen = status.borrow().has_stopped();
-        if is_overdue && is_seen && matches!(verdict, Verdict::Disrupted(_)) {
-            Verdict::TimedOut
-        } else {
-            verdict
         }
+    }
+
+    /// Resolves when an attempt whose Pod has stopped must no longer wait for its log.
+    async fn await_log_deadline(&self) {
+        let deadline = self.terms.deadline();
+        // An agent that returns after the deadline has yet to read the whole log.
+        let is_in_time = SystemClock.now() < deadline;
+        tokio::select! {
+            () = self.killed.cancelled() => return,
+            () = self.cancelled.cancelled() => {}
+            () = SystemClock.sleep_until(deadline), if is_in_time => {}
+        }
+        sleep(LAST_LINES_TIMEOUT).await;
     }
 
     /// Deletes the Job, and waits until the watches show neither it nor its Pod, or for some time.
@@ -260,20 +281,26 @@ impl Attempt {
             copy: if masked.is_some() { copy.boxed() } else { unmasked.boxed() }.fuse(),
             problem: None,
         };
-        let mut verdict = match created {
+        let ending = match created {
             Ok(()) => log.beside(self.await_verdict().boxed()).await,
-            Err(verdict) => verdict,
+            Err(reason) => Err(reason),
         };
+
         let known = self.status.borrow().clone();
         if known.has_stopped() {
-            self.killed.run_until_cancelled(log.finish()).await;
+            log.finish(self.await_log_deadline().boxed()).await;
         }
-        if !matches!(verdict, Verdict::Exited(_)) {
+        if !(known.has_stopped() && matches!(ending, Ok(Verdict::Exited(_)))) {
             log.beside(self.stop().boxed()).await;
-            let has_started = self.status.borrow().has_started();
-            let _ =
-                timeout(if has_started { LAST_LINES_TIMEOUT } else { Duration::ZERO }, log.finish()).await;
+            if self.status.borrow().has_started() {
+                log.finish(sleep(LAST_LINES_TIMEOUT).boxed()).await;
+            }
         }
+
+        // The Pod's last states can show that the program had finished before it was stopped.
+        let mut verdict = ending.unwrap_or_else(|reason| {
+            outcome(&self.status.borrow(), Stage::Stopped(&reason)).unwrap_or(reason)
+        });
         output.finish(SystemClock.now());
         log.problem
             .iter()

@@ -9,24 +9,30 @@ use base64::prelude::BASE64_STANDARD;
 use escapement_client::connection::is_loopback;
 use escapement_client::failure::with_causes;
 use escapement_telemetry::keepalive::with_keepalive;
-use reqwest::{Certificate, Client, Identity, Proxy, Url};
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{Client, Proxy, Url};
+use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
 
 use super::KubernetesSettings;
 use super::status::{items, text};
+use super::tls::client_config;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Without these, the agent would act as someone else, or trust another server, than kubectl does.
-const UNSUPPORTED: [&str; 6] =
-    ["as", "as-groups", "auth-provider", "insecure-skip-tls-verify", "tls-server-name", "username"];
+const UNSUPPORTED: [&str; 5] = ["as", "as-groups", "auth-provider", "insecure-skip-tls-verify", "username"];
+const INVALID_SERVER_NAME: &str = "`tls-server-name` must be a host name or an IP address";
 
 /// A client with the credentials of one moment.
 #[derive(Clone)]
 pub(super) struct Credentials {
     pub(super) client: Client,
     pub(super) server: Url,
+    /// The `Host` header, if the URL has the `tls-server-name` in its place.
+    pub(super) host: Option<String>,
     pub(super) token: Option<String>,
 }
 
@@ -35,6 +41,11 @@ struct Context {
     cluster: Value,
     user: Value,
     directory: PathBuf,
+}
+
+/// kubectl treats an empty text as unset.
+fn setting(value: &Value) -> Option<&str> {
+    value.as_str().filter(|it| !it.is_empty())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -75,9 +86,10 @@ impl Context {
 
     /// The PEM text in `KEY-data`, or in the file that `KEY` names.
     fn pem(&self, owner: &Value, key: &str) -> Result<Vec<u8>, String> {
-        match (owner[format!("{key}-data")].as_str(), owner[key].as_str()) {
+        match (setting(&owner[format!("{key}-data")]), setting(&owner[key])) {
             (Some(data), _) => {
-                BASE64_STANDARD.decode(data.trim()).map_err(|_| format!("`{key}-data` is not base64"))
+                let unwrapped: String = data.split_ascii_whitespace().collect();
+                BASE64_STANDARD.decode(unwrapped.as_str()).map_err(|_| format!("`{key}-data` is not base64"))
             }
             (None, Some(path)) => read(&self.directory.join(path)),
             (None, None) => Ok(Vec::new()),
@@ -116,7 +128,7 @@ impl Credentials {
         let (Context { cluster, user, .. }, issued) = (&context, context.run_plugin().await?);
         let server =
             Url::parse(text(&cluster["server"])).ok().filter(|it| it.scheme() == "https" || is_loopback(it));
-        let server = server.ok_or("the cluster's `server` must be an https URL")?;
+        let mut server = server.ok_or("the cluster's `server` must be an https URL")?;
         let token = match user["tokenFile"].as_str() {
             Some(path) => {
                 Some(String::from_utf8_lossy(&read(&context.directory.join(path))?).trim().to_owned())
@@ -125,15 +137,7 @@ impl Credentials {
         };
         let invalid =
             |error: reqwest::Error| format!("cannot use the Kubernetes credentials: {}", with_causes(&error));
-        // This fails only if a provider is already installed, which then stays.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        // With HTTP/2, the logs of many Pods would use up the streams of the one connection.
-        let builder = with_keepalive(Client::builder()).http1_only().connect_timeout(CONNECT_TIMEOUT);
-        let mut builder = builder.redirect(reqwest::redirect::Policy::none()).retry(reqwest::retry::never());
-        let authorities = context.pem(cluster, "certificate-authority")?;
-        if !authorities.is_empty() || server.scheme() == "http" {
-            builder = builder.tls_certs_only(Certificate::from_pem_bundle(&authorities).map_err(invalid)?);
-        }
+
         let files = [context.pem(user, "client-certificate")?, context.pem(user, "client-key")?];
         let identity = [
             &files[0],
@@ -141,14 +145,55 @@ impl Credentials {
             text(&issued["clientCertificateData"]).as_bytes(),
             text(&issued["clientKeyData"]).as_bytes(),
         ];
-        if identity.iter().any(|part| !part.is_empty()) {
-            builder = builder.identity(Identity::from_pem(&identity.join(&b'\n')).map_err(invalid)?);
-        }
-        if let Some(proxy) = cluster["proxy-url"].as_str() {
-            builder = builder.proxy(Proxy::all(proxy).map_err(invalid)?);
-        } else if settings.kubeconfig.is_none() || is_loopback(&server) {
+        let name = setting(&cluster["tls-server-name"]).map(|name| ServerName::try_from(name.to_owned()));
+        let name = name.transpose().map_err(|_| INVALID_SERVER_NAME)?;
+        let authorities = context.pem(cluster, "certificate-authority")?;
+        let tls = client_config(&authorities, &identity.join(&b'\n'), name.clone())?;
+
+        // With HTTP/2, the logs of many Pods would use up the streams of the one connection.
+        let builder = with_keepalive(Client::builder()).http1_only().connect_timeout(CONNECT_TIMEOUT);
+        let builder = builder.redirect(reqwest::redirect::Policy::none()).retry(reqwest::retry::never());
+        let mut builder = builder.tls_backend_preconfigured(tls);
+
+        let mut host = None;
+        if let Some(proxy) = setting(&cluster["proxy-url"]) {
+            builder = builder.proxy(Proxy::all(proxy_url(proxy)?.as_str()).map_err(invalid)?);
+        } else if settings.kubeconfig.is_none() || is_loopback(&server) || !has_environment_proxy(&server) {
             builder = builder.no_proxy();
+            // Gateways route by SNI, which reqwest takes from the URL. A proxy would connect to that name.
+            if let Some(ServerName::DnsName(name)) = &name {
+                let address = server.host_str().unwrap_or_default();
+                host = Some(server.port().map_or(address.to_owned(), |port| format!("{address}:{port}")));
+                builder = builder.dns_resolver(FixedHost(format!("{address}:0")));
+                server.set_host(Some(name.as_ref())).map_err(|_| INVALID_SERVER_NAME)?;
+            }
         }
-        Ok(Self { client: builder.build().map_err(invalid)?, server, token })
+        Ok(Self { client: builder.build().map_err(invalid)?, server, host, token })
+    }
+}
+
+fn proxy_url(written: &str) -> Result<Url, &'static str> {
+    let invalid = "`proxy-url` must be an http, https or socks5 URL";
+    let mut url = Url::parse(written).map_err(|_| invalid)?;
+    match url.scheme() {
+        "http" | "https" | "socks5h" => {}
+        // As with kubectl, the proxy resolves the server's name, which is often private.
+        "socks5" => url.set_scheme("socks5h").map_err(|()| invalid)?,
+        _ => return Err(invalid),
+    }
+    Ok(url)
+}
+
+fn has_environment_proxy(server: &Url) -> bool {
+    server.as_str().parse().is_ok_and(|uri| Matcher::from_env().intercept(&uri).is_some())
+}
+
+/// Resolves every name as this `HOST:0`. The port comes from the URL.
+struct FixedHost(String);
+
+impl Resolve for FixedHost {
+    fn resolve(&self, _: Name) -> Resolving {
+        let host = self.0.clone();
+        Box::pin(async move { Ok(Box::new(tokio::net::lookup_host(host).await?) as Addrs) })
     }
 }

@@ -1,7 +1,7 @@
 //! Copies the log of a Pod's container to the output of its attempt.
 //!
-//! Invariant: the same log always gives the same chunks. A node keeps chunks by their position, so another instance of the agent
-//! reads the log from its start and adds nothing twice. For that reason, nothing else is written before the log has ended.
+//! Invariant: the same log always gives the same chunks. Another instance of the agent reads whatever is left of the log, and a node
+//! skips the chunks that it has, by their times. For that reason, nothing else is written before the log has ended.
 
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use super::status::Status;
 /// How long the log of a Pod that has stopped may be silent, and how often its node may fail to deliver it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const FAILURES_MAX: u32 = 8;
+const NODE_SILENT: &str = "the Pod's node does not respond";
 /// How long a log that has ended waits for its Pod to stop, before it is requested again. The delay doubles.
 const REOPEN_DELAY_MIN: Duration = Duration::from_secs(2);
 const REOPEN_DELAY_MAX: Duration = Duration::from_secs(60);
@@ -88,10 +89,14 @@ impl<'a> LogCopy<'a> {
                 }
                 Err(error) => {
                     // An API server that is down or busy does not count, because the log is still there afterwards.
-                    failures +=
-                        u32::from(had_stopped && !matches!(error.status, None | Some(401 | 429 | 503)));
-                    if failures == FAILURES_MAX {
-                        break Some(error.message);
+                    if had_stopped && self.api.is_healthy().await {
+                        failures += 1;
+                        if error.is_timeout {
+                            break Some(NODE_SILENT.into());
+                        }
+                        if failures == FAILURES_MAX {
+                            break Some(error.message);
+                        }
                     }
                     backoff.wait(&error).await;
                 }
@@ -116,7 +121,6 @@ impl<'a> LogCopy<'a> {
         let query =
             [("container", container), ("follow", "true"), ("timestamps", "true"), ("sinceTime", &since)];
         let mut lines = self.api.stream(path, &query).await?;
-        let failed = |message: &str| ApiError { status: Some(500), ..ApiError::unanswered(message) };
         self.partial = None;
         loop {
             let silence = async {
@@ -126,13 +130,13 @@ impl<'a> LogCopy<'a> {
             let line = tokio::select! {
                 biased;
                 line = lines.next() => line?,
-                () = silence => return Err(failed("the Pod's node does not respond")),
+                () = silence => return Err(ApiError::timeout(NODE_SILENT)),
             };
             match line {
                 None => return Ok(()),
                 // A kubelet writes its own errors into the response.
                 Some(line) if split_time(&line).is_none() => {
-                    return Err(failed("the Pod's node cannot read it"));
+                    return Err(ApiError::unanswered("the Pod's node cannot read it"));
                 }
                 Some(line) if line.ends_with(b"\n") => self.write(&line),
                 line => self.partial = line,

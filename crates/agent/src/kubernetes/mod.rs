@@ -10,11 +10,14 @@ mod credentials;
 mod job;
 mod key_secret;
 mod logs;
+mod outcome;
+mod pod_reader;
 mod policy;
 mod status;
 mod supervisors;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod watch;
 
 use std::path::PathBuf;
@@ -26,7 +29,7 @@ pub(crate) use self::key_secret::KeySecret;
 pub(crate) use self::supervisors::JobSupervisors;
 
 /// The `[kubernetes]` section of an agent's file.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct KubernetesSettings {
     /// The first is the default.

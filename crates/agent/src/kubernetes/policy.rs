@@ -22,7 +22,12 @@ const PRIVILEGED_POD_FIELDS: &str = "hostIPC hostNetwork hostPID nodeName priori
 const VOLUME_FIELDS: &str =
     "configMap downwardAPI emptyDir ephemeral hostPath name persistentVolumeClaim projected secret";
 const SECURITY_FIELDS: &str = "allowPrivilegeEscalation appArmorProfile capabilities fsGroup fsGroupChangePolicy readOnlyRootFilesystem \
-    runAsGroup runAsNonRoot runAsUser seccompProfile supplementalGroups supplementalGroupsPolicy";
+    runAsGroup runAsNonRoot runAsUser seccompProfile seLinuxChangePolicy seLinuxOptions supplementalGroups supplementalGroupsPolicy \
+    sysctls windowsOptions";
+const SELINUX_TYPES: &str = "container_engine_t container_init_t container_kvm_t container_t";
+const SYSCTLS: &str = "kernel.shm_rmid_forced net.ipv4.ip_local_port_range net.ipv4.ip_local_reserved_ports \
+    net.ipv4.ip_unprivileged_port_start net.ipv4.ping_group_range net.ipv4.tcp_fin_timeout net.ipv4.tcp_keepalive_intvl \
+    net.ipv4.tcp_keepalive_probes net.ipv4.tcp_keepalive_time net.ipv4.tcp_rmem net.ipv4.tcp_syncookies net.ipv4.tcp_wmem";
 const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
 
 pub(super) struct Policy<'a> {
@@ -42,16 +47,25 @@ fn is_listed(patterns: &[String], name: &str) -> bool {
 fn is_privileged(parent: &str, key: &str, value: &Value) -> bool {
     match (parent, key) {
         _ if matches!(value, Value::Null | Value::Bool(false)) => false,
+        _ if value == "" || value.as_array().is_some_and(Vec::is_empty) => false,
         ("", "priorityClassName") => text(value).starts_with("system-"),
         ("", _) => !is_among(POD_FIELDS, key),
         ("volumes", _) => !is_among(VOLUME_FIELDS, key),
         ("securityContext", "procMount") => value != "Default",
         ("securityContext", _) => !is_among(SECURITY_FIELDS, key),
+        ("seLinuxOptions", "type") => !is_among(SELINUX_TYPES, text(value)),
+        ("seLinuxOptions", _) => key != "level",
+        ("sysctls", "name") => !is_among(SYSCTLS, text(value)),
+        ("windowsOptions", _) => key != "runAsUserName",
         ("capabilities", "add") => items(value).iter().any(|it| !is_among(CAPABILITIES, text(it))),
         ("seccompProfile" | "appArmorProfile", "type") => value == "Unconfined",
         ("ports", "hostPort") => value != 0,
-        ("httpGet" | "tcpSocket", "host") => value != "",
-        ("annotations", _) => key.starts_with("container.apparmor.security.beta.kubernetes.io/"),
+        ("httpGet" | "tcpSocket", "host") => true,
+        ("annotations", _) => {
+            key.starts_with("container.apparmor.security.beta.kubernetes.io/")
+                && value != "runtime/default"
+                && !text(value).starts_with("localhost/")
+        }
         _ => false,
     }
 }

@@ -1,17 +1,22 @@
-//! Reads the status of a Job and its Pod: whether the attempt has ended and how, or what it waits for. Pure.
+//! Folds the states of a Job and its Pod into the facts that decide its outcome, and the reason for which it waits. Pure.
 
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde_json::Value;
 
+use super::outcome::Verdict;
+
 /// The reasons of a waiting container that no later try changes.
 const HOPELESS_WAITS: [&str; 2] = ["InvalidImageName", "ErrImageNeverPull"];
-/// The same for the messages of a Job that cannot create its Pod.
-const HOPELESS_REFUSALS: [&str; 3] = ["violates PodSecurity", "must specify", " is invalid: "];
+/// The reasons of `DisruptionTarget` that only announce a deletion, which may never follow.
+const ANNOUNCEMENTS: [&str; 3] = ["EvictionByEvictionAPI", "PreemptionByScheduler", "DeletionByTaintManager"];
+/// The reasons of a terminated container whose exit code is made up: by the runtime after a reboot, and by a kubelet that
+/// does not find the container.
+const EXIT_UNKNOWN: &str = "Unknown";
+const CONTAINER_MISSING: &str = "ContainerStatusUnknown";
 /// The reasons of the warnings that explain a wait.
 const WARNINGS: [&str; 4] = ["FailedCreate", "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"];
 /// How far the clock of a Pod's node may be behind the API server's.
 const CLOCK_SKEW_MAX: Span = Span::seconds(5);
-const DELETED: &str = "its Pod was deleted";
 
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -32,20 +37,6 @@ fn explained(state: &Value) -> String {
         .to_owned()
 }
 
-/// How an attempt ends.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// Its containers have exited by themselves.
-    Exited(Exit),
-    /// Kubernetes or a person has stopped it.
-    Disrupted(String),
-    /// Its container cannot start.
-    Refused(String),
-    TimedOut,
-    Cancelled,
-    Lost,
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Exit {
     pub(super) code: i32,
@@ -53,6 +44,23 @@ pub(super) struct Exit {
     /// The termination message of the action's container.
     pub(super) result: String,
     pub(super) at: Option<Timestamp>,
+    container: String,
+    /// Whether another container was seen running afterwards.
+    is_outlasted: bool,
+}
+
+/// What is known of the action's container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Program {
+    #[default]
+    NotStarted,
+    Running,
+    /// It has exited by itself.
+    Finished(Exit),
+    /// It has exited while its Pod was being stopped.
+    Stopped,
+    /// It has ended, and the text says why its exit code means nothing.
+    Unknown(&'static str),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -61,9 +69,17 @@ pub(super) struct Pod {
     /// The container whose log is the output, once it has started: the action's, or an init container that has failed.
     pub(super) logged: Option<String>,
     pub(super) has_stopped: bool,
-    has_exited: bool,
-    disruption: Option<String>,
-    verdict: Option<Verdict>,
+    /// Whether its node has enforced its deadline.
+    pub(super) is_overdue: bool,
+    pub(super) program: Program,
+    /// The containers that have exited by themselves, without init containers.
+    pub(super) exits: Vec<Exit>,
+    /// A container that has not.
+    pub(super) unfinished: Option<String>,
+    pub(super) init_failure: Option<Exit>,
+    pub(super) disruption: Option<String>,
+    /// Why a container can never start.
+    pub(super) refusal: Option<String>,
     wait: Option<String>,
 }
 
@@ -99,33 +115,105 @@ fn exit_of(container: &Value, main: &Value) -> Option<Exit> {
     };
     let has_result = container == main && matches!(reason, "" | "Completed" | "Error" | "OOMKilled");
     let result = if has_result { text(&state["message"]).to_owned() } else { String::new() };
-    let at = Timestamp::parse(text(&state["finishedAt"])).ok();
-    Some(Exit { code, description: format!("exit code {code}{owner}{detail}"), result, at })
+    Some(Exit {
+        code,
+        description: format!("exit code {code}{owner}{detail}"),
+        result,
+        at: time(&state["finishedAt"]),
+        container: text(&container["name"]).to_owned(),
+        is_outlasted: false,
+    })
+}
+
+/// The reason for which Kubernetes has stopped a Pod without deleting it.
+fn eviction_of(pod: &Value) -> Option<&Value> {
+    let failure = Some(&pod["status"]).filter(|it| it["phase"] == "Failed" && it["reason"].is_string());
+    let target = condition(pod, "DisruptionTarget", "True");
+    failure.or(target.filter(|it| !ANNOUNCEMENTS.contains(&text(&it["reason"]))))
 }
 
 fn disruption_of(pod: &Value) -> Option<String> {
-    let status = &pod["status"];
-    let cause = Some(status).filter(|it| it["phase"] == "Failed" && it["reason"].is_string());
-    let cause = cause.or(condition(pod, "DisruptionTarget", "True"));
+    let deletion = deletion_of(pod);
+    let cause = eviction_of(pod).or(deletion.and(condition(pod, "DisruptionTarget", "True")));
     let stopped = cause.map(|it| format!("Kubernetes stopped its Pod ({})", explained(it)));
-    stopped.or(deletion_of(pod).map(|_| DELETED.into()))
+    stopped.or(deletion.map(|_| "its Pod was deleted".into()))
 }
 
-/// When its deletion was requested.
+fn is_overdue(pod: &Value) -> bool {
+    pod["status"]["reason"] == "DeadlineExceeded"
+}
+
+fn time(value: &Value) -> Option<Timestamp> {
+    Timestamp::parse(text(value)).ok()
+}
+
+fn seconds(value: &Value) -> Span {
+    Span(value.as_u64().unwrap_or(0).saturating_mul(1_000))
+}
+
+/// When its deletion was last requested.
 fn deletion_of(pod: &Value) -> Option<Timestamp> {
-    let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
-    let end = Timestamp::parse(text(&pod["metadata"]["deletionTimestamp"])).ok()?;
-    Some(end.minus(Span(grace.saturating_mul(1_000))))
+    let metadata = &pod["metadata"];
+    Some(time(&metadata["deletionTimestamp"])?.minus(seconds(&metadata["deletionGracePeriodSeconds"])))
 }
 
-/// Whether all containers had exited before the Pod was deleted. After an outage, the deletion can be reported first.
-fn has_exited_before_deletion(pod: &Value) -> bool {
-    let containers = items(&pod["status"]["containerStatuses"]);
-    let is_earlier = |container: &Value| {
-        let times = exit_of(container, container).and_then(|exit| exit.at).zip(deletion_of(pod));
-        times.is_some_and(|(exit, deletion)| deletion.since(exit) > CLOCK_SKEW_MAX)
+/// Whether a container had exited before any deletion of its Pod. After an outage, the deletion can be reported first.
+fn precedes_deletion(pod: &Value, container: &Value) -> bool {
+    let Some(deletion) = deletion_of(pod) else { return true };
+    let is_before = |container: &Value, limit: Timestamp| {
+        time(&container["state"]["terminated"]["finishedAt"])
+            .is_some_and(|at| limit.since(at) > CLOCK_SKEW_MAX)
     };
-    !containers.is_empty() && containers.iter().all(is_earlier)
+
+    // After the last exit the kubelet deletes the Pod again, without grace, which can hide the time of the first request.
+    let hidden = match seconds(&pod["metadata"]["deletionGracePeriodSeconds"]) {
+        Span(0) => seconds(&pod["spec"]["terminationGracePeriodSeconds"]),
+        _ => Span::ZERO,
+    };
+    let status = &pod["status"];
+    let mut all = items(&status["containerStatuses"]).iter().chain(items(&status["initContainerStatuses"]));
+    is_before(container, deletion.minus(hidden)) || all.all(|it| is_before(it, deletion))
+}
+
+/// The exit of a container, if it is known not to be the response to a stop. A program may exit with 0 when it is stopped.
+fn own_exit(pod: &Value, container: &Value, main: &Value, earlier: Option<&Exit>) -> Option<Exit> {
+    let is_real =
+        ![EXIT_UNKNOWN, CONTAINER_MISSING].contains(&text(&container["state"]["terminated"]["reason"]));
+    let seen = || exit_of(container, main).filter(|_| is_real && precedes_deletion(pod, container));
+    let mut exit = earlier.cloned().or_else(seen)?;
+
+    // A kubelet that stops a Pod can report the exits of all containers first, and its reason later.
+    let status = &pod["status"];
+    let mut all = items(&status["containerStatuses"]).iter().chain(items(&status["initContainerStatuses"]));
+    let is_evicted = eviction_of(pod).is_some();
+    exit.is_outlasted |= !is_evicted && all.any(|it| it["state"]["running"].is_object());
+
+    // Both times are from the node's clock.
+    let deadline =
+        time(&status["startTime"]).map(|at| at.plus(seconds(&pod["spec"]["activeDeadlineSeconds"])));
+    let is_in_time = exit.at.zip(deadline).is_some_and(|(at, deadline)| at < deadline);
+    let is_own = if is_overdue(pod) || !has_stopped(pod) && !is_evicted { is_in_time } else { !is_evicted };
+    (exit.is_outlasted || is_own).then_some(exit)
+}
+
+/// The state of the action's container, unless that has exited by itself.
+fn unfinished_program(pod: &Value, main: &Value, earlier: Option<&Program>) -> Program {
+    let Some(exit) = exit_of(main, main) else {
+        let is_running = main["state"]["running"].is_object();
+        return if is_running { Program::Running } else { earlier.cloned().unwrap_or_default() };
+    };
+    let is_before_deletion = exit.at.zip(deletion_of(pod)).is_some_and(|(at, deletion)| at < deletion);
+    match text(&main["state"]["terminated"]["reason"]) {
+        // A kubelet also reports this of a container that it has never created.
+        CONTAINER_MISSING if earlier == Some(&Program::NotStarted) => Program::NotStarted,
+        CONTAINER_MISSING | EXIT_UNKNOWN => {
+            Program::Unknown("its node lost the container, as in a reboot, so its outcome is unknown")
+        }
+        _ if exit.code == 0 && is_before_deletion && !is_overdue(pod) => {
+            Program::Unknown("it exited with 0 just as its Pod was deleted, so its outcome is unknown")
+        }
+        _ => Program::Stopped,
+    }
 }
 
 /// The container that keeps the action's from starting, or the Pod from ending.
@@ -141,51 +229,49 @@ fn obstacle_of(main: &Value, init: &[Value], others: &[Value]) -> Option<String>
 }
 
 impl Pod {
-    fn of(pod: &Value, container: &str, earlier: Option<Self>) -> Self {
-        let (status, earlier) = (&pod["status"], earlier.unwrap_or_default());
-        let (init, others) = (items(&status["initContainerStatuses"]), items(&status["containerStatuses"]));
+    fn of(pod: &Value, container: &str, earlier: Option<&Self>) -> Self {
+        let init = items(&pod["status"]["initContainerStatuses"]);
+        let others = items(&pod["status"]["containerStatuses"]);
         let main = others.iter().find(|it| it["name"] == container).unwrap_or(&Value::Null);
-        let has_exited = main["state"]["terminated"].is_object();
-        let has_started = has_exited || main["state"]["running"].is_object();
-        // Sidecars are init containers too, and are killed after the others have exited.
-        let init_failed = init.iter().filter(|_| !has_started).rev();
-        let failed = [main]
-            .into_iter()
-            .chain(others)
-            .chain(init_failed)
-            .find(|it| exit_of(it, main).is_some_and(|it| it.code != 0));
-        // A program may exit with 0 when it is stopped. One that had already exited keeps its result.
-        let is_late = earlier.has_exited && earlier.disruption.is_none();
-        let disruption = earlier.disruption.or_else(|| disruption_of(pod).filter(|_| !is_late));
-        let disruption = disruption.filter(|it| it != DELETED || !has_exited_before_deletion(pod));
+
+        let mut exits = Vec::new();
+        let mut unfinished = None;
+        for other in others {
+            let known = earlier.and_then(|pod| pod.exits.iter().find(|it| other["name"] == it.container));
+            match own_exit(pod, other, main, known) {
+                Some(exit) => exits.push(exit),
+                None => unfinished = Some(text(&other["name"]).to_owned()),
+            }
+        }
+        let program = match exits.iter().find(|it| it.container == container) {
+            Some(exit) => Program::Finished(exit.clone()),
+            None => unfinished_program(pod, main, earlier.map(|it| &it.program)),
+        };
+        let has_started = program != Program::NotStarted;
+
+        // Sidecars are init containers too, and are killed after a later one has failed.
+        let failed_init = init.iter().rfind(|it| exit_of(it, main).is_some_and(|it| it.code != 0));
+        let failed_init = failed_init.filter(|_| has_stopped(pod));
+        let logged = if has_started { Some(main) } else { failed_init };
+
         let mut states = init.iter().chain(others).map(|it| &it["state"]["waiting"]);
         let waiting =
             states.find(|it| !matches!(text(&it["reason"]), "" | "ContainerCreating" | "PodInitializing"));
-        let verdict = match waiting {
-            Some(state) if HOPELESS_WAITS.contains(&text(&state["reason"])) => {
-                Some(Verdict::Refused(explained(state)))
-            }
-            _ if !has_stopped(pod) => None,
-            _ if status["reason"] == "DeadlineExceeded" => Some(Verdict::TimedOut),
-            _ => {
-                let exit = exit_of(failed.unwrap_or(main), main)
-                    .filter(|it| it.code != 0 || status["phase"] == "Succeeded");
-                let exit = exit.filter(|_| disruption.is_none()).map(Verdict::Exited);
-                exit.or_else(|| {
-                    Some(Verdict::Disrupted(disruption.clone().unwrap_or_else(|| "its Pod failed".into())))
-                })
-            }
-        };
-        let logged = if has_started { Some(main) } else { failed.filter(|_| has_stopped(pod)) };
         let wait =
             waiting.or(condition(pod, "PodScheduled", "False")).filter(|_| !has_started).map(explained);
         Self {
             name: text(&pod["metadata"]["name"]).to_owned(),
-            logged: earlier.logged.or(logged.map(|it| text(&it["name"]).to_owned())),
+            logged: earlier
+                .and_then(|it| it.logged.clone())
+                .or(logged.map(|it| text(&it["name"]).to_owned())),
             has_stopped: has_stopped(pod),
-            has_exited,
-            disruption,
-            verdict,
+            is_overdue: is_overdue(pod),
+            program,
+            exits,
+            unfinished,
+            init_failure: failed_init.and_then(|it| own_exit(pod, it, main, None)),
+            disruption: disruption_of(pod),
+            refusal: waiting.filter(|it| HOPELESS_WAITS.contains(&text(&it["reason"]))).map(explained),
             wait: wait.or_else(|| obstacle_of(main, init, others)),
         }
     }
@@ -211,7 +297,7 @@ impl Status {
     /// A watch can be behind a direct read, so a Pod that has stopped stays as it is.
     pub(super) fn take_pod(&mut self, pod: &Value, container: &str) {
         if self.pod.as_ref().is_none_or(|known| !known.has_stopped && pod["metadata"]["name"] == known.name) {
-            self.pod = Some(Pod::of(pod, container, self.pod.take()));
+            self.pod = Some(Pod::of(pod, container, self.pod.as_ref()));
         }
     }
 
@@ -227,27 +313,6 @@ impl Status {
 
     pub(super) fn has_stopped(&self) -> bool {
         self.pod.as_ref().is_some_and(|pod| pod.has_stopped)
-    }
-
-    /// The verdict that its Pod shows, or the refusal to create one.
-    pub(super) fn verdict(&self) -> Option<Verdict> {
-        let is_hopeless = |warning: &&String| HOPELESS_REFUSALS.iter().any(|it| warning.contains(it));
-        match &self.pod {
-            Some(pod) => pod.verdict.clone(),
-            None => self.warning.as_ref().filter(is_hopeless).cloned().map(Verdict::Refused),
-        }
-    }
-
-    /// The verdict once it is certain that no Pod exists.
-    pub(super) fn verdict_without_pod(&self) -> Option<Verdict> {
-        let disruption = self.pod.as_ref().and_then(|pod| pod.disruption.clone());
-        // The Job's deadline also deletes a Pod whose success an outage has kept from being reported.
-        let unknown =
-            "its Pod was deleted after its timeout, before the agent saw it end, so its outcome is unknown";
-        Some(match self.job_end.clone()? {
-            Verdict::TimedOut => Verdict::Disrupted(unknown.into()),
-            end => disruption.map_or(end, Verdict::Disrupted),
-        })
     }
 
     /// Why its container has not started, or why its Pod outlasts that.

@@ -13,9 +13,9 @@ use escapement_client::failure::Failure;
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
 use escapement_domain::record::Hash;
-use escapement_executor::ProcessRules;
 use escapement_node::clock::SystemClock;
 use escapement_security::agent_credentials::AgentKey;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -26,10 +26,11 @@ use tokio_util::sync::CancellationToken;
 use super::api::{Api, ApiError, collection};
 use super::attempt::Attempt;
 use super::job::{AGENT_LABEL, JobBuilder, NewJob, Terms, attempt_of, name_of, not_allowed};
+use super::pod_reader::PodReader;
 use super::status::{Status, text};
 use super::watch::{Change, Watch};
 use crate::journal::{PRIVATE, create_directory};
-use crate::settings::host_name;
+use crate::settings::{HostSettings, host_name};
 use crate::spool::{SpoolReader, SpoolWriter};
 use crate::supervisor::{decode_order, refused};
 
@@ -45,10 +46,12 @@ pub(crate) struct JobSupervisors(Arc<Inner>);
 
 struct Inner {
     api: Arc<Api>,
-    rules: ProcessRules,
+    rules: watch::Receiver<HostSettings>,
     /// It derives from the key, because agents of different clusters can have the same name and namespace.
     agent_label: String,
     spools: PathBuf,
+    /// One for each namespace, in the order of the settings.
+    pod_readers: Vec<Arc<PodReader>>,
     attempts: Mutex<BTreeMap<AttemptId, Entry>>,
     /// The watches that fail, by path: since when, and why.
     outages: Mutex<BTreeMap<String, (Duration, String)>>,
@@ -103,7 +106,7 @@ impl JobSupervisors {
         api: Arc<Api>,
         data: &Path,
         key: &AgentKey,
-        rules: ProcessRules,
+        rules: watch::Receiver<HostSettings>,
     ) -> Result<Self, Failure> {
         // The logs are read again.
         let spools = data.join("job-output");
@@ -112,9 +115,20 @@ impl JobSupervisors {
         let mut agent_label = Hash::of(format!("jobs of {}", key.digest()).as_bytes()).to_string();
         agent_label.truncate(AGENT_LABEL_BYTES);
         let (attempts, outages, is_replaced, changed) = Default::default();
-        let inner =
-            Arc::new(Inner { api, rules, agent_label, spools, attempts, outages, is_replaced, changed });
-        for namespace in &inner.api.settings.namespaces {
+        let pod_readers = api.settings.namespaces.iter().map(|_| Arc::default()).collect();
+        let inner = Arc::new(Inner {
+            api,
+            rules,
+            agent_label,
+            spools,
+            pod_readers,
+            attempts,
+            outages,
+            is_replaced,
+            changed,
+        });
+        for (namespace, reader) in inner.api.settings.namespaces.iter().zip(&inner.pod_readers) {
+            tokio::spawn(reader.clone().serve(inner.api.clone(), namespace.clone()).boxed());
             for kind in [Kind::Job, Kind::Pod, Kind::Warning] {
                 let (listed, mut lists) = unbounded_channel();
                 tokio::spawn(inner.clone().watch(namespace.clone(), kind, listed));
@@ -262,12 +276,15 @@ impl Inner {
         terms: Terms,
         new: Option<NewJob>,
     ) -> io::Result<Arc<Attempt>> {
+        let index = self.api.settings.namespaces.iter().position(|it| *it == namespace);
+        let pods = self.pod_readers[index.ok_or(io::ErrorKind::NotFound)?].clone();
         let (mut entry, inner) = (self.new_entry(id)?, self.clone());
         let (cancelled, killed, ended, forgotten) = Default::default();
         let report_wait = Box::new(move |reason: Option<&str>| inner.note_wait(id, reason));
         let (api, status) = (self.api.clone(), watch::Sender::default());
         let attempt = Arc::new(Attempt {
             api,
+            pods,
             id,
             namespace,
             terms,
@@ -326,7 +343,11 @@ impl Supervisors for JobSupervisors {
             // The cluster would start another attempt when this agent is silent, although the Pod still runs.
             Some(_) => Err(not_allowed("Kubernetes Jobs need format 23: upgrade all nodes".into())),
             None => decode_order(&order.0).and_then(|order| {
-                JobBuilder { settings: &api.settings, rules, agent }.build(id, order, SystemClock.now())
+                JobBuilder { settings: &api.settings, rules: &rules.borrow().programs, agent }.build(
+                    id,
+                    order,
+                    SystemClock.now(),
+                )
             }),
         };
         match built {

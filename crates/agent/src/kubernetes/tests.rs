@@ -1,5 +1,8 @@
 //! The parts that need no cluster. `tests/kubernetes/check.py` tests all of it on a real one.
 
+mod histories;
+mod requests;
+
 use std::collections::BTreeMap;
 
 use escapement_domain::agent::protocol::{AttemptId, Order};
@@ -14,7 +17,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::job::{JobBuilder, NewJob, attempt_of, name_of};
 use super::logs::Cursor;
-use super::status::{Status, Verdict};
 use super::watch::{Change, Watch};
 use super::*;
 
@@ -93,7 +95,12 @@ fn a_template_gets_only_what_the_agent_allows() {
     let container = |fields: Value| json!({ "containers": [fields] });
     let volume = |fields: Value| json!({ "volumes": [fields] });
     let secret = |name: &str| container(json!({ "envFrom": [{ "secretRef": { "name": name } }] }));
+    let security = |fields: Value| json!({ "securityContext": fields });
     for spec in [
+        security(json!({ "seLinuxOptions": {}, "sysctls": [], "windowsOptions": {} })),
+        security(json!({ "seLinuxOptions": { "type": "container_t", "level": "s0:c1", "user": "" } })),
+        security(json!({ "sysctls": [{ "name": "net.ipv4.tcp_syncookies", "value": "1" }] })),
+        json!({ "nodeName": "" }),
         json!({ "serviceAccountName": "report", "hostPID": false }),
         volume(json!({ "hostPath": { "path": "/srv/a" } })),
         secret("extra"),
@@ -110,6 +117,10 @@ fn a_template_gets_only_what_the_agent_allows() {
             "kubernetes.privileged",
         ),
         (container(json!({ "ports": [{ "hostPort": 80 }] })), "kubernetes.privileged"),
+        (security(json!({ "seLinuxOptions": { "type": "spc_t" } })), "seLinuxOptions.type"),
+        (security(json!({ "seLinuxOptions": { "role": "sysadm_r" } })), "seLinuxOptions.role"),
+        (security(json!({ "sysctls": [{ "name": "kernel.msgmax" }] })), "sysctls[0].name"),
+        (security(json!({ "windowsOptions": { "hostProcess": true } })), "hostProcess"),
         (json!({ "hostNetwork": true }), "kubernetes.privileged"),
         (json!({ "nodeSelektor": 1 }), "check its spelling"),
         (json!({ "serviceAccount": "admin" }), "kubernetes.service_accounts"),
@@ -128,53 +139,6 @@ fn a_template_gets_only_what_the_agent_allows() {
     }
     let action = ContainerAction { junit: Some("*.xml".into()), ..Default::default() };
     assert!(build(action, &json!({})).is_err_and(|error| error.contains("`junit`")));
-}
-
-#[test]
-fn a_deleted_pod_succeeds_only_if_it_is_known_to_have_exited_before() {
-    for (finished_at, is_success) in [("2027-01-01T00:00:00Z", true), ("2027-01-01T00:00:31Z", false)] {
-        let metadata = json!({ "name": "p", "deletionTimestamp": "2027-01-01T00:01:00Z", "deletionGracePeriodSeconds": 30 });
-        let pod = |phase: &str, state: Value| json!({ "metadata": metadata, "status": { "phase": phase, "containerStatuses": [{ "name": "job", "state": state }] } });
-        for has_seen_it_run in [false, true] {
-            let mut status = Status::default();
-            if has_seen_it_run {
-                status.take_pod(&pod("Running", json!({ "running": {} })), "job");
-            }
-            status.take_pod(
-                &pod("Succeeded", json!({ "terminated": { "exitCode": 0, "finishedAt": finished_at } })),
-                "job",
-            );
-            assert_eq!(status.verdict().map(|it| matches!(it, Verdict::Exited(_))), Some(is_success));
-        }
-    }
-    for (kind, reason) in [("Complete", ""), ("Failed", "DeadlineExceeded")] {
-        let mut status = Status::default();
-        status.take_job(
-            &json!({ "status": { "conditions": [{ "type": kind, "status": "True", "reason": reason }] } }),
-        );
-        assert!(matches!(status.verdict_without_pod(), Some(Verdict::Disrupted(_))), "{kind}");
-    }
-}
-
-#[test]
-fn an_eviction_fails_an_attempt_unless_its_container_had_exited() {
-    let pod = |phase: &str, state: Value, is_evicted: bool| {
-        let conditions = Vec::from_iter(
-            is_evicted
-                .then(|| json!({ "type": "DisruptionTarget", "status": "True", "reason": "Preempted" })),
-        );
-        json!({ "metadata": { "name": "p" }, "status": { "phase": phase, "conditions": conditions, "containerStatuses": [{ "name": "job", "state": state }] } })
-    };
-    let exited = json!({ "terminated": { "exitCode": 0 } });
-    for (first, is_success) in [(json!({ "running": {} }), false), (exited.clone(), true)] {
-        let mut status = Status::default();
-        status.take_pod(&pod("Running", first.clone(), false), "job");
-        assert_eq!(status.verdict(), None);
-        status.take_pod(&pod("Succeeded", exited.clone(), true), "job");
-        // A watch that is behind.
-        status.take_pod(&pod("Running", first, false), "job");
-        assert_eq!(status.verdict().map(|it| matches!(it, Verdict::Exited(_))), Some(is_success));
-    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod outcomes;
 mod recording;
 mod replay;
 mod report;
+mod review;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ pub use self::outcomes::Totals;
 pub use self::recording::Recording;
 use self::replay::Replay;
 pub use self::report::{Backtest, Fidelity, PoolUse, TaskDifference};
+use self::review::Review;
 pub use self::state::SchedulingState;
 
 /// How far a replayed start may be from the recorded one. A replay has no latency of the log, and polls no queue.
@@ -73,14 +75,19 @@ impl Recording {
             (Proposal::new(), self.initial.keys().filter_map(current).collect::<Proposal>());
         let mut proposed = today.clone();
         proposed.extend(proposal.clone());
-        let replay = |proposal| Replay::run(&self, proposal, assumed);
+        let review = Review::of(&self, proposal);
+        let same_timeouts = BTreeMap::new();
+        let replay = |proposal| Replay::run(&self, proposal, &same_timeouts, assumed);
         let (recorded, before, after) = std::thread::scope(|scope| {
-            let threads = (scope.spawn(|| replay(&today)), scope.spawn(|| replay(&proposed)));
+            let threads = (
+                scope.spawn(|| replay(&today)),
+                scope.spawn(|| Replay::run(&self, &proposed, &review.timeouts, assumed)),
+            );
             let recorded = (!today.is_empty()).then(|| replay(&unchanged));
             let [before, after] = [threads.0, threads.1]
                 .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
             (recorded, before, after)
         });
-        Backtest::of(&self, recorded.as_ref().unwrap_or(&before), [&before, &after], assumed)
+        Backtest::of(&self, recorded.as_ref().unwrap_or(&before), [&before, &after], &review, assumed)
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::deadline::DeadlineEvent;
-use escapement_domain::event::Event;
+use escapement_domain::event::{Event, RequeueCause};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -18,6 +19,8 @@ pub(super) struct Outcome {
     pub(super) started_at: Option<Timestamp>,
     pub(super) status: Status,
     pub(super) is_from_schedule: bool,
+    /// Whether an attempt has run and ended, so that its start is final.
+    has_run: bool,
     /// Whether it was skipped although it should have run.
     is_dropped: bool,
     /// Milliseconds that it and its steps were queued before their first attempts.
@@ -116,6 +119,7 @@ impl Outcomes {
                     },
                     fired_at: at,
                     started_at: None,
+                    has_run: false,
                     status: if reason.is_some() { Status::Skipped } else { Status::Queued },
                     is_from_schedule: matches!(occurrence, Occurrence::Scheduled(_) | Occurrence::Moved(_)),
                     is_dropped: reason.is_some_and(|reason| reason.drops_work()),
@@ -123,7 +127,11 @@ impl Outcomes {
                     took: 0,
                 });
             }
-            Event::TaskStarted { .. } => Status::Running,
+            Event::TaskStarted { .. } | Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => {
+                Status::Running
+            }
+            Event::TaskRequeued { cause: RequeueCause::NotStarted { .. }, .. } => Status::Queued,
+            Event::TaskRetry { .. } | Event::TaskRequeued { .. } => Status::Retrying,
             Event::TaskCompleted { .. } => Status::Succeeded,
             Event::TaskFailed { .. } => Status::Failed,
             Event::TaskTimedOut { .. } => Status::TimedOut,
@@ -137,7 +145,10 @@ impl Outcomes {
         if !id.is_step() {
             run.status = status;
             run.took = if status.is_final() { at.since(run.fired_at).0 } else { 0 };
-            run.started_at = run.started_at.or((status == Status::Running).then_some(at));
+            run.has_run |= !matches!(status, Status::Queued | Status::Running);
+            if !run.has_run {
+                run.started_at = (status == Status::Running).then_some(at);
+            }
         }
         if status.is_final() {
             self.open.remove(&id);

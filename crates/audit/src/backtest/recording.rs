@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use escapement_actors::projection::lent;
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent};
+use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent, RequeueCause};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
@@ -43,6 +44,13 @@ pub(super) struct Work {
     pub(super) cancelled_after: Option<Span>,
     /// How long its approval took, and whether that was granted.
     pub(super) decision: Option<(Span, bool)>,
+}
+
+/// How often a task or step has run out of time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Timeouts {
+    pub(super) attempts: u64,
+    pub(super) executions: u64,
 }
 
 /// Something that came from outside.
@@ -85,6 +93,8 @@ pub struct Recording {
     pub(super) inputs: Vec<(Timestamp, Input)>,
     /// By scheduled time.
     pub(super) work: BTreeMap<WorkKey, Vec<Work>>,
+    /// The keys have no item.
+    pub(super) timeouts: BTreeMap<WorkKey, Timeouts>,
     /// The times at which leases of a task began and ended.
     pub(super) leases: BTreeMap<TaskId, Vec<(Timestamp, i32)>>,
     pub(super) outcomes: Outcomes,
@@ -116,6 +126,7 @@ impl Recording {
             was_paused: BTreeMap::new(),
             inputs: Vec::new(),
             work: BTreeMap::new(),
+            timeouts: BTreeMap::new(),
             leases: BTreeMap::new(),
             outcomes: Outcomes::default(),
             omitted: BTreeMap::new(),
@@ -199,6 +210,7 @@ impl Recording {
                 job.key.clone_from(&options.key);
                 job.delay = options.delay;
                 job.priority = options.priority;
+                job.hosts.clone_from(&options.hosts);
                 (None, StartRequest::Run { task: *task, jobs: vec![job], override_reason: None }.into())
             }
             Event::EventPublished { event, name, payload, .. } => {
@@ -327,6 +339,12 @@ impl Recording {
                 open.is_leased = matches!(holder, Holder::Outside { .. });
                 return;
             }
+            Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => {
+                return open.started_at = Some(at);
+            }
+            Event::TaskRequeued { cause: RequeueCause::NotStarted { .. }, .. } => {
+                return open.started_at = None;
+            }
             Event::Workflow(WorkflowEvent::ApprovalDecided { is_granted, .. }, _) => {
                 open.work.decision = Some((at.since(open.opened_at), *is_granted));
                 return;
@@ -340,6 +358,7 @@ impl Recording {
             Event::TaskCompleted { result, .. } => (AttemptOutcome::Succeeded(kept(result)), true),
             Event::TaskFailed { ended, result, .. } => (failure(ended, None, kept(result)), true),
             Event::TaskTimedOut { cause: GiveUpCause::ExecutionTimeout, .. } => {
+                self.timeouts.entry((open.key.0, open.key.1.clone(), None)).or_default().executions += 1;
                 (AttemptOutcome::Cancelled, true)
             }
             Event::TaskTimedOut { .. } => (AttemptOutcome::TimedOut, true),
@@ -352,6 +371,9 @@ impl Recording {
             _ => return,
         };
         if let Some(start) = open.started_at.take() {
+            if outcome == AttemptOutcome::TimedOut {
+                self.timeouts.entry((open.key.0, open.key.1.clone(), None)).or_default().attempts += 1;
+            }
             let end = lent::end_time(record, open.lent);
             open.work.attempts.reserve_exact(1);
             open.work.attempts.push((end.since(start), Some(Box::new(outcome))));

@@ -22,7 +22,7 @@ use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::outcomes::Outcomes;
-use super::recording::{Input, Recording};
+use super::recording::{Input, Recording, WorkKey};
 use super::workers::Workers;
 use super::{Proposal, Proposed};
 
@@ -83,14 +83,19 @@ pub(super) struct Replay<'a> {
     pub(super) refused: BTreeSet<String>,
 }
 
-fn any_work() -> WorkerCapabilities {
+pub(super) fn any_work() -> WorkerCapabilities {
     WorkerCapabilities { http: true, builtin: true, programs: Programs::Any, images: vec!["*".into()] }
 }
 
 impl<'a> Replay<'a> {
-    pub(super) fn run(recording: &'a Recording, proposal: &'a Proposal, assumed: Span) -> Self {
+    pub(super) fn run(
+        recording: &'a Recording,
+        proposal: &'a Proposal,
+        timeouts: &'a BTreeMap<WorkKey, Span>,
+        assumed: Span,
+    ) -> Self {
         let cluster = Cluster { leader: VirtualLeader::new(recording.from), commands: 0 };
-        let workers = Workers::new(recording, assumed);
+        let workers = Workers::new(recording, timeouts, assumed);
         let mut replay = Self {
             recording,
             proposal,
@@ -174,7 +179,8 @@ impl<'a> Replay<'a> {
                 expires_at: Timestamp::MAX,
                 uses: 1,
             };
-            let report = AgentReport { offers: any_work(), ..report.clone() };
+            // A stopped agent reports no slots. `Review` checks what a host allows.
+            let report = AgentReport { offers: any_work(), slots: report.slots.max(1), ..report.clone() };
             let requests = [
                 AgentRequest::CreateToken { id: name.clone(), token },
                 AgentRequest::Join { id: name.clone(), name: name.clone(), key: digest, report },

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::outcomes::{Outcome, Outcomes, TaskOutcomes, Totals};
 use super::replay::Replay;
+use super::review::Review;
 use super::{Recording, TOLERANCE};
 
 /// The result of a backtest.
@@ -31,6 +32,10 @@ pub struct Backtest {
     pub not_replayed: Vec<String>,
     /// The tasks and settings of the proposal that the scheduler would refuse.
     pub refused: Vec<String>,
+    /// The tasks and steps that today's hosts or nodes would no longer run. The replays assume that they run.
+    pub cannot_run: Vec<String>,
+    /// The effects of the proposal about which the history says nothing.
+    pub unpredictable: Vec<String>,
 }
 
 /// One task without and with the change.
@@ -47,6 +52,8 @@ pub struct TaskDifference {
     pub appeared: u64,
     /// The runs that happen only without it.
     pub disappeared: u64,
+    /// Whether it loses all its runs, although the change neither deletes nor pauses it.
+    pub stops_running: bool,
 }
 
 /// The share of a pool's capacity that is in use, in thousandths, without and with the change.
@@ -78,10 +85,25 @@ pub struct Fidelity {
 }
 
 impl TaskDifference {
-    /// Whether it misses more deadlines or skips more occurrences.
+    /// Whether it has a [regression](Self::regression).
     #[must_use]
     pub fn is_worse(&self) -> bool {
-        self.after.missed_deadlines > self.before.missed_deadlines || self.after.skipped > self.before.skipped
+        self.regression().is_some()
+    }
+
+    /// The first way in which it is worse, such as `fails more often`.
+    #[must_use]
+    pub fn regression(&self) -> Option<&'static str> {
+        let Self { before, after, .. } = self;
+        let regressions = [
+            (self.stops_running, "no longer runs"),
+            (after.failed > before.failed, "fails more often"),
+            (after.missed_deadlines > before.missed_deadlines, "misses more deadlines"),
+            (after.skipped > before.skipped, "skips more occurrences"),
+            // One may be running at the end.
+            (after.unfinished > before.unfinished + 1, "leaves more runs unfinished"),
+        ];
+        regressions.into_iter().find_map(|(applies, text)| applies.then_some(text))
     }
 }
 
@@ -131,7 +153,7 @@ fn fidelity(recorded: &Outcomes, replayed: &Outcomes) -> Fidelity {
     fidelity
 }
 
-fn difference(task: TaskId, name: &str, replays: [&Outcomes; 2]) -> Option<TaskDifference> {
+fn difference(task: TaskId, name: &str, replays: [&Outcomes; 2], review: &Review) -> Option<TaskDifference> {
     let [before, after] = replays.map(|it| it.tasks.get(&task).map(TaskOutcomes::totals).unwrap_or_default());
     let [old, new] = replays.map(|it| {
         let scheduled =
@@ -148,6 +170,7 @@ fn difference(task: TaskId, name: &str, replays: [&Outcomes; 2]) -> Option<TaskD
         after,
         appeared,
         disappeared,
+        stops_running: before.runs > 0 && after.runs == 0 && !review.stopped.contains(&task),
     })
 }
 
@@ -156,13 +179,14 @@ impl Backtest {
         recording: &Recording,
         recorded: &Replay<'_>,
         [before, after]: [&Replay<'_>; 2],
+        review: &Review,
         assumed: Span,
     ) -> Self {
         let mut names = before.names.clone();
         names.extend(after.names.clone());
         let mut tasks: Vec<_> = names
             .iter()
-            .filter_map(|(task, name)| difference(*task, name, [&before.outcomes, &after.outcomes]))
+            .filter_map(|(task, name)| difference(*task, name, [&before.outcomes, &after.outcomes], review))
             .collect();
         tasks.sort_by(|one, other| (!one.is_worse(), &one.task).cmp(&(!other.is_worse(), &other.task)));
         let (from, to) = (recording.from, recording.state.at);
@@ -187,6 +211,9 @@ impl Backtest {
             "no other tenant uses the nodes, no quota applies, and nothing is running at the start".to_owned(),
             "today's nodes and hosts are always up, and a queue's workers take as many jobs at once as they ever did".to_owned(),
         ];
+        assumptions.extend(
+            recording.state.node_programs.is_none().then(|| "the nodes allow every program".to_owned()),
+        );
         let unknown: Vec<&str> =
             after.workers.unknown.iter().filter_map(|task| Some(&**names.get(task)?)).collect();
         assumptions.extend(
@@ -210,6 +237,8 @@ impl Backtest {
             fidelity: fidelity(&recording.outcomes, &recorded.outcomes),
             assumptions,
             not_replayed,
+            cannot_run: review.cannot_run.clone(),
+            unpredictable: review.unpredictable.clone(),
             refused: after.refused.difference(&before.refused).cloned().collect(),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_domain::agent::{AgentReport, Labels};
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::codec::{self, CodecError};
+use escapement_domain::command::Programs;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::placement::Condition;
@@ -32,6 +33,9 @@ pub struct SchedulingState {
     pub is_pruned: bool,
     /// The tasks, calendars, pools and limits.
     pub values: BTreeMap<Subject, Saved>,
+    /// The programs that some node allows. The response lacks them, and without them they are not checked.
+    #[serde(skip)]
+    pub node_programs: Option<Programs>,
     pub(super) node_slots: u32,
     pub(super) hosts: Vec<(Arc<str>, Arc<Labels>, AgentReport)>,
     pub(super) monitors: BTreeSet<TaskId>,
@@ -68,6 +72,7 @@ impl SchedulingState {
             values: subjects
                 .filter_map(|subject| Some((subject.clone(), replica.saved(tenant, &subject)?)))
                 .collect(),
+            node_programs: None,
             node_slots: workers.map(|worker| worker.slots).fold(0, u32::saturating_add),
             hosts: hosts.map(|(name, it)| (name.clone(), it.labels.clone(), it.report.clone())).collect(),
             monitors: replica.monitors().of(tenant, TaskId(0)).map(|(task, _)| task).collect(),

@@ -156,12 +156,14 @@ impl World {
             Event::TaskStarted { holder, .. } if !matches!(holder, Holder::Cluster { .. }) => {
                 let took =
                     10_000 + self.draw(&key, if open.task == id_of("reindex") { 1_500_000 } else { 200_000 });
-                let outcome = if self.draw((&key, 1), 5) == 0 {
+                let outcome = if took > open.rules.timeout.0 {
+                    AttemptOutcome::TimedOut
+                } else if self.draw((&key, 1), 5) == 0 {
                     AttemptOutcome::Failed(Failure::new("no"))
                 } else {
                     AttemptOutcome::Succeeded(None)
                 };
-                self.plan(took, Due::End(open.id, record.header.sequence, outcome));
+                self.plan(took.min(open.rules.timeout.0), Due::End(open.id, record.header.sequence, outcome));
             }
             Event::Workflow(WorkflowEvent::ApprovalRequested { execution, .. }, _) => {
                 let decision = ApprovalDecision {
@@ -383,4 +385,59 @@ fn a_setting_that_has_changed_since_has_its_current_value_for_the_whole_time() {
     }
     let backtest = recording.backtest(&proposing(reindex("20 * * * *")), Span::minutes(1));
     assert!(backtest.tasks[0].task == "payroll" && backtest.tasks[0].is_worse(), "{backtest:?}");
+}
+
+/// A task beside those that `World::set_up` needs.
+fn record_with(definition: Definition) -> Recording {
+    let patch = task("patch", &json!({ "hosts": { "names": ["web"] } }));
+    record(0, &[definition, patch, task("adhoc", &json!({ "overlap": "skip" }))])
+}
+
+#[test]
+fn a_longer_timeout_is_neither_better_nor_worse_but_unpredictable() {
+    let job = |timeout: &str| task("build", &json!({ "trigger": cron("*/30 * * * *"), "timeout": timeout }));
+    let recording = record_with(job("5s"));
+    let backtest = recording.backtest(&proposing(job("2h")), Span::minutes(1));
+    assert!(backtest.tasks.is_empty(), "{backtest:?}");
+    assert!(backtest.unpredictable[0].contains("`build`. Attempts that timed out (48)"), "{backtest:?}");
+}
+
+#[test]
+fn new_failures_and_the_loss_of_all_runs_are_worse_but_a_deletion_is_not() {
+    let hooked = |filter: Value, timeout: &str| {
+        let trigger = json!({ "type": "event", "name": "push", "filter": filter });
+        task("hooked", &json!({ "trigger": trigger, "overlap": "allow", "timeout": timeout }))
+    };
+    for (proposal, regression) in [
+        (proposing(hooked(json!({ "/branch": "mian" }), "1h")), Some("no longer runs")),
+        (proposing(hooked(json!({}), "30s")), Some("fails more often")),
+        ([(Subject::Task(id_of("hooked")), Proposed::Deleted)].into(), None),
+    ] {
+        let backtest = record_with(hooked(json!({}), "1h")).backtest(&proposal, Span::minutes(1));
+        assert_eq!(backtest.tasks[0].regression(), regression, "{backtest:?}");
+    }
+}
+
+#[test]
+fn work_that_no_host_or_node_would_run_is_reported_even_without_a_history() {
+    let mut recording = record_with(task("build", &json!({})));
+    let allowed = Programs::Listed(vec!["/bin/job".into()]);
+    let (_, labels, report) = recording.state.hosts[0].clone();
+    recording.state.hosts.push(("lax".into(), labels, report));
+    recording.state.hosts[0].2.offers.programs = allowed.clone();
+    recording.state.node_programs = Some(allowed);
+
+    let refusal = Some("the host `web` does not allow the program /bin/rm");
+    for (hosts, program, expected) in [
+        (json!({ "names": ["web"] }), "/bin/job", None),
+        (json!({ "names": ["web"] }), "/bin/rm", refusal),
+        (json!({ "names": ["web", "lax"] }), "/bin/rm", None),
+        (json!({ "names": ["web", "lax"], "run": "each" }), "/bin/rm", refusal),
+        (json!({ "names": ["wbe"] }), "/bin/job", Some("no host matches its `hosts`")),
+        (Value::Null, "/bin/rm", Some("no node allows the program /bin/rm")),
+    ] {
+        let fields = json!({ "hosts": hosts, "action": { "type": "process", "program": program } });
+        let review = Review::of(&recording, &proposing(task("patch", &fields)));
+        assert_eq!(review.cannot_run.first().and_then(|it| it.split(": ").nth(1)), expected, "{fields}");
+    }
 }

@@ -36,6 +36,8 @@ enum Action {
 struct Open<'a> {
     work: Option<&'a Work>,
     rules: Arc<Rules>,
+    /// Today's timeout, if the proposal changes it.
+    old_timeout: Option<Span>,
     started_at: Option<Timestamp>,
 }
 
@@ -51,6 +53,7 @@ struct ExternalQueue {
 #[derive(Debug)]
 pub(super) struct Workers<'a> {
     recording: &'a Recording,
+    old_timeouts: &'a BTreeMap<WorkKey, Span>,
     assumed: Span,
     open: HashMap<ExecutionId, Open<'a>>,
     /// How many executions have taken the work that is recorded for one time.
@@ -66,9 +69,14 @@ pub(super) struct Workers<'a> {
 }
 
 impl<'a> Workers<'a> {
-    pub(super) fn new(recording: &'a Recording, assumed: Span) -> Self {
+    pub(super) fn new(
+        recording: &'a Recording,
+        old_timeouts: &'a BTreeMap<WorkKey, Span>,
+        assumed: Span,
+    ) -> Self {
         Self {
             recording,
+            old_timeouts,
             assumed,
             open: HashMap::new(),
             taken: HashMap::new(),
@@ -148,12 +156,16 @@ impl<'a> Workers<'a> {
                 queue.slots = levels.max().unwrap_or(1).max(1);
             }
         }
-        self.open.insert(open.id, Open { work, rules: open.rules.clone(), started_at: None });
+        let step = open.binding.as_ref().and_then(|it| it.step.clone());
+        let old_timeout = self.old_timeouts.get(&(open.task, step, None)).copied();
+        self.open.insert(open.id, Open { work, old_timeout, rules: open.rules.clone(), started_at: None });
     }
 
     fn started(&mut self, (task, id): (TaskId, ExecutionId), attempt: u32, token: u64, now: Timestamp) {
         let Some(open) = self.open.get(&id) else { return };
         let attempts = open.work.map_or(&[][..], |work| &work.attempts);
+        let timeout = open.rules.timeout;
+        let old_timeout = open.old_timeout.unwrap_or(timeout);
         let succeeded = AttemptOutcome::Succeeded(None);
         let (took, outcome) = match attempts.get(attempt as usize - 1).or(attempts.last()) {
             None => {
@@ -164,14 +176,16 @@ impl<'a> Workers<'a> {
             Some((took, outcome)) if matches!(outcome.as_deref(), None | Some(AttemptOutcome::Cancelled)) => {
                 (Span(took.0 + super::TOLERANCE.0), succeeded)
             }
-            Some((_, Some(outcome))) if **outcome == AttemptOutcome::TimedOut => {
-                (open.rules.timeout, AttemptOutcome::TimedOut)
+            // Nothing says that it would have used more time than it had.
+            Some((took, Some(outcome))) if **outcome == AttemptOutcome::TimedOut => {
+                (timeout.min(old_timeout).min(*took), AttemptOutcome::TimedOut)
             }
             Some((took, outcome)) => (*took, outcome.as_deref().cloned().unwrap_or(succeeded)),
         };
-        let is_too_long = took.0 > open.rules.timeout.0 + super::TOLERANCE.0;
-        let (took, outcome) =
-            if is_too_long { (open.rules.timeout, AttemptOutcome::TimedOut) } else { (took, outcome) };
+        // A recorded duration includes latency, so it may exceed a timeout that the attempt has met.
+        let slack = if timeout < old_timeout { Span::ZERO } else { super::TOLERANCE };
+        let is_too_long = took.0 > timeout.0 + slack.0;
+        let (took, outcome) = if is_too_long { (timeout, AttemptOutcome::TimedOut) } else { (took, outcome) };
         self.plan(now.plus(took), id, Action::End(token, outcome));
     }
 

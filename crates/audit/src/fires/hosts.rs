@@ -14,7 +14,7 @@ use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Record;
-use escapement_domain::workflow::{Matrix, MatrixError, WorkflowEvent};
+use escapement_domain::workflow::{KeptRollout, Matrix, MatrixError, WorkflowEvent};
 
 use super::Fire;
 
@@ -107,6 +107,8 @@ struct StepLedger {
     earlier: Vec<HostException>,
     /// Whether the current round repeats only the hosts that have not succeeded.
     continues: bool,
+    /// In a retried rollout: the hosts that keep their outcome, whatever it is.
+    kept: Option<BTreeSet<u32>>,
     /// Whether an item's event has named its host. A user's matrix can have the axis `host` too.
     is_confirmed: bool,
 }
@@ -118,7 +120,11 @@ impl StepLedger {
         self.total = matrix.items() as usize;
         for item in 0..matrix.items() {
             let known = before.get(&item).filter(|_| self.continues);
-            if let Some(host) = matrix.host(item).filter(|_| known.is_some() || !self.continues) {
+            let is_kept =
+                self.kept.as_ref().map_or(self.continues && known.is_none(), |kept| kept.contains(&item));
+            if is_kept {
+                self.unsuccessful.extend(known.map(|known| (item, known.clone())));
+            } else if let Some(host) = matrix.host(item) {
                 let has_run = known.is_some_and(|known| known.has_run);
                 self.unsuccessful.insert(item, HostException::waiting(host, has_run));
             }
@@ -240,7 +246,11 @@ impl HostLedger {
             }
             WorkflowEvent::WorkflowResumed { kept, .. } => {
                 let continued: BTreeSet<u16> = kept.iter().map(|kept| kept.step).collect();
+                let rollout = KeptRollout::of_steps(kept);
                 for (position, step) in steps {
+                    step.kept = rollout.as_ref().map(|it| {
+                        it.outcomes.keys().filter(|key| key.1 == *position).map(|key| key.0).collect()
+                    });
                     step.continues = step.total > 0 && continued.contains(position);
                 }
             }
@@ -251,7 +261,7 @@ impl HostLedger {
     fn begin(&mut self, execution: ExecutionId, occurrence: Occurrence, binding: &Binding) {
         let Occurrence::Step { run, step, item, .. } = occurrence else { return };
         let Some(steps) = self.runs.get_mut(&run) else { return };
-        let host = item.zip(binding.host.clone());
+        let host = item.zip(binding.host.clone().or_else(|| binding.extension.rollout_host.clone()));
         if let Some(((item, name), ledger)) = host.as_ref().zip(steps.get_mut(&step)) {
             ledger.is_confirmed = true;
             match ledger.pending(*item, name) {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
-use escapement_domain::agent::{AgentEvent, Hosts};
 use escapement_domain::change::ChangeEvent;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Change;
@@ -357,7 +357,7 @@ fn touches(event: &Event, range: Range) -> bool {
 }
 
 fn runs_on_each_host(definition: &Definition) -> bool {
-    definition.steps().iter().any(|step| definition.hosts_of(step).is_some_and(Hosts::is_each))
+    definition.steps().iter().any(|step| definition.has_host_axis(step))
 }
 
 fn decode_definition(task: TaskId, definition: &Sealed) -> Result<Definition, ReconciliationError> {

@@ -9,10 +9,11 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
-use escapement_responses::agents::{Agent, JoinToken, NewJoinToken};
+use escapement_responses::agents::{Agent, AgentExtension, JoinToken, NewJoinToken};
 use escapement_service::agents::input::WantedAgentLabels;
 use serde_json::json;
 
+use super::drain::{AgentSelection, DrainOptions};
 use crate::access::token::parse_label;
 use crate::arguments::listing::ListOptions;
 
@@ -57,12 +58,12 @@ pub enum ManageCommand {
     },
     /// List agents, and the nodes that are hosts
     List(ListOptions),
-    /// Show an agent's labels, facts and attempts
+    /// Show an agent's labels, facts, attempts, tasks and latest executions
     Show(AgentName),
-    /// Let an agent finish its attempts, and give it no new ones
-    Drain(AgentName),
-    /// Give a drained agent attempts again
-    Undrain(AgentName),
+    /// Let agents finish their attempts, and give them no new ones
+    Drain(DrainOptions),
+    /// Give drained agents attempts again
+    Undrain(AgentSelection),
     /// Set or remove labels of an agent
     #[command(after_long_help = LABEL_EXAMPLES)]
     Label(LabelChange),
@@ -131,18 +132,13 @@ impl ManageCommand {
             }
             Self::List(options) => screen.list(&client.execute(&options.request("agents")).await?, table),
             Self::Show(AgentName { name }) => {
-                screen.response(&client.execute(&Request::get(["api", "agents", &name])).await?, details)
+                let response = client.execute(&Request::get(["api", "agents", &name])).await?;
+                let extension = response.parse()?;
+                screen.response(&response, |agent, zone| details(agent, &extension, zone))?;
+                super::host_work::show(&name, client, screen).await
             }
-            Self::Drain(AgentName { name }) => {
-                let request = Request::post(["api", "agents", &name, "drain"]).with_fresh_key()?;
-                screen.response(&client.execute(&request).await?, |agent: &Agent, _| {
-                    format!("drained agent {name}; attempts still running: {}\n", agent.running)
-                })
-            }
-            Self::Undrain(AgentName { name }) => {
-                let request = Request::post(["api", "agents", &name, "undrain"]).with_fresh_key()?;
-                screen.confirmation(&client.execute(&request).await?, &format!("undrained agent {name}"))
-            }
+            Self::Drain(options) => options.agents.change(Some(&options), client, screen).await,
+            Self::Undrain(agents) => agents.change(None, client, screen).await,
             Self::Label(change) => change.run(client, screen).await,
             Self::Revoke(AgentName { name }) => {
                 client.execute(&Request::delete(["api", "agents", &name]).with_fresh_key()?).await?;
@@ -188,10 +184,16 @@ fn condition(agent: &Agent) -> String {
     Vec::from_iter([condition].into_iter().chain(agent.problems.keys().map(String::as_str))).join(", ")
 }
 
-fn details(agent: &Agent, zone: Zone) -> String {
+fn details(agent: &Agent, extension: &AgentExtension, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("name", &agent.name);
     sheet.line("condition", condition(agent));
+    if let Some(until) = &extension.drained_until {
+        sheet.line("drained until", exact_time(until, zone));
+    }
+    if let Some(reason) = &extension.drain_reason {
+        sheet.line("reason", reason);
+    }
     for (kind, detail) in &agent.problems {
         sheet.line(kind, detail);
     }

@@ -9,6 +9,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_documents::tasks::typed_value;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status, TriggeredBy};
 use escapement_responses::received::Task;
 use escapement_responses::workflows::run::Run;
@@ -61,17 +62,20 @@ async fn notice(id: &str, client: &Client) -> Option<String> {
     let values = execution.parameters.as_deref().map_or("{}", RawValue::get);
     let name = name.as_ref().unwrap_or(&task.id);
     // Only a backfill keeps the scheduled time, which decides the dates of the run.
-    let (same, command) = if execution.trigger == TriggeredBy::Schedule
-        || execution.trigger == TriggeredBy::Backfill
-    {
-        let at = &execution.scheduled_at;
-        (
-            "for the same scheduled time",
-            format!("escapement task backfill {} --from {at} --to {at}", shell_word(name)),
-        )
-    } else {
-        ("with the same values, and today's date", start_command(name, &task.definition.parameters, values))
-    };
+    let (same, command) =
+        if execution.trigger == TriggeredBy::Schedule || execution.trigger == TriggeredBy::Backfill {
+            let at = &execution.scheduled_at;
+            (
+                "for the same scheduled time",
+                format!("escapement task backfill {} --from {at} --to {at}", shell_word(name)),
+            )
+        } else {
+            // Without its `--on`, the command would reach hosts that this run left out.
+            let options: ExecutionExtension =
+                client.fetch(&Request::get(["api", "executions", &execution.id])).await.ok()?;
+            let command = start_command(name, &options.narrowed_to, &task.definition.parameters, values);
+            ("with the same values, and today's date", command)
+        };
     Some(format!(
         "{changed}: a retry still runs version {}. To start version {} {same}:\n  {command}",
         execution.task_version, task.version,
@@ -79,8 +83,11 @@ async fn notice(id: &str, client: &Client) -> Option<String> {
 }
 
 /// The shell command that starts a task with those of the values that it still declares.
-fn start_command(task: &str, declared: &BTreeMap<String, Value>, values: &str) -> String {
+fn start_command(task: &str, hosts: &[String], declared: &BTreeMap<String, Value>, values: &str) -> String {
     let mut command = format!("escapement task run {}", shell_word(task));
+    if !hosts.is_empty() {
+        command.extend([" --on=", &shell_word(&hosts.join(","))]);
+    }
     let mut removed = Vec::new();
     for (name, value) in serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(values).unwrap_or_default() {
         match declared.get(&name) {
@@ -131,10 +138,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_has_the_values_that_are_still_declared() {
+    fn the_command_has_the_hosts_and_the_values_that_are_still_declared() {
         let declared = BTreeMap::from(["a", "b", "c"].map(|name| (name.to_owned(), json!({}))));
-        let command = start_command("load", &declared, r#"{"a":1.10,"b":"x\ty","c":"true","old":1}"#);
-        let expected = r#"escapement task run load --param a=1.10 --param 'b=x'"$(printf '\011')"'y' --param 'c="true"'  # no longer declared: old"#;
+        let command = start_command(
+            "load",
+            &["a".into(), "b".into()],
+            &declared,
+            r#"{"a":1.10,"b":"x\ty","c":"true","old":1}"#,
+        );
+        let expected = r#"escapement task run load --on=a,b --param a=1.10 --param 'b=x'"$(printf '\011')"'y' --param 'c="true"'  # no longer declared: old"#;
         assert_eq!(command, expected);
     }
 }

@@ -175,9 +175,12 @@ pub(crate) struct ListOptions {
     /// Only executions of this task
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
-    /// Only executions in this run. A workflow's steps are listed only with this option
+    /// Only executions in this run. A workflow's steps are listed only with this option or --host
     #[arg(long, value_name = "ID", add = task_names())]
     run: Option<ExecutionRef>,
+    /// Only executions and steps that ran on this host, were meant for it, or ran on its behalf
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
     /// Only executions with this status
     #[arg(long, value_enum)]
     status: Option<Status>,
@@ -278,14 +281,23 @@ impl ListOptions {
         let request = Request::get(["api", "executions", ""])
             .query("task_id", find_any(self.task.as_ref(), client).await?)
             .query("run_id", run)
+            .query("host", self.host.as_ref())
             .query("status", self.status.as_ref().map(value_name))
             .query("from", self.from)
             .query("to", self.to)
-            .query("limit", Some(self.limit))
-            .query("cursor", self.cursor.as_ref());
-        let response = client.execute(&request).await?;
-        let extensions: List<ExecutionExtension> = response.parse()?;
-        screen.list(&response, |executions, zone| table(executions, &extensions.items, zone))
+            .query("limit", Some(self.limit));
+        crate::agents::host_work::note_unknown(self.host.as_deref(), client).await;
+
+        // A request searches only a part of the history for a host.
+        let mut cursor = self.cursor.clone();
+        loop {
+            let response = client.execute(&request.clone().query("cursor", cursor)).await?;
+            let extensions: List<ExecutionExtension> = response.parse()?;
+            if !extensions.items.is_empty() || extensions.next_cursor.is_none() {
+                return screen.list(&response, |executions, zone| table(executions, &extensions.items, zone));
+            }
+            cursor = extensions.next_cursor;
+        }
     }
 }
 
@@ -376,7 +388,7 @@ fn all_retried(retried: &[String], refused: &[WithJson<NotRetried>]) -> String {
 }
 
 /// `extensions` are those of the executions, or none.
-fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
+pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
     if executions.is_empty() {
         return "no executions\n".into();
     }
@@ -393,12 +405,15 @@ fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone
             ]);
     for (index, execution) in executions.iter().enumerate() {
         let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
+        // A step's `scheduled_at` is that of its run.
+        let reached_at =
+            execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
         table.row([
             execution.id.clone(),
             shortened(&task_and_step(execution)),
             execution.trigger.to_string(),
             execution.status.to_string(),
-            short_time(&execution.scheduled_at, zone),
+            short_time(reached_at.unwrap_or(&execution.scheduled_at), zone),
             or_dash(&execution.lateness_ms),
             execution.attempt.to_string(),
             shortened(summary.as_deref().unwrap_or_else(|| reason(execution))),
@@ -446,6 +461,8 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
     sheet.line("step", or_empty(&execution.step));
     sheet.line("matrix", raw_text(execution.matrix.as_deref()));
     sheet.line("host", or_empty(&execution.host));
+    sheet.line("rollout host", or_empty(&extension.rollout_host));
+    sheet.line("narrowed to", extension.narrowed_to.join(", "));
     sheet.line("parameters", raw_text(execution.parameters.as_deref()));
     if execution.is_workflow {
         sheet.line("steps", format!("see `escapement run show {}`", execution.id));

@@ -21,7 +21,7 @@ use serde_json::json;
 use super::execution::ExecutionName;
 use super::execution_ref::execution_instead_of_task;
 use super::log_renderer::LogRenderer;
-use super::step_logs::{StepLogs, label};
+use super::step_logs::{StepLogs, is_item_of, label};
 use crate::arguments::completion::task_names;
 use crate::tasks::task_ref::TaskRef;
 
@@ -172,7 +172,7 @@ impl LogsOptions {
     async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
         let execution: Execution =
             client.fetch(&Request::get(self.execution.path(&[], client).await?)).await?;
-        let host = self.host.as_deref();
+        let host = self.host.as_deref().filter(|host| !is_item_of(&execution, host));
         if let Some(callee) = execution.called_execution_id.as_ref().filter(|_| self.step.is_none()) {
             let called =
                 Self { follow: self.follow, ..Self::following(callee.parse().map_err(Failure::stopped)?) };

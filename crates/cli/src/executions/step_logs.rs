@@ -33,7 +33,7 @@ pub(crate) struct StepLogs<'a> {
     pub(crate) step: Option<&'a str>,
     /// Only this attempt of the run.
     pub(crate) round: Option<NonZeroU32>,
-    /// Only the executions on this host.
+    /// Only the executions on this host, or on its behalf.
     pub(crate) host: Option<&'a str>,
 }
 
@@ -94,7 +94,7 @@ impl StepLogs<'_> {
         let is_selected = |execution: &Execution| {
             execution.step.as_deref().is_some_and(|name| self.step.is_none_or(|only| only == name))
                 && self.round.is_none_or(|only| execution.round == Some(only.get()))
-                && self.host.is_none_or(|only| execution.host.as_deref() == Some(only))
+                && self.host.is_none_or(|only| concerns(execution, only))
                 && execution.attempt > 0
         };
         let mut steps = Vec::new();
@@ -145,8 +145,7 @@ impl StepLogs<'_> {
         let Some(host) = self.host else { return Ok(()) };
         let request = Request::get(["api", "executions", ""]).query("run_id", Some(self.run));
         let all: Vec<Execution> = client.fetch_all(&request).await?;
-        let own =
-            all.iter().find(|execution| execution.attempt == 0 && execution.host.as_deref() == Some(host));
+        let own = all.iter().find(|execution| execution.attempt == 0 && concerns(execution, host));
         let why = own.and_then(|own| own.waiting_for.as_ref().or(own.reason.as_ref()));
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();
         Err(Failure::stopped(format!("--host: nothing has run on `{host}`{why}"))
@@ -167,6 +166,15 @@ impl StepLogs<'_> {
         Err(Failure::stopped(format!("the run has no step `{wanted}`"))
             .advise(format!("its steps are: {}", names.join(", "))))
     }
+}
+
+/// Whether an execution is the matrix item of a host, wherever it runs.
+pub(super) fn is_item_of(execution: &Execution, host: &str) -> bool {
+    execution.matrix.as_deref().is_some_and(|item| item_label(item.get()).strip_prefix("host=") == Some(host))
+}
+
+fn concerns(execution: &Execution, host: &str) -> bool {
+    execution.host.as_deref() == Some(host) || is_item_of(execution, host)
 }
 
 fn is_open(execution: &Execution) -> bool {

@@ -73,7 +73,9 @@ impl HostOptions {
 
     /// The field `hosts` with this selection. The settings in `present` are kept if they still apply.
     pub(crate) fn document(&self, selector: &HostSelector, mut present: Map<String, Value>) -> Value {
-        present.retain(|name, _| self.is_each() || !matches!(name.as_str(), "batch" | "stop_after_failures"));
+        present.retain(|name, _| {
+            self.is_each() || !matches!(name.as_str(), "order" | "batch" | "stop_after_failures")
+        });
         let labels: Map<String, Value> =
             selector.labels.iter().map(|(name, value)| (name.to_string(), json!(&**value))).collect_tree();
         let names: BTreeSet<&str> = selector.names.iter().map(|name| &**name).collect();

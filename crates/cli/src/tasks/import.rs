@@ -196,6 +196,28 @@ impl ImportCommand {
         }
     }
 
+    fn advise_on_users(&self, conversion: &Conversion) {
+        let users = Vec::from_iter(conversion.users());
+        if !users.is_empty() {
+            let setting = self.host().map_or("execution.process_users", |_| "the agent");
+            note(&visible(&format!("note: {setting} must allow these users: {}", users.join(", "))));
+        }
+
+        // Root loses nothing. A user's own crontab does not name its user.
+        let mut users: Vec<&str> = users.into_iter().filter(|user| *user != "root").collect();
+        let is_unnamed = conversion.tasks.iter().any(|task| task.definition["action"]["user"].is_null());
+        if is_unnamed && matches!(self, Self::Crontab { .. }) {
+            users.push("USER");
+        }
+        if !users.is_empty() {
+            let users = json!(users);
+            note(&visible(&format!(
+                "note: jobs that run as one of process_users lose their supplementary groups, such as docker, and cannot use sudo. \
+                 To keep both, set users_with_groups = {users} and users_with_setuid = {users} in the host's [execution]"
+            )));
+        }
+    }
+
     pub fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let source = self.source();
         let zone = source.timezone.as_deref().unwrap_or(screen.zone.name());
@@ -241,12 +263,8 @@ impl ImportCommand {
                 json!(conversion.programs())
             )));
         }
+        self.advise_on_users(&conversion);
         if !source.apply {
-            let users = Vec::from_iter(conversion.users()).join(", ");
-            if !users.is_empty() {
-                let setting = self.host().map_or("execution.process_users", |_| "the agent");
-                note(&visible(&format!("note: {setting} must allow these users: {users}")));
-            }
             let tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
             return print_document(&tasks, &conversion.notifications, screen);
         }

@@ -207,6 +207,9 @@ pub(crate) struct ListOptions {
     /// Only tasks that use this calendar
     #[arg(long, value_name = "NAME")]
     calendar: Option<String>,
+    /// Only tasks that select this host, by its name or its labels
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
     /// Maximum number of results, up to 1000
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
@@ -373,8 +376,10 @@ impl ListOptions {
             .query("name", self.name.as_ref())
             .query("search", self.search.as_ref())
             .query("calendar", self.calendar.as_ref())
+            .query("host", self.host.as_ref())
             .query("cursor", self.cursor.as_ref());
         let response = client.execute(&request).await?;
+        crate::agents::host_work::note_unknown(self.host.as_deref(), client).await;
         let listed = match screen.output {
             Output::Json => Vec::new(),
             Output::Table => response.parse::<List<_>>()?.items,
@@ -387,12 +392,12 @@ impl ListOptions {
         let filtered = self.is_filtered();
         screen.list(&response, |_: &[IgnoredAny], zone| match &tasks[..] {
             [] if filtered => "no matching tasks\n".into(),
-            tasks => table(tasks, &names, zone),
+            tasks => table(tasks, &names, self.host.is_some(), zone),
         })
     }
 
     fn is_filtered(&self) -> bool {
-        let texts = [&self.label, &self.name, &self.search, &self.calendar, &self.cursor];
+        let texts = [&self.label, &self.name, &self.search, &self.calendar, &self.host, &self.cursor];
         self.state.is_some() || self.kind.is_some() || texts.iter().any(|text| text.is_some())
     }
 }

@@ -28,6 +28,7 @@ use crate::executions::causes::causes_of;
 use crate::executions::execution::with_summary;
 use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
+use crate::workflows::host_grid::{NAMES_IN_LINE_MAX, host_names};
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
 pub(crate) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -43,6 +44,10 @@ pub(crate) struct RunOptions {
     /// A value for a parameter, converted to the type of its schema; JSON for a list or an object
     #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     parameters: Vec<(String, String)>,
+    /// Run only on those of the task's hosts that have one of these names and all of these labels, such as web-1 or
+    /// zone=eu. Can be repeated or separated by commas
+    #[arg(long, value_name = "NAME|LABEL", value_delimiter = ',')]
+    on: Vec<String>,
     /// Share the job that waits with this key and the same values; if one runs, wait behind it
     #[arg(long)]
     key: Option<String>,
@@ -91,6 +96,11 @@ pub(crate) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<
 impl RunOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let given = by_name(&self.parameters)?;
+        if self.on.iter().any(|term| term.trim().is_empty()) {
+            return Err(Failure::Usage(
+                "--on has an empty value: give a host or a label, such as web-1 or zone=eu".into(),
+            ));
+        }
         let waits = self.wait || self.follow;
         if given.is_empty() && !waits && self.options().is_empty() {
             return self.tasks.run(&TaskOperation::Run, client, screen).await;
@@ -113,6 +123,7 @@ impl RunOptions {
     /// The request's fields other than `parameters`. An older node rejects them even if they are null.
     fn options(&self) -> BTreeMap<String, Json> {
         let options = [
+            ("on", (!self.on.is_empty()).then(|| Json::Plain(Value::from(&self.on[..]).to_string()))),
             ("key", self.key.clone().map(Json::Text)),
             ("delay", self.delay.map(|delay| Json::Text(delay.to_string()))),
             ("priority", self.priority.map(|priority| Json::Plain(priority.to_string()))),
@@ -148,6 +159,9 @@ impl RunOptions {
     ) -> Result<(), Failure> {
         note_options(started, screen)?;
         let execution: Execution = started.parse()?;
+        if !self.on.is_empty() {
+            warn_of_other_hosts(&execution.task_id, client).await;
+        }
         note_obstacle(&execution);
         if self.override_calendar.is_some() && execution.status != Status::Skipped {
             warn_of_older(&execution, client).await;
@@ -274,17 +288,43 @@ async fn await_end(
     Ok(latest)
 }
 
-/// Says that a start has returned an existing job, and until when its job is delayed.
+/// Says that a start has returned an existing job, to which hosts it is narrowed, and until when its job is delayed.
 fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failure> {
     let job = visible(&started.parse::<Execution>()?.run_label()).to_string();
     let options: ExecutionExtension = started.parse()?;
     if options.joined == Some(true) {
         note(&format!("joined {job}, which already waits with this key; it keeps its delay and priority"));
     }
+    if !options.narrowed_to.is_empty() {
+        note(&format!(
+            "{job} is narrowed to {}",
+            visible(&host_names(&options.narrowed_to, NAMES_IN_LINE_MAX))
+        ));
+    }
     if options.delayed_until.is_some() {
         note(&format!("{job} is delayed until {}", exact_time(&options.delayed_until, screen.zone)));
     }
     Ok(())
+}
+
+/// Names the steps that may run on hosts which `--on` left out. A caller who may only start the task gets no warning.
+async fn warn_of_other_hosts(task: &str, client: &Client) {
+    let Ok(task) = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", task])).await else {
+        return;
+    };
+    for section in ["steps", "finally"] {
+        let Some(steps) = task.definition.action[section].as_object() else { continue };
+        for (name, step) in steps {
+            let name = visible(name);
+            if step["hosts"]["run"] == "each" {
+                note(&format!(
+                    "warning: --on does not narrow the step `{name}`, which runs on each of its own hosts"
+                ));
+            } else if !step["call"].is_null() {
+                note(&format!("warning: --on does not narrow the task that the step `{name}` calls"));
+            }
+        }
+    }
 }
 
 fn announce(started: &ApiResponse) -> Result<(), Failure> {

@@ -23,8 +23,8 @@ fn a_list_shows_what_is_due_when() {
 ID                                    NAME     STATE   TRIGGER                         NEXT FIRE (Europe/Berlin)  LAST
 01900000-0000-7000-8000-000000000001  nightly  active  cron 0 2 * * 1-5 Europe/Berlin  2026-03-02 02:00:00        -
 ";
-    assert_eq!(table(&[task()], &Names::default(), Zone(Tz::Europe__Berlin)), expected);
-    assert!(table(&[], &Names::default(), UTC).contains("escapement task create"));
+    assert_eq!(table(&[task()], &Names::default(), false, Zone(Tz::Europe__Berlin)), expected);
+    assert!(table(&[], &Names::default(), false, UTC).contains("escapement task create"));
 }
 
 #[test]

@@ -109,12 +109,13 @@ pub(crate) async fn add_step_summary(task: &mut Task, client: &Client) {
 }
 
 /// Tasks, a row each.
-pub(crate) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
+pub(crate) fn table(tasks: &[Task], names: &Names, is_of_host: bool, zone: Zone) -> String {
     if tasks.is_empty() {
         return "no tasks; create one with `escapement task create -f task.json`\n".into();
     }
     let next = format!("NEXT FIRE ({})", zone.name());
-    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, "LAST"]).narrowing(&[
+    let last = if is_of_host { "LAST (ANY HOST)" } else { "LAST" };
+    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, last]).narrowing(&[
         Narrow::IdEnd("ID"),
         Narrow::NoYear("NEXT"),
         Narrow::Cut("TRIGGER"),

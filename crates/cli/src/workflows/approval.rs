@@ -15,6 +15,7 @@ use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Hash;
 use escapement_domain::test_history::RESULTS_PATH;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::test_results::TestResults;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
 use serde_json::value::RawValue;
@@ -193,8 +194,11 @@ impl ApprovalCommand {
                 };
                 let failure = match waiting.await {
                     Ok(response) => {
-                        let tests = test_summary(&response.parse()?, client).await;
-                        return screen.response(&response, |approval, zone| sheet(approval, &tests, zone));
+                        let approval: Approval = response.parse()?;
+                        let tests = test_summary(&approval, client).await;
+                        let hosts = narrowed_hosts(&approval.run_id, client).await;
+                        return screen
+                            .response(&response, |approval, zone| sheet(approval, &tests, &hosts, zone));
                     }
                     Err(failure) => failure,
                 };
@@ -208,7 +212,11 @@ impl ApprovalCommand {
                         document["id"] = document["execution_id"].clone();
                         screen.line(&document.to_string())
                     }
-                    Output::Table => screen.formatted(&decision_sheet(&decision, &execution, screen.zone)),
+                    Output::Table => {
+                        let hosts =
+                            narrowed_hosts(execution["run_id"].as_str().unwrap_or_default(), client).await;
+                        screen.formatted(&decision_sheet(&decision, &execution, &hosts, screen.zone))
+                    }
                 }
             }
         }
@@ -251,8 +259,9 @@ impl Decision {
         }
         let approval: Approval = client.fetch(&Request::get(["api", "approvals", id])).await?;
         let tests = test_summary(&approval, client).await;
+        let hosts = narrowed_hosts(&approval.run_id, client).await;
         let mut errors = io::stderr();
-        writeln!(errors, "{}", escaped(&sheet(&approval, &tests, zone)))?;
+        writeln!(errors, "{}", escaped(&sheet(&approval, &tests, &hosts, zone)))?;
         if !self.yes && io::stdin().is_terminal() {
             note(&format!("type `yes` to {verb} it"));
             let mut reply = String::new();
@@ -290,12 +299,13 @@ fn table(approvals: &[Approval], zone: Zone) -> String {
     table.to_string()
 }
 
-fn decision_sheet(decided: &ApprovalDecision, execution: &Value, zone: Zone) -> String {
+fn decision_sheet(decided: &ApprovalDecision, execution: &Value, hosts: &str, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &decided.execution_id);
     for (label, field) in [("task", "task_name"), ("run", "run_id"), ("step", "step")] {
         sheet.line(label, execution[field].as_str().unwrap_or_default());
     }
+    sheet.line("narrowed to", hosts);
     for (name, value) in execution["parameters"].as_object().into_iter().flatten() {
         sheet.line("parameter", format!("{name} = {value}"));
     }
@@ -305,6 +315,14 @@ fn decision_sheet(decided: &ApprovalDecision, execution: &Value, zone: Zone) -> 
     sheet.line("digest", &decided.digest);
     sheet.line("proof", format!("escapement audit prove {}", decided.audit_seq));
     sheet.to_string()
+}
+
+/// The hosts to which a run was narrowed; empty if it was not.
+async fn narrowed_hosts(run: &str, client: &Client) -> String {
+    match client.fetch::<ExecutionExtension>(&Request::get(["api", "executions", run])).await {
+        Ok(run) => run.narrowed_to.join(", "),
+        Err(failure) => format!("unknown: {failure}"),
+    }
 }
 
 /// The counts of the test cases before an approval; empty if it covers no results.
@@ -337,11 +355,12 @@ fn has_hidden_artifacts(approval: &Approval) -> bool {
     artifacts_digest(&listed).to_string() != approval.digests.artifacts
 }
 
-fn sheet(approval: &Approval, tests: &str, zone: Zone) -> String {
+fn sheet(approval: &Approval, tests: &str, hosts: &str, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &approval.id);
     sheet.line("task", format!("{} (version {})", approval.task_name, approval.task_version));
     sheet.line("run", &approval.run_id);
+    sheet.line("narrowed to", hosts);
     sheet.line("step", &approval.step);
     sheet.line("later steps", approval.later_steps.join(", "));
     sheet.line("requested", exact_time(&approval.requested_at, zone));

@@ -12,12 +12,14 @@ use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::workflow::Workspace;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
-use escapement_responses::workflows::run::{Run, Step};
+use escapement_responses::workflows::run::{Run, RunExtension, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
 use escapement_service::workflows::step_summary::StepSummary;
 use serde_json::{Value, json};
 
+use super::host_grid::{NAMES_IN_LINE_MAX, host_grid, host_names};
 use crate::arguments::completion::task_names;
 use crate::executions::causes::{causes_of, causes_section};
 use crate::executions::changed_task::note_changes_of_run;
@@ -181,7 +183,11 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         return screen.line(response.body.trim_end());
     }
     let run: Run = response.parse()?;
-    let first: Option<Execution> = client.fetch(&Request::get(["api", "executions", id])).await.ok();
+    let extension: RunExtension = response.parse()?;
+    let own = client.execute(&Request::get(["api", "executions", id])).await.ok();
+    let first: Option<Execution> = own.as_ref().and_then(|own| own.parse().ok());
+    let options: ExecutionExtension = own.and_then(|own| own.parse().ok()).unwrap_or_default();
+
     let mut others = String::new();
     for step in run.steps.iter().filter(|step| step.name.is_none() && step.error.is_some()) {
         if let Some(execution) = step.execution_id.as_ref().filter(|execution| *execution != id) {
@@ -192,10 +198,11 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let causes = causes_section(id, &others, client).await;
 
     let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
-    let advice = clean_up_note(id, &response.parse()?).map(|note| format!("\n{note}\n")).unwrap_or_default();
+    let advice = clean_up_note(id, &extension).map(|note| format!("\n{note}\n")).unwrap_or_default();
     let set_up = set_up_of(&run, client).await;
-    screen
-        .formatted(&(sheet(&run, first.as_ref(), set_up.as_ref(), &defined, &causes, screen.zone) + &advice))
+    let sheet = sheet(&run, first.as_ref(), set_up.as_ref(), &options, screen.zone);
+    let tables = tables(&run, &extension, &defined, screen.zone);
+    screen.formatted(&format!("{sheet}{causes}{tables}{advice}"))
 }
 
 /// The steps of the definition that a workflow's run started with, unless that version was pruned.
@@ -245,10 +252,9 @@ fn sheet(
     run: &Run,
     first: Option<&Execution>,
     set_up: Option<&Execution>,
-    defined: &Value,
-    causes: &str,
+    options: &ExecutionExtension,
     zone: Zone,
-) -> String {
+) -> Sheet {
     let mut sheet = Sheet::default();
     if let Some(first) = first {
         sheet.line("run", first.run_label());
@@ -257,6 +263,7 @@ fn sheet(
     sheet.line("id", &run.id);
     sheet.line("task", &run.task_id);
     sheet.line("status", with_summary(run.status.as_str(), step_summary(run)));
+    sheet.line("narrowed to", host_names(&options.narrowed_to, NAMES_IN_LINE_MAX));
     sheet.line("started", exact_time(&run.started_at, zone));
     sheet.line("finished", exact_time(&run.finished_at, zone));
     if let Some(set_up) = set_up {
@@ -266,12 +273,27 @@ fn sheet(
         sheet.line("commit", or_empty(&result["commit"].as_str()));
         sheet.line("workspace", or_empty(&place));
     }
+    sheet
+}
+
+fn tables(run: &Run, extension: &RunExtension, defined: &Value, zone: Zone) -> String {
     let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
-    let mut text = format!("{sheet}{causes}");
+    let mut text = String::new();
     if !of_workflow.is_empty() {
-        text = format!("{text}\n{}", workflow_steps(of_workflow, defined, zone));
+        text = format!("{text}\n{}", workflow_steps(of_workflow, &extension.host_steps, defined, zone));
     }
-    for step in of_workflow {
+
+    // A complete list of one step says more than a grid of one column. An older node sends no grid.
+    let is_cut = |step: &Step| step.matrix.as_ref().is_some_and(|matrix| matrix.next_cursor.is_some());
+    let has_grid = match extension.host_steps.len() {
+        0 => false,
+        1 => of_workflow.iter().any(is_cut),
+        _ => true,
+    };
+    if has_grid {
+        text = format!("{text}\n{}", host_grid(&run.id, extension));
+    }
+    for step in of_workflow.iter().filter(|_| !has_grid) {
         let Some(matrix) = step.matrix.as_ref().filter(|matrix| are_hosts(&matrix.items)) else { continue };
         text = format!("{text}\n{}", items(&matrix.items, zone));
         if matrix.next_cursor.is_some() {
@@ -298,7 +320,7 @@ fn step_summary(run: &Run) -> Option<String> {
     summary.text().filter(|_| run.status.as_str() == "succeeded")
 }
 
-fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
+fn workflow_steps(steps: &[Step], host_steps: &[String], defined: &Value, zone: Zone) -> String {
     const NARROWING: &[Narrow] = &[
         Narrow::Below("DESCRIPTION"),
         Narrow::Below("DETAIL"),
@@ -316,6 +338,9 @@ fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
     for step in steps {
         let called = || step.called_execution_id.as_ref().map(|id| format!("calls {id}"));
         let detail = step.error.clone().or_else(|| step.reason.clone()).or_else(called);
+        // A step that has not begun has no item that shows its kind.
+        let hosts = step.matrix.as_ref().filter(|_| host_steps.contains(&or_empty(&step.name)));
+        let detail = detail.or_else(|| Some(item_counts(hosts?, true)));
         table.row([
             or_empty(&step.name),
             if step.needs.is_empty() { "-".into() } else { step.needs.join(", ") },
@@ -332,7 +357,9 @@ fn workflow_steps(steps: &[Step], defined: &Value, zone: Zone) -> String {
 /// A step's cell with a text, or else with the counts of its items. The reason for a skip is not cut, because it ends with the
 /// values that decided it.
 pub(crate) fn step_detail(step: &Step, text: Option<String>) -> String {
-    let text = text.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default();
+    let text = text
+        .or_else(|| step.matrix.as_ref().map(|it| item_counts(it, are_hosts(&it.items))))
+        .unwrap_or_default();
     if step.status.as_ref().is_some_and(|status| status.as_str() == "skipped") {
         text
     } else {
@@ -340,13 +367,13 @@ pub(crate) fn step_detail(step: &Step, text: Option<String>) -> String {
     }
 }
 
-fn item_counts(matrix: &MatrixProgress) -> String {
+fn item_counts(matrix: &MatrixProgress, are_hosts: bool) -> String {
     let mut counts: Vec<String> =
         matrix.counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
     if matrix.not_started > 0 {
         counts.push(format!("{} not started", matrix.not_started));
     }
-    let noun = if are_hosts(&matrix.items) { "hosts" } else { "items" };
+    let noun = if are_hosts { "hosts" } else { "items" };
     if counts.is_empty() { "no items".into() } else { format!("{noun}: {}", counts.join(", ")) }
 }
 

@@ -8,17 +8,28 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::agent::{Labels, is_node_host};
 use escapement_domain::command::Programs;
+use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::agents::AgentView;
 use escapement_service::agents::input::agent_labels;
+use escapement_service::read_models::ExecutionQuery;
+use escapement_service::{TaskFilter, TaskState};
 use serde::Deserialize;
 
 use super::{HostRow, pairs};
 use crate::confirm::Confirmation;
-use crate::formatting::counted;
+use crate::execution_list::{ListedExecution, rows_of};
+use crate::formatting::{DisplayTime, counted};
 use crate::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use crate::paging::ROWS_MAX;
+
+/// The tasks among which the next fires are searched.
+const TASKS_READ_MAX: usize = 1_000;
+const TASKS_SHOWN_MAX: usize = 25;
+/// Only a page is ordered by time, so it should have all steps of the latest run.
+const EXECUTIONS_READ_MAX: usize = 100;
+const EXECUTIONS_SHOWN_MAX: usize = 20;
 
 #[derive(Template)]
 #[template(path = "host.html")]
@@ -29,6 +40,11 @@ struct HostPage {
     /// What the host allows for each kind of action.
     allowed: [(&'static str, String); 3],
     omitted_attempts: usize,
+    /// The id and the name of each task, and its next fire or why it has none.
+    tasks: Vec<(String, String, Result<DisplayTime, &'static str>)>,
+    has_more_tasks: bool,
+    rows: Vec<ListedExecution>,
+    has_older: bool,
     is_node: bool,
     may_manage: bool,
 }
@@ -61,6 +77,34 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         Programs::Listed(programs) => programs.join(", "),
     };
     let is_node = is_node_host(&view.name);
+
+    let service = &visitor.call.service;
+    let all = TaskFilter::default();
+    let found = service
+        .task_service()
+        .tasks_on_host(&visitor.caller, &all, Some(&view.name), None, TASKS_READ_MAX)
+        .await?
+        .items;
+    let mut order: Vec<_> = found
+        .iter()
+        .zip(0..)
+        .map(|(task, position)| (task.next_fire_at.unwrap_or(Timestamp::MAX), position))
+        .collect();
+    order.sort_unstable();
+    let tasks = order.iter().take(TASKS_SHOWN_MAX).map(|&(_, position): &(_, usize)| {
+        let task = &found[position];
+        let next = task.next_fire_at.map(|at| visitor.zone.day(at)).ok_or(match task.state {
+            TaskState::Active => "not scheduled",
+            TaskState::Paused => "paused",
+            TaskState::Finished => "finished",
+        });
+        (task.id.to_string(), task.definition.name.clone(), next)
+    });
+    let newest = ExecutionQuery::newest(EXECUTIONS_READ_MAX);
+    let mut history = service.agent_service().history(&visitor.caller, &view.name, &newest, &[]).await?;
+    let has_older = history.next.is_some() || history.items.len() > EXECUTIONS_SHOWN_MAX;
+    history.items.truncate(EXECUTIONS_SHOWN_MAX);
+
     Ok(visitor.show(&HostPage {
         frame: Frame::new("Hosts", &*view.name, &visitor),
         host: HostRow::of(&visitor, &view, ROWS_MAX),
@@ -71,6 +115,10 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             ("HTTP calls", if offers.http { "yes" } else { "no" }.into()),
         ],
         omitted_attempts: view.attempts.len().saturating_sub(ROWS_MAX),
+        tasks: tasks.collect(),
+        has_more_tasks: found.len() > TASKS_SHOWN_MAX,
+        rows: rows_of(&visitor, &history).await?,
+        has_older,
         is_node,
         may_manage: !is_node
             && !view.agent.is_revoked

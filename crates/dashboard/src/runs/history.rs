@@ -114,6 +114,9 @@ fn add_start(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut(Timest
             format!(" `{key}`, requested by {}", Vec::from_iter(row.requesters()).join(", ")),
         );
     }
+    if let Some(hosts) = super::narrowed_hosts(row) {
+        add(at, "Narrowed".into(), format!(" to {hosts}"));
+    }
     if let Some(until) = row.delayed_until() {
         add(at, "Delayed".into(), format!(" until {until}"));
     }
@@ -174,6 +177,7 @@ fn add_attempts(row: &ExecutionRow, add: &mut impl FnMut(Timestamp, String, Stri
     for attempt in &row.attempts {
         let started = match &attempt.worker {
             AttemptWorker::Cluster(_) => " started".into(),
+            worker if row.was_returned(attempt) => format!(" offered to {worker}"),
             worker => format!(" started on {worker}"),
         };
         add(attempt.started_at, format!("Attempt {}", attempt.number), started);

@@ -92,7 +92,8 @@ impl StepList {
         true
     }
 
-    pub(super) fn of(run: &Run<'_>, filter: &ItemFilter) -> Result<Self, Problem> {
+    /// Beside a grid, hosts are listed only on request.
+    pub(super) fn of(run: &Run<'_>, filter: &ItemFilter, has_grid: bool) -> Result<Self, Problem> {
         let all = &run.view.steps;
         let selected = run.selected.as_ref().and_then(|row| row.step_name());
         let listed = match &filter.step {
@@ -101,7 +102,7 @@ impl StepList {
             }
             None => all
                 .iter()
-                .filter(|step| !step.items.is_empty())
+                .filter(|step| !(step.items.is_empty() || has_grid && step.is_on_each_host()))
                 .min_by_key(|step| Some(&*step.name) != selected),
         };
         let focus = filter.around.as_deref().or(filter.step.as_deref()).or(selected);

@@ -7,7 +7,7 @@ use std::mem;
 
 use serde_json::{Value, json};
 
-use super::crontab::{Table, report_encoding};
+use super::crontab::{Table, report_carriage_returns, report_encoding};
 use super::crontab_environment::{Comment, Environment, Job};
 use super::crontab_syntax::{BLANKS, DecodedLine, split_words};
 use super::naming::JobName;
@@ -18,6 +18,8 @@ const START_MINUTE_OF_DAY: u32 = 7 * 60 + 30;
 const MINUTES_PER_DAY: u32 = 24 * 60;
 
 pub(super) fn read_anacrontab(table: &Table<'_>, conversion: &mut Conversion) -> Vec<Job> {
+    report_carriage_returns(table, conversion);
+
     let mut environment = Environment::default();
     let mut start_minute = START_MINUTE_OF_DAY;
     let mut comment = Comment::default();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use escapement_formats::text::odd_character;
 use serde_json::{Value, json};
 
 /// A file that was read.
@@ -109,10 +110,30 @@ impl Conversion {
         self.notes.push(Note { at: at.clone(), kind: NoteKind::NotConverted, text: text.to_string() });
     }
 
+    /// Names a character of a line that only looks like syntax: in the line's warning, or else in a note.
+    pub(super) fn report_odd_character(&mut self, at: &Location, line: &str) {
+        let Some(found) = odd_column(line, true) else { return };
+        match self.notes.last_mut().filter(|last| last.at == *at && last.kind == NoteKind::NotConverted) {
+            Some(warning) => warning.text = format!("{}; {found}", warning.text),
+            None => self.advise(at, format!("{found}, which is read as text")),
+        }
+    }
+
     /// Records something to know about a job that was converted.
     pub fn advise(&mut self, at: &Location, text: impl fmt::Display) {
         self.notes.push(Note { at: at.clone(), kind: NoteKind::Advice, text: text.to_string() });
     }
+}
+
+/// Describes the first odd character beside a line's punctuation or, with `is_anywhere`, outside its quotes.
+pub(super) fn odd_column(line: &str, is_anywhere: bool) -> Option<String> {
+    // The search is quadratic in the length of a line.
+    const SEARCHED_BYTES_MAX: usize = 1_000;
+    let line = &line[..line.floor_char_boundary(SEARCHED_BYTES_MAX)];
+    if line.is_ascii() {
+        return None;
+    }
+    Some(odd_character(line, is_anywhere.then_some(1))?.split_once(", ")?.1.to_owned())
 }
 
 impl From<Conversion> for super::Imported {

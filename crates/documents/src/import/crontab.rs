@@ -98,6 +98,8 @@ pub(super) fn read_crontab(
         let text = "read as a system crontab: each line names a user before its command";
         conversion.advise(&Location::file(table.source), text);
     }
+    report_carriage_returns(table, conversion);
+
     let mut environment = Environment::default();
     let mut comment = Comment::default();
     let mut jobs = Vec::new();
@@ -137,8 +139,17 @@ pub(super) fn read_crontab(
     jobs
 }
 
-/// Reports a command or setting whose bytes change, because a task holds UTF-8.
+/// An editor may show the rest of such a line as another line. Splitting there could start a job that cron reads as a comment.
+pub(super) fn report_carriage_returns(table: &Table<'_>, conversion: &mut Conversion) {
+    for line in table.lines.iter().filter(|line| line.text.contains('\r')) {
+        let text = "a carriage return (CR) does not end this line, because the file also has LF line ends";
+        conversion.not_converted(&Location::line(table.source, line.number), text);
+    }
+}
+
+/// Reports a command or setting whose bytes change, because a task holds UTF-8, or that is not what it looks like.
 pub(super) fn report_encoding(line: &DecodedLine, at: &Location, conversion: &mut Conversion) {
+    conversion.report_odd_character(at, &line.text);
     if line.is_latin1 {
         conversion.not_converted(at, "the line is read as Latin-1, and the job receives its text as UTF-8");
     }

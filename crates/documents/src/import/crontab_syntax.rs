@@ -66,7 +66,8 @@ pub(super) fn decode_lines(bytes: &[u8]) -> Vec<DecodedLine> {
         let text = utf8.map_or_else(|_| line.iter().copied().map(char::from).collect(), str::to_owned);
         DecodedLine { number, text, is_latin1: utf8.is_err() }
     };
-    (1..).zip(bytes.split(|byte| *byte == b'\n')).map(decode).collect()
+    let line_end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
+    (1..).zip(bytes.split(|byte| *byte == line_end)).map(decode).collect()
 }
 
 /// What a line is. Anything that is not recognised is an entry, which is either imported or reported.

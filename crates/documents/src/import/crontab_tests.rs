@@ -241,3 +241,19 @@ fn scripts_replace_their_run_parts_line() {
     write(root, "etc/crontab", "5 4 * * * root mount /b && run-parts /etc/cron.daily\n", 0o644);
     assert_eq!(unconverted(&read_paths(root, &["etc/crontab", "etc/cron.daily"])), [1]);
 }
+
+#[test]
+fn a_carriage_return_ends_lines_only_in_a_file_without_line_feeds() {
+    let text = "# Backs up\nA=1\n0 2 * * * /opt/a\n0 3 * * * /opt/b\n";
+    assert_eq!(read(text.replace('\n', "\r"), None), read(text, None));
+
+    let mixed = read("# off\r0 2 * * * /opt/a\n0 3 * * * /opt/b\n", None);
+    assert_eq!((column(&mixed, "/name"), unconverted(&mixed)), (json!(["b"]), vec![1]));
+}
+
+#[test]
+fn a_no_break_space_is_named_whether_or_not_its_line_is_imported() {
+    let found = read("0\u{a0}2 * * * /opt/a\n0 2 * * * /opt/b\u{a0}-v\n0 2 * * * /opt/c '\u{a0}'\n", None);
+    assert_eq!((unconverted(&found), found.notes.len()), (vec![1], 2));
+    assert!(found.notes.iter().all(|note| note.text.contains("U+00A0")), "{:?}", found.notes);
+}

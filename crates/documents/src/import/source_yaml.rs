@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_formats::json::shown;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
 
+use super::conversion::odd_column;
 use super::source_tree::{Content, Node, Refusal};
-use super::{Conversion, SourceFile};
+use super::{Conversion, Location, SourceFile};
 
 const DEPTH_MAX: usize = 100;
 /// How much memory anchors and aliases may copy in one document, and in one file.
@@ -22,7 +23,19 @@ pub(super) fn for_each_document(
     mut convert: impl FnMut(&Node, &mut Conversion),
 ) {
     let mut file_budget = FILE_COPY_BYTES_MAX;
-    for (lines_before, text) in split(file.text.trim_start_matches('\u{feff}')) {
+    // YAML takes all three for line ends.
+    let whole = file.text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    for (lines_before, text) in split(&whole) {
+        // Such a character is valid YAML, so the error appears in another line, if at all.
+        let mut lines = (lines_before + 1..).zip(text.lines());
+        if let Some((number, found)) =
+            lines.find_map(|(number, line)| Some((number, odd_column(line, false)?)))
+        {
+            let text =
+                format!("{found}, which becomes part of a key or value: retype it if that is not meant");
+            conversion.advise(&Location::line(&file.path, number), text);
+        }
+
         let budget = file_budget.min(DOCUMENT_COPY_BYTES_MAX);
         let mut builder = Builder { budget, ..Builder::default() };
         let outcome = builder.parse(text, lines_before);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_domain::agent::Hosts;
 use escapement_domain::codec;
 use escapement_domain::deadline::Deadline;
+use escapement_domain::extension::DefinitionExtension;
 use escapement_domain::limits::{
     DEFINITION_BYTES_MAX, DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
     OPEN_EXECUTIONS_PER_TASK_MAX, PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
@@ -80,7 +81,7 @@ request_body! {
         inputs: BTreeMap<String, String> = optional(inputs::read) or BTreeMap::new(),
         /// The agents or labelled nodes that run the action. In a workflow, the default of its `http`, `process`
         /// and `container` steps. Default: any node.
-        hosts: Option<Box<Hosts>> as Option<TaskHosts> = optional(hosts::read),
+        hosts: Option<Box<Hosts>> as Option<TaskHosts> = optional(hosts::read_ordered),
         /// How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
         /// attempt outlive the restart of its node. Default: `10m` with `hosts`.
         lost_after: Option<Span> as Option<String> = optional(read::span(LOST_AFTER_MIN..=SPAN_MAX)),
@@ -169,7 +170,7 @@ impl TaskDefinition {
             title: definition.title,
             action: definition.action,
             inputs: definition.inputs,
-            hosts: definition.hosts,
+            hosts: definition.hosts.map(|it| hosts::with_order(it, definition.extension.host_order)),
             lost_after: definition.lost_after,
             offline: definition.offline,
             delete_after: definition.delete_after,
@@ -199,7 +200,9 @@ impl TaskDefinition {
         }
     }
 
-    fn into_definition(self) -> Definition {
+    fn into_definition(mut self) -> Definition {
+        let mut extension = DefinitionExtension::default();
+        extension.host_order = self.hosts.as_deref_mut().and_then(hosts::take_order);
         Definition {
             name: self.name,
             description: self.description,
@@ -238,7 +241,7 @@ impl TaskDefinition {
             author: None,
             parameters: self.parameters,
             title: self.title,
-            extension: Default::default(),
+            extension: extension.into(),
         }
     }
 }

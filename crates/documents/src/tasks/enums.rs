@@ -66,6 +66,8 @@ in_documents! {
     pub(crate) AfterCondition(trigger::AfterCondition);
     /// On how many of the matching hosts an action runs.
     pub(crate) RunOn(escapement_domain::agent::RunOn);
+    /// The order in which the hosts of a workflow go through its steps.
+    pub(crate) HostOrder(escapement_domain::workflow::HostOrder);
     /// What happens to an execution whose host is offline, drained or unknown.
     pub(crate) IfOffline(escapement_domain::agent::IfOffline);
     /// The directory of a step in a task with a workspace.

@@ -11,7 +11,8 @@ use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, INHERITED_HOST_NAMES_MAX, 
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::Step;
+use escapement_domain::words::Words as _;
+use escapement_domain::workflow::{HostOrder, Step};
 use escapement_formats::json::{Encode, Field, ValidationErrors, read};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -26,6 +27,8 @@ use super::{ProgramsOffered, ValidationContext, labels};
 pub(super) const LOST_AFTER_MIN: Span = Span(5_000);
 /// The axis of the matrix of a step that runs on each host.
 pub(super) const HOST_AXIS: &str = "host";
+/// Holds the order among the labels of a document. No label has this name.
+const ORDER_KEY: &str = "";
 /// Maximum number of batch sizes.
 const BATCH_SIZES_MAX: usize = 32;
 const ACTIONS_ALLOWED: &str = "an action of type `http`, `process` or `container`";
@@ -43,6 +46,10 @@ pub(crate) struct TaskHosts {
     /// Whether the least busy matching host runs the action, or each of them. Default: `one`.
     #[schema(required = false)]
     run: RunOn,
+    /// For a task with `run: each`: whether all hosts finish a step before the next step begins (`by_step`), or a batch finishes
+    /// all steps before the next batch begins (`by_host`). Default: `by_step`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    order: Option<super::enums::HostOrder>,
     /// With `run: each`, the sizes of consecutive batches, as numbers of hosts or percentages such as `25%`. The
     /// last size repeats. Default: all hosts at once.
     #[schema(value_type = Option<Vec<serde_json::Value>>, example = json!([1, "25%"]))]
@@ -69,6 +76,7 @@ impl From<&Hosts> for TaskHosts {
             labels: labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect_tree(),
             names: (!names.is_empty()).then(|| names.iter().map(ToString::to_string).collect()),
             run: RunOn(hosts.run),
+            order: None,
             batch: (!hosts.batch.is_empty()).then(|| hosts.batch.iter().map(size).collect()),
             stop_after_failures: hosts.stop_after_failures,
             if_offline: IfOffline(hosts.if_offline),
@@ -79,8 +87,22 @@ impl From<&Hosts> for TaskHosts {
 
 impl Encode<Box<Hosts>> for TaskHosts {
     fn encode(hosts: &Box<Hosts>) -> impl Serialize {
-        Self::from(&**hosts)
+        let mut hosts = hosts.clone();
+        let order = take_order(&mut hosts).map(super::enums::HostOrder);
+        Self { order, ..Self::from(&*hosts) }
     }
+}
+
+/// The hosts as a [`TaskDefinition`](super::TaskDefinition) holds them. Its released type has no field for the order.
+pub(super) fn with_order(mut hosts: Box<Hosts>, order: Option<HostOrder>) -> Box<Hosts> {
+    hosts.selector.labels.extend(order.map(|order| (ORDER_KEY.into(), order.word().into())));
+    hosts
+}
+
+/// Reverses [`with_order`].
+pub(super) fn take_order(hosts: &mut Hosts) -> Option<HostOrder> {
+    let name = hosts.selector.labels.remove(ORDER_KEY)?;
+    [HostOrder::ByStep, HostOrder::ByHost].into_iter().find(|order| *order.word() == *name)
 }
 
 /// The context for the action of a task or a step. If it has `hosts`, they decide on programs and users.
@@ -89,8 +111,17 @@ pub(super) fn context_of<'a>(owner: &Field<'_>, context: &ValidationContext<'a>)
     ValidationContext { programs, ..context.clone() }
 }
 
-/// Reads `hosts`. Returns `None` if any field is invalid.
+/// Reads the `hosts` of a step. Returns `None` if any field is invalid.
 pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
+    let mut hosts = read_ordered(field, errors)?;
+    if take_order(&mut hosts).is_some() {
+        errors.add(field.pointer_to("order"), "`order` applies to all steps; put it in the task's `hosts`");
+    }
+    Some(hosts)
+}
+
+/// Reads the `hosts` of a task.
+pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
     let before = errors.len();
     let mut fields = field.object(errors)?;
     let labels = fields.read("match", errors, labels).unwrap_or_default();
@@ -104,11 +135,12 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
         if_offline: fields.read("if_offline", errors, Field::word).unwrap_or_default(),
         wait: fields.read("wait", errors, read::span(Span(1)..=SPAN_MAX)),
     };
+    let order = fields.read("order", errors, Field::word);
     fields.finish("`hosts`", errors);
     if errors.len() > before {
         return None;
     }
-    for name in ["batch", "stop_after_failures"] {
+    for name in ["order", "batch", "stop_after_failures"] {
         if field.has(name) && !hosts.is_each() {
             errors.add(field.pointer_to(name), format!("`{name}` is only allowed with `run: each`"));
         }
@@ -116,7 +148,7 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
     if hosts.wait.is_some() && hosts.if_offline != domain::IfOffline::Wait {
         errors.add(field.pointer_to("wait"), "`wait` is only allowed with `if_offline: wait`");
     }
-    (errors.len() == before).then(|| Box::new(hosts))
+    (errors.len() == before).then(|| with_order(Box::new(hosts), order))
 }
 
 fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeSet<Arc<str>>> {
@@ -196,15 +228,77 @@ fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut Va
         errors.add(format!("{place}/hosts"), format!("`hosts` requires {ACTIONS_ALLOWED}"));
     }
     // `max_parallel` without a matrix has been refused already.
-    if hosts.is_some_and(Hosts::is_each) && !step.matrix.is_empty() {
+    if let Some((field, detail)) = conflict_with_rollout(step, definition) {
+        errors.add(format!("{place}/{field}"), format!("with `order: by_host`, {detail}"));
+    } else if hosts.is_some_and(Hosts::is_each) && !step.matrix.is_empty() {
         let detail = "a step that runs on each host cannot have `matrix` or `max_parallel`; use `hosts.batch`, \
                       or give the step `hosts` with `run: one`";
         errors.add(format!("{place}/matrix"), detail);
     }
     if let Some(action) = step.action() {
+        if action.extension().reboots && hosts.is_none() {
+            errors.add(format!("{place}/reboots"), "`reboots` requires `hosts`, in the step or in its task");
+        }
         check_completion(action, hosts, definition, &format!("{place}/action"), errors);
         super::kubernetes::check(action, hosts, &format!("{place}/action"), errors);
     }
+}
+
+/// The field of a step that a rollout does not allow, and the remedy.
+fn conflict_with_rollout(step: &Step, definition: &Definition) -> Option<(&'static str, &'static str)> {
+    if !definition.is_rollout() {
+        return None;
+    }
+    let mut needs = definition.action.steps().iter().filter(|other| step.needs.contains(&other.name));
+    Some(match step.hosts.as_deref() {
+        _ if step.approval().is_some()
+            && (step.is_finally || needs.any(|need| need.approval().is_none())) =>
+        {
+            (
+                "approval",
+                "an approval is for all hosts and must come first; to approve each host, `call` a task with the approval",
+            )
+        }
+        _ if !step.matrix.is_empty() => {
+            ("matrix", "a step runs once for each host; `call` a task that has the matrix")
+        }
+        Some(hosts) if hosts.is_each() => {
+            ("hosts/run", "a step runs once for each host; `call` a task that runs on each of these hosts")
+        }
+        Some(hosts) if hosts.if_offline == domain::IfOffline::Skip => {
+            ("hosts/if_offline", "a step cannot skip its host; use `if_offline: fail` and `allow_failure`")
+        }
+        Some(_) if step.shares_workspace() => {
+            ("workspace", "steps share no directory; use `workspace: own` or `workspace: none`")
+        }
+        _ => return None,
+    })
+}
+
+/// Warns that a drain, an upgrade and an enable could leave all hosts drained.
+pub(super) fn order_warning(definition: &Definition) -> Option<String> {
+    let is_batched = |hosts: &Hosts| !hosts.batch.is_empty();
+    if let Some(hosts) = definition.hosts.as_deref().filter(|_| definition.is_rollout()) {
+        let detail = match hosts.stop_after_failures {
+            _ if !is_batched(hosts) => {
+                "without `batch`, all hosts go through the steps at once; set `batch: [1]`, or `[\"100%\"]` to keep this"
+            }
+            None if hosts.batch != [BatchSize::Percent(100)] => {
+                "without `stop_after_failures`, a step that always fails is tried on every host"
+            }
+            _ => return None,
+        };
+        return Some(format!("/hosts: {detail}"));
+    }
+
+    let steps = definition.action.steps().iter().filter(|step| step.approval().is_none());
+    let batched =
+        steps.filter(|step| step.hosts.iter().chain(&definition.hosts).any(|hosts| is_batched(hosts)));
+    (definition.extension.host_order.is_none() && batched.count() > 1).then(|| {
+        "/hosts: `batch` counts for each step, so all hosts finish one step before any begins the next; in the task's `hosts`, set \
+         `order: by_host` to take a batch through all steps, or `order: by_step` to keep this"
+            .to_owned()
+    })
 }
 
 /// A callback goes to the cluster, so it could not end an attempt that a host supervises.

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::limits::{PRIORITY_MAX, STARTS_PER_COMMAND_MAX};
+use escapement_domain::agent::HostSelector;
+use escapement_domain::limits::{
+    LABEL_BYTES_MAX, LABELS_MAX, MATRIX_ITEMS_MAX, PRIORITY_MAX, STARTS_PER_COMMAND_MAX,
+};
 use escapement_domain::start::{DELAY_MAX, KEY_BYTES_MAX, NewJob, REASON_BYTES_MAX};
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Fields, Node, Shape, ValidationError, ValidationErrors, read};
+use escapement_formats::json::{Field, Fields, Node, Shape, ValidationError, ValidationErrors, read};
 use serde_json::Value;
 use utoipa::ToSchema;
 
@@ -34,6 +37,10 @@ pub struct RunRequestExtension {
     /// From 0 (lowest) to 9. Default: that of the task. A higher one needs the right to operate the task.
     #[schema(minimum = 0, maximum = 9)]
     pub priority: Option<u8>,
+    /// Narrows the task's `hosts` to those with one of these names, if any, and with all of these labels. A name that is
+    /// not among the task's hosts is an error.
+    #[schema(min_items = 1, example = json!(["zone=eu"]))]
+    pub on: Option<Vec<String>>,
     /// Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead.
     pub override_calendar: Option<String>,
 }
@@ -56,6 +63,8 @@ pub struct ManualStart {
     pub jobs: Vec<NewJob>,
     /// Why they run despite enforced calendars.
     pub override_reason: Option<Arc<str>>,
+    /// The `on` of each job, which the service resolves to its `hosts`.
+    pub selectors: Vec<Option<HostSelector>>,
 }
 
 impl ManualStart {
@@ -71,12 +80,14 @@ impl ManualStart {
             return Ok(Self {
                 jobs: vec![NewJob::new(sealed_values(parameters, None)?)],
                 override_reason: None,
+                selectors: vec![None],
             });
         };
         read::document(body, |body, errors| {
             let mut fields = body.object(errors)?;
             let override_reason = override_reason(&mut fields, errors);
-            Some(Self { jobs: vec![read_job(parameters, Some(fields), "", errors)], override_reason })
+            let (job, selector) = read_job(parameters, Some(fields), "", errors);
+            Some(Self { jobs: vec![job], override_reason, selectors: vec![selector] })
         })
     }
 
@@ -102,7 +113,8 @@ impl ManualStart {
                 let fields = if run.node.shape() == Shape::Null { None } else { Some(run.object(errors)?) };
                 Some(read_job(parameters, fields, &run.pointer, errors))
             });
-            Some(Self { jobs: jobs.collect(), override_reason })
+            let (jobs, selectors) = jobs.unzip();
+            Some(Self { jobs, override_reason, selectors })
         })
     }
 
@@ -110,7 +122,14 @@ impl ManualStart {
     #[must_use]
     pub fn has_options(&self) -> bool {
         self.override_reason.is_some()
+            || self.is_narrowed()
             || self.jobs.iter().any(|job| job.key.is_some() || job.delay.is_some() || job.priority.is_some())
+    }
+
+    /// Whether a job has `on`.
+    #[must_use]
+    pub fn is_narrowed(&self) -> bool {
+        self.selectors.iter().any(Option::is_some)
     }
 
     fn into_values(self) -> impl Iterator<Item = Option<String>> {
@@ -120,6 +139,32 @@ impl ManualStart {
 
 fn override_reason(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Arc<str>> {
     fields.read("override_calendar", errors, read::line(REASON_BYTES_MAX)).map(Arc::from)
+}
+
+/// Reads the `on` of a start: names of hosts, and labels as `NAME=VALUE`.
+pub fn host_terms(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<HostSelector> {
+    let terms = field.elements_up_to(MATRIX_ITEMS_MAX, "names and labels", errors)?;
+    if terms.is_empty() {
+        // A generated list that turns out empty must not select every host.
+        errors
+            .add(&field.pointer, "at least one name or label is required; leave it out to run on all hosts");
+    }
+
+    let mut selector = HostSelector::default();
+    for term in terms {
+        let Some(text) = term.line(2 * LABEL_BYTES_MAX + 1, errors) else { continue };
+        let Some((name, value)) = text.split_once('=') else {
+            selector.names.insert(text.into());
+            continue;
+        };
+        if selector.labels.insert(name.into(), value.into()).is_some() {
+            errors.add(&term.pointer, format!("the label `{name}` is given twice, but a host has one value"));
+        }
+    }
+    if selector.labels.len() > LABELS_MAX {
+        errors.add(&field.pointer, format!("at most {LABELS_MAX} labels are allowed"));
+    }
+    Some(selector)
 }
 
 fn sealed_values(
@@ -135,15 +180,17 @@ fn read_job(
     fields: Option<Fields<'_>>,
     pointer: &str,
     errors: &mut ValidationErrors,
-) -> NewJob {
+) -> (NewJob, Option<HostSelector>) {
     let earlier_errors = errors.len();
     let mut job = NewJob::default();
     let mut values = None;
+    let mut selector = None;
     if let Some(mut fields) = fields {
         values = fields.take("parameters").map(|field| field.node);
         job.key = fields.read("key", errors, read::line(KEY_BYTES_MAX)).map(Arc::from);
         job.delay = fields.read("delay", errors, read::span(Span::ZERO..=DELAY_MAX));
         job.priority = fields.read("priority", errors, read::integer(0..=PRIORITY_MAX));
+        selector = fields.read("on", errors, host_terms);
         fields.finish(if pointer.is_empty() { "a manual start" } else { "a job of a bulk start" }, errors);
     }
 
@@ -156,7 +203,7 @@ fn read_job(
             }
         }
     }
-    job
+    (job, selector)
 }
 
 /// As [`ManualStart::bulk`]. Returns what [`run_values`] does for each start.

@@ -67,7 +67,7 @@ pub use self::enums::Kind;
 pub use self::enums::State;
 pub use self::http_call::url_error;
 pub use self::manual_start::{
-    BulkRunRequest, ManualStart, RunRequest, RunRequestExtension, bulk_run_values, run_values,
+    BulkRunRequest, ManualStart, RunRequest, RunRequestExtension, bulk_run_values, host_terms, run_values,
 };
 pub use self::minimal::defaults;
 pub use self::minimal::minimal_steps;

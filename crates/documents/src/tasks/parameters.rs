@@ -165,7 +165,7 @@ pub(super) fn check(
     }
     let ancestors = step_order::ancestors(steps);
     for (place, step) in placed_steps(task, steps) {
-        let host = definition.hosts_of(step).filter(|hosts| hosts.is_each()).map(|_| HOST_AXIS);
+        let host = definition.has_host_axis(step).then_some(HOST_AXIS);
         let scope = ReferenceScope {
             parameters,
             axes: step.matrix.keys().map(String::as_str).chain(host).collect(),

@@ -30,6 +30,8 @@ struct StepScope<'a> {
     task_names: &'a TaskNames,
     steps: &'a [Step],
     ancestors: &'a BTreeSet<&'a str>,
+    /// Whether it is decided for each host of a rollout.
+    is_by_host: bool,
 }
 
 /// Checks a workflow, and replaces the names of predecessors in its conditions with ids.
@@ -53,6 +55,7 @@ pub(super) fn check(
             task_names,
             steps,
             ancestors: &ancestors[step.name.as_str()],
+            is_by_host: definition.is_rollout() && !step.precedes_rollout(),
         };
         conditions.push(scope.condition(step, &place, errors));
         if let Err(detail) = scope.check_expression(step) {
@@ -154,6 +157,7 @@ impl StepScope<'_> {
                     return Err("an event has only `name`, `payload` and `at`; try `event.payload.…`".into());
                 }
                 (["event", ..], _) => return Err("`event` requires a trigger of type `event`".into()),
+                (["matrix", "host"], _) if self.is_by_host => {}
                 (["matrix", ..], _) => {
                     return Err(
                         "`if` is decided once for the whole step; to leave out items, use `exclude`".into()

@@ -54,6 +54,9 @@ pub(crate) struct WorkflowStep {
     /// Whether its failure counts as a success, except for steps with `when: failed`. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     allow_failure: bool,
+    /// Whether its program reboots its host. It then succeeds when the host is back with a new boot id. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    reboots: bool,
     /// Combinations that its matrix leaves out, each with values for some of the axes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<BTreeMap<String, serde_json::Value>>, max_items = 64)]
@@ -134,6 +137,7 @@ impl From<Vec<domain::Step>> for OrderedSteps {
 
 impl From<domain::Step> for WorkflowStep {
     fn from(step: domain::Step) -> Self {
+        let reboots = step.action().is_some_and(|action| action.extension().reboots);
         let (action, approval, call) = match step.work {
             StepWork::Action(action) => (Some(action.into()), None, None),
             StepWork::Approval(approval) => (None, Some(approval.into()), None),
@@ -150,6 +154,7 @@ impl From<domain::Step> for WorkflowStep {
             },
             expression: step.extension.expression.as_ref().map(|expression| expression.text().to_owned()),
             allow_failure: step.extension.allows_failure,
+            reboots,
             exclude: step
                 .extension
                 .exclude
@@ -355,7 +360,19 @@ fn step(
     let exclude = fields.take("exclude").filter(|_| has_no_matrix || !matrix.is_empty());
     extension.exclude =
         exclude.and_then(|field| matrix::exclusions(&field, &matrix, errors)).unwrap_or_default();
-    let work = work(&mut fields, &hosts::context_of(field, context), names, errors);
+    let mut work = work(&mut fields, &hosts::context_of(field, context), names, errors);
+    if fields.read("reboots", errors, Field::boolean) == Some(true) {
+        match &mut work {
+            Some(StepWork::Action(action @ DomainAction::Process(_))) => {
+                action.change_extension(|extension| extension.reboots = true);
+            }
+            Some(_) => errors.add(
+                field.pointer_to("reboots"),
+                "`reboots` requires a script or a program that runs on the host itself, outside a container",
+            ),
+            None => {}
+        }
+    }
     fields.finish("a step", errors);
     let step = domain::Step {
         name: name.to_owned(),

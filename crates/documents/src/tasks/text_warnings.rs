@@ -87,8 +87,9 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
 /// The variables with the parameters and axes of the action at a JSON Pointer.
 fn script_variables(definition: &Definition, place: &str) -> Vec<String> {
     let step = definition.action.steps().iter().find(|step| place.split('/').nth(3) == Some(&step.name));
-    let hosts = step.map_or(definition.hosts.as_deref(), |step| definition.hosts_of(step));
-    let host = hosts.filter(|hosts| hosts.is_each()).map(|_| HOST_AXIS);
+    let host = step
+        .map_or(definition.runs_on_each_host(), |step| definition.has_host_axis(step))
+        .then_some(HOST_AXIS);
 
     let axes = step.into_iter().flat_map(|step| step.matrix.keys()).map(String::as_str).chain(host);
     let parameters =

@@ -47,6 +47,7 @@ pub(super) fn warnings_on(definition: &Definition, node: Option<(&str, &ProcessR
         .chain(super::overlap_warning::of_overlap(definition))
         .chain(super::unreachable_steps::warnings(definition))
         .chain(super::condition_warnings::warnings(definition))
+        .chain(super::hosts::order_warning(definition))
         .chain(of_deadline(definition))
         .chain(super::watermarks::warning(definition))
         .chain(of_monitor(definition))

@@ -220,6 +220,9 @@ fn conflict(definition: &Definition, step: &Step, first: Option<&Step>) -> Optio
     if step.workspace().is_some() && is_kubernetes_job(step.action()?) {
         return Some("a Kubernetes Job cannot have a workspace; give this step `workspace: none`".into());
     }
+    if step.workspace().is_some() && step.action()?.extension().reboots {
+        return Some("a step with `reboots` cannot have a workspace; give it `workspace: none`".into());
+    }
 
     let first = first.filter(|_| step.shares_workspace())?;
     let selector = |step| definition.hosts_of(step).map(|hosts| &hosts.selector);

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use escapement_domain::execution::artifact;
 use escapement_domain::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
-use nix::unistd::{Gid, Uid, setegid, seteuid, setgroups};
+use nix::unistd::{Gid, Uid, setegid, seteuid};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, readlinkat, statat};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ use super::Launch;
 use super::collectable::{Collectable, changed_at};
 use super::links::leads_to_kept;
 use crate::process::{ArtifactPattern, Positions};
-use crate::user::RunAs;
+use crate::user::set_groups;
 
 /// Maximum directory entries that are examined for one attempt.
 const ENTRIES_MAX: usize = 1_000_000;
@@ -64,10 +64,10 @@ pub(super) struct WorkingDirectory {
 
 /// Runs `work` with the effective ids of the program's user. The real ids stay, so that user cannot signal or
 /// trace this process.
-fn as_user<T>(run_as: Option<RunAs>, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    let Some(run_as) = run_as else { return work() };
+fn as_user<T>(launch: &Launch, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let Some(run_as) = launch.run_as else { return work() };
     let (own_user, own_group) = (Uid::effective(), Gid::effective());
-    let switched = setgroups(&[])
+    let switched = set_groups(&launch.groups)
         .and_then(|()| setegid(Gid::from_raw(run_as.gid)))
         .and_then(|()| seteuid(Uid::from_raw(run_as.uid)));
     let outcome = switched.map_err(io::Error::from).and_then(|()| work());
@@ -85,7 +85,7 @@ impl WorkingDirectory {
             None => (launch.workspace.as_ref().unwrap_or(&temporary), OFlags::NOFOLLOW),
         };
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC | follow;
-        let directory = as_user(launch.run_as, || Ok(rustix::fs::open(path, flags, Mode::empty())?));
+        let directory = as_user(launch, || Ok(rustix::fs::open(path, flags, Mode::empty())?));
         Self { directory, started_at }
     }
 
@@ -98,7 +98,7 @@ impl WorkingDirectory {
             .directory
             .and_then(|root| Ok((Collectable::of(launch, wanted, &root, self.started_at)?, root)))
         {
-            Ok((rules, root)) => as_user(launch.run_as, || {
+            Ok((rules, root)) => as_user(launch, || {
                 let mut collector = Collector::new(&root, wanted, rules, node);
                 // Reports come first, so that they are kept even if other files exceed a limit.
                 let patterns = wanted.junit.iter().map(|text| (text, true));

@@ -4,6 +4,7 @@
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::Shutdown;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -99,6 +100,8 @@ fn supervise(
 ) -> io::Result<GuardianMessage> {
     let node = *from_node.get_ref();
     let mut family = ProcessTree::of(program.pid);
+    // The data directory may be renamed while the program runs.
+    let directory = std::fs::File::open(&launch.directory);
     let polled_limit = launch.limits.memory.filter(|_| memory.is_none());
     let interruption = Events::new(from_node, polled_limit).and_then(|mut events| {
         if let Some((mut stdin, text)) = program.stdin.zip(launch.stdin.clone()) {
@@ -115,7 +118,8 @@ fn supervise(
     if let Some(used) = used().filter(|_| launch.container.is_none()) {
         let _ = send_message(node, &GuardianMessage::Used(used));
     }
-    for message in file_messages(launch) {
+    let path = directory.as_ref().map(|open| PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd())));
+    for message in file_messages(launch, path.as_ref().unwrap_or(&launch.directory)) {
         let _ = send_message(node, &message);
     }
     let exceeded_limit = memory.filter(|group| group.was_oom_killed()).and(launch.limits.memory);
@@ -158,14 +162,14 @@ fn await_end(
 }
 
 /// Messages for the failed-items and result files that the program wrote.
-fn file_messages(launch: &Launch) -> impl Iterator<Item = GuardianMessage> {
+fn file_messages(launch: &Launch, directory: &Path) -> impl Iterator<Item = GuardianMessage> {
     let text = |path: PathBuf| read_program_file(launch, &path).filter(|text| !text.is_empty());
-    let items = text(Launch::failed_items(&launch.directory)).map(GuardianMessage::FailedItems);
-    let line = text(Launch::failed_line(&launch.directory)).as_deref().and_then(crate::script::failed_line);
+    let items = text(Launch::failed_items(directory)).map(GuardianMessage::FailedItems);
+    let line = text(Launch::failed_line(directory)).as_deref().and_then(crate::script::failed_line);
     items
         .into_iter()
         .chain(line.map(GuardianMessage::FailedLine))
-        .chain(text(Launch::result(&launch.directory)).map(GuardianMessage::Result))
+        .chain(text(Launch::result(directory)).map(GuardianMessage::Result))
 }
 
 /// The final message for a program that ended with this status.

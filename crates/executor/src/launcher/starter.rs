@@ -15,7 +15,6 @@ use rustix::process::{self, Pid, Resource, Rlimit, Signal};
 use super::group::Group;
 use super::sandbox::Confinement;
 use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, Limits, send_message};
-use crate::user::RunAs;
 
 pub(super) struct StartedProgram {
     /// The id of the process and of its process group.
@@ -85,7 +84,7 @@ fn confine(launch: &Launch, group: Option<&Group>, guardian: Pid) -> io::Result<
 /// which a change of user clears.
 fn assume(launch: &Launch, group: Option<&Group>) -> io::Result<()> {
     group.map_or(Ok(()), Group::join)?;
-    launch.run_as.map_or(Ok(()), RunAs::assume)?;
+    launch.run_as.map_or(Ok(()), |run_as| run_as.assume(&launch.groups, launch.allows_setuid))?;
     if launch.limits.processes.is_some() && process::geteuid().is_root() {
         let why = "limits.processes has no effect on programs that run as root; set execution.process_user on this node";
         return Err(io::Error::other(why));

@@ -99,6 +99,8 @@ impl<'a> Program<'a> {
             open_files: descriptors::original_limit(),
             umask: umask::original_umask(),
             run_as: self.identity.run_as,
+            groups: self.identity.groups.clone(),
+            allows_setuid: self.identity.allows_setuid,
             memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
             directory: self.directory.to_path_buf(),
             chosen_directory: None,

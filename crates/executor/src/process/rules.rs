@@ -51,7 +51,7 @@ impl ResolvedRules {
             let opened = std::fs::set_permissions(work, Permissions::from_mode(0o711));
             opened.map_err(|source| ExecutorError::Work { path: work.to_owned(), source })?;
         }
-        let identities = Identities::find(&users, work)?;
+        let identities = Identities::find(&users, &files, work)?;
         Ok(Self {
             policy,
             env_deny,

@@ -6,6 +6,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -101,7 +102,9 @@ impl OpenWorkspace {
     }
 
     /// Records the end of an attempt, with its step if it has succeeded.
-    pub(super) fn close(self, succeeded: Option<usize>) -> io::Result<()> {
+    pub(super) fn close(mut self, succeeded: Option<usize>) -> io::Result<()> {
+        // The data directory may have been renamed.
+        self.files = format!("/proc/self/fd/{}/{FILES}", self.lock.as_raw_fd()).into();
         // The next step reports a directory that is gone.
         let Ok(entries) = fs::read_dir(&self.files) else { return Ok(()) };
         if let Some(step) = succeeded {

@@ -152,7 +152,7 @@ async fn a_key_with_only_task_labels_cannot_choose_hosts() {
 /// Waits until the notification has incidents of exactly these kinds and subjects.
 async fn await_incidents(api: &Api, expected: &[&str]) {
     let mut found = Vec::new();
-    for _ in 0..500 {
+    for _ in 0..3_000 {
         let notification = api.get("/api/notifications/ops").await.expect(200);
         let incidents = notification["incidents"].as_array().into_iter().flatten();
         found = incidents.map(|open| format!("{} {}", text(open, "kind"), text(open, "subject"))).collect();
@@ -177,7 +177,10 @@ async fn an_offline_agent_has_an_incident_until_it_is_online_or_revoked() {
         await_incidents(&api, &["agent web-1"]).await;
         set_online(true);
         await_incidents(&api, &[]).await;
+        call(&api, Method::POST, "/api/agents/web-1/drain").await.expect(200);
         set_online(false);
+        await_incidents(&api, &[]).await;
+        call(&api, Method::POST, "/api/agents/web-1/undrain").await.expect(200);
         await_incidents(&api, &["agent web-1"]).await;
         call(&api, Method::DELETE, "/api/agents/web-1").await.expect(204);
         await_incidents(&api, &[]).await;
@@ -185,5 +188,104 @@ async fn an_offline_agent_has_an_incident_until_it_is_online_or_revoked() {
     tokio::select! {
         () = scenario => {}
         ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+    }
+}
+
+#[actix_web::test]
+async fn a_job_that_is_skipped_for_its_host_is_missed_unless_that_is_drained() {
+    let api = start().await;
+    let rule =
+        json!({ "channel": { "type": "email", "to": "ops@example.com" }, "tasks": { "opt_in": true } });
+    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&rule)).await.expect(201);
+    call(&api, Method::POST, "/api/agents/web-1/drain").await.expect(200);
+
+    for host in ["web-1", "gone"] {
+        let hosts = json!({ "names": [host], "if_offline": "skip" });
+        let fields = json!({ "action": program(), "hosts": hosts, "notify": ["ops"] });
+        let task = api.create(with(super::interval(&format!("on-{host}"), "1h"), fields)).await;
+        api.node.advance(3_600_000);
+        api.node.fire(text(&task, "id").parse().expect("a UUID"), None);
+    }
+    tokio::select! {
+        () = await_incidents(&api, &["missed on-gone"]) => {}
+        ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+    }
+}
+
+#[actix_web::test]
+async fn a_dead_node_has_an_incident_until_it_returns_or_is_removed() {
+    let api = start().await;
+    api.node.cluster.others.lock().push("127.0.0.1:7071".into());
+    let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
+    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&channel)).await.expect(201);
+    let scenario = async {
+        while !api.get("/api/notifications/ops").await.text.contains("node-2") {
+            api.node.advance(15_000);
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        api.node.worker(Programs::Any);
+        await_incidents(&api, &["agent node-2"]).await;
+        api.node.cluster.others.lock().clear();
+        await_incidents(&api, &[]).await;
+    };
+    tokio::select! {
+        done = tokio::time::timeout(Duration::from_secs(60), scenario) => done.expect("an incident"),
+        ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+    }
+}
+
+#[actix_web::test]
+async fn a_drain_has_an_end_and_a_reason() {
+    let api = start().await;
+    let path = "/api/agents/web-1/drain";
+    let invalid = json!({ "until": "2001-01-01T00:00:00Z", "reason": "a\nb" });
+    assert_eq!(api.post(path, &invalid).await.problem(422, "invalid"), ["/until", "/reason"]);
+
+    let terms = json!({ "until": "2090-01-01T00:00:00.000Z", "reason": "new disk" });
+    let agent = api.post(path, &terms).await.expect(200);
+    assert_eq!((&agent["drained_until"], &agent["drain_reason"]), (&terms["until"], &terms["reason"]));
+    assert!(api.get("/api/audit/events?limit=1000").await.text.contains("new disk"));
+    assert!(api.post(path, &Value::Null).await.expect(200)["drained_until"].is_null());
+}
+
+#[actix_web::test]
+async fn a_host_has_the_tasks_and_executions_that_the_reader_may_see() {
+    let api = start().await;
+    let steps = json!({ "copy": { "action": program(), "hosts": { "names": ["web-1"] } } });
+    for task in [
+        with(on("patch", "web"), json!({ "labels": { "team": "qa" } })),
+        on("dump", "db"),
+        manual("anywhere"),
+        with(manual("flow"), json!({ "action": { "type": "workflow", "steps": steps } })),
+        // Both slots are taken by now, so it has no attempt.
+        with(manual("waits"), json!({ "action": program(), "hosts": { "names": ["web-1"] } })),
+    ] {
+        let id = text(&api.create(task).await, "id");
+        api.post(&format!("{TASKS}{id}/run"), &json!({})).await.expect(202);
+        api.node.advance(1_000);
+    }
+    let listed = async |token: &str, path: &str, field: &str| {
+        let page = api.send(ApiRequest::of(Method::GET, path).token(token)).await.expect(200);
+        items(&page).iter().map(|item| text(item, field)).collect::<Vec<_>>().join(" ")
+    };
+
+    for (token, tasks, history) in [
+        (api.token("vera", "acme", &[Role::Viewer]), "patch flow waits", "waits flow patch"),
+        (api.key("qa", json!({ "labels": { "team": "qa" } })).await, "patch", "patch"),
+        (api.token("eve", "globex", &[Role::Admin]), "", ""),
+    ] {
+        assert_eq!(listed(&token, "/api/scheduled-tasks?host=web-1", "name").await, tasks);
+        assert_eq!(listed(&token, "/api/executions?host=web-1", "task_name").await, history);
+        assert_eq!(listed(&token, "/api/executions?host=web-2", "task_name").await, "");
+    }
+    let first = api.get("/api/executions?host=web-1&limit=1").await.expect(200);
+    let path = format!("/api/executions?host=web-1&cursor={}", text(&first, "next_cursor"));
+    assert_eq!(items(&api.get(&path).await.expect(200))[0]["step"], "copy");
+    assert!(api.get("/api/executions?host=role%3Dweb").await.text.contains("an agent's name has"));
+
+    let cookie = format!("escapement={}", api.token("vera", "acme", &[Role::Viewer]));
+    for path in ["/hosts/web-1", "/executions?host=web-1"] {
+        let page = api.send(ApiRequest::of(Method::GET, path).header("Cookie", &cookie)).await.text;
+        assert!(page.contains(">waits<") && page.contains("· copy") && !page.contains(">dump<"), "{page}");
     }
 }

@@ -30,7 +30,7 @@ async fn post_form(api: &Api, path: &str, origin: &str) -> Reply {
 }
 
 /// Submits a form with these fields as `ada`.
-async fn submit(api: &Api, path: &str, role: Role, fields: &[(&str, &str)]) -> Reply {
+pub(super) async fn submit(api: &Api, path: &str, role: Role, fields: &[(&str, &str)]) -> Reply {
     let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
     let body: Vec<_> =
         fields.iter().map(|(name, value)| format!("{}={}", encoded(name), encoded(value))).collect();

@@ -1,5 +1,7 @@
 //! Runs on each host: their views, output, retries and reconciliation, and the dashboard's pages of hosts.
 
+mod narrowing;
+
 use std::sync::Arc;
 
 use actix_web::http::Method;
@@ -23,7 +25,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 pub(super) async fn join(api: &Api, name: &str) {
     let ada = caller("ada", "acme", &[Role::Admin]);
-    let labels = Arc::new([("role".into(), "web".into())].into());
+    let labels = Arc::new([("role".into(), "web".into()), ("slot".into(), name.into())].into());
     let digest = Hash::of(name.as_bytes());
     let token = JoinToken {
         names: [name.into()].into(),

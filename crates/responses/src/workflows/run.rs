@@ -1,12 +1,15 @@
 //! A run of a workflow or chain with its steps.
 
+use std::collections::BTreeMap;
+
 use escapement_formats::string_enum;
 use escapement_service::workflows::clean_up::CleanUp;
+use escapement_service::workflows::host_grid::HostGrid;
 use escapement_service::workflows::runs::{self, RunView, StepView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::steps::MatrixProgress;
+use super::steps::{MatrixProgress, host_reason};
 use crate::OpenEnum;
 use crate::executions::Status;
 
@@ -45,6 +48,60 @@ pub struct RunExtension {
     /// With `cleaned_up_by`: the `from` of a retry that also repeats the steps that succeeded before the failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_from: Option<String>,
+    /// The columns of `host_grid`: the steps that have an item for each host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub host_steps: Vec<String>,
+    /// All hosts that the run has reached, grouped by their statuses. Unsuccessful hosts come first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(inline)]
+    pub host_grid: Vec<HostGridRow>,
+}
+
+/// The hosts of a run that have the same status in every step.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct HostGridRow {
+    /// Their names.
+    pub hosts: Vec<String>,
+    /// For each of `host_steps`, the status of their executions; `none` if they have none.
+    pub statuses: Vec<String>,
+    /// Why they failed, were skipped or cancelled, or are unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl HostGridRow {
+    /// The status of a step that has not reached a host, or does not select it.
+    pub const NO_STATUS: &'static str = "none";
+}
+
+impl RunExtension {
+    /// The fields of a workflow's run.
+    #[must_use]
+    pub fn new(clean_up: Option<CleanUp>, grid: Option<HostGrid<'_>>) -> Self {
+        let (cleaned_up_by, retry_from) = clean_up.map(|it| (it.step, it.retry_from)).unzip();
+        let mut extension = Self { cleaned_up_by, retry_from, ..Self::default() };
+        let Some(grid) = grid else { return extension };
+        extension.host_steps = grid.steps.iter().map(|step| step.name.to_string()).collect();
+
+        let rows = &mut extension.host_grid;
+        let mut positions = BTreeMap::new();
+        for host in &grid.hosts {
+            let statuses =
+                host.cells.iter().map(|cell| cell.map_or(HostGridRow::NO_STATUS, |row| row.status.name()));
+            let statuses: Vec<String> = statuses.map(str::to_owned).collect();
+            let reason = host.cause.and_then(|row| match &row.error {
+                Some(error) if row.status.is_failure() => error.lines().next().map(str::to_owned),
+                _ => host_reason(row),
+            });
+            let position = *positions.entry(format!("{statuses:?} {reason:?}")).or_insert(rows.len());
+            if position == rows.len() {
+                rows.push(HostGridRow { hosts: Vec::new(), statuses, reason });
+            }
+            rows[position].hosts.push(host.name.to_string());
+        }
+        extension
+    }
 }
 
 /// A run with all of its fields.
@@ -62,9 +119,8 @@ pub struct ExtendedRun {
 impl Run {
     /// Adds the later fields.
     #[must_use]
-    pub fn extended(self, clean_up: Option<CleanUp>) -> ExtendedRun {
-        let (cleaned_up_by, retry_from) = clean_up.map(|it| (it.step, it.retry_from)).unzip();
-        ExtendedRun { run: self, extension: RunExtension { cleaned_up_by, retry_from } }
+    pub fn extended(self, extension: RunExtension) -> ExtendedRun {
+        ExtendedRun { run: self, extension }
     }
 }
 

@@ -43,6 +43,7 @@ pub struct MatrixItem {
     #[schema(required = true, value_type = Option<Object>)]
     pub matrix: Option<Box<RawValue>>,
     /// Its host, if its step runs on each host or an agent ran its latest attempt.
+    /// With `order: by_host`, the host on whose behalf it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
     /// Why its host was skipped or cancelled, was given up on, or is unreachable.
@@ -67,11 +68,12 @@ pub struct MatrixItem {
 
 impl MatrixItem {
     fn of(index: u32, row: &ExecutionRow) -> Self {
+        let host = row.item_host().map(|host| &**host).or_else(|| row.host());
         Self {
             index,
             matrix: row.matrix_text().and_then(escapement_formats::json::raw),
-            host: row.host().map(str::to_owned),
-            reason: row.host().and_then(|_| host_reason(row)),
+            host: host.map(str::to_owned),
+            reason: host.and_then(|_| host_reason(row)),
             execution_id: row.id.to_string(),
             status: Status::from(row.status).into(),
             error: row.error.as_ref().map(ToString::to_string),

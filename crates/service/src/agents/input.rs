@@ -7,9 +7,12 @@ use escapement_documents::tasks::labels;
 use escapement_domain::agent::{AgentRejection, Labels, is_node_host};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
-use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
+use escapement_domain::task::state::PauseTerms;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_formats::json::{Field, Node, Shape, ValidationError, ValidationErrors, read, request_body};
 use utoipa::ToSchema;
+
+use crate::schedules::occurrence_input::future_instant;
 
 /// Default lifetime of a join token.
 const TOKEN_LIFETIME: Span = Span::hours(1);
@@ -20,6 +23,8 @@ const TOKEN_USES_MAX: u32 = 50 * AGENTS_MAX as u32;
 
 /// Names in one join token. With the longest ones, it still fits into a command.
 const TOKEN_NAMES_MAX: usize = 2_000;
+/// The length of the reason for a drain. Every agent may have one in the state.
+const DRAIN_REASON_BYTES_MAX: usize = 256;
 
 request_body! {
     /// A request to create a join token.
@@ -47,6 +52,20 @@ request_body! {
         /// They replace all of its labels.
         #[schema(example = json!({"role": "web"}))]
         labels: BTreeMap<String, String> = required(labels),
+    }
+}
+
+request_body! {
+    /// The end and the reason of a drain. They replace those of an earlier one.
+    #[derive(Debug, ToSchema)]
+    #[non_exhaustive]
+    pub struct WantedDrain("a drain", now: Timestamp) {
+        /// When the agent is undrained automatically. If omitted, it stays drained until it is undrained.
+        until: Option<Timestamp> as Option<String> =
+            optional(|field, errors| future_instant(field, now, errors)),
+        /// A human-readable explanation.
+        #[schema(max_length = 256)]
+        reason: Option<String> = optional(read::line(DRAIN_REASON_BYTES_MAX)),
     }
 }
 
@@ -99,6 +118,16 @@ pub fn join_token(node: Node<'_>) -> Result<JoinTokenInput, Vec<ValidationError>
 /// All validation errors, at least one.
 pub fn agent_labels(node: Node<'_>) -> Result<Labels, Vec<ValidationError>> {
     read::document(node, WantedAgentLabels::read).map(|body| shared(body.labels))
+}
+
+/// Parses the terms of a drain; `now` is the time of the request.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn drain_terms(node: Option<Node<'_>>, now: Timestamp) -> Result<PauseTerms, Vec<ValidationError>> {
+    let Some(node) = node.filter(|node| node.shape() != Shape::Null) else { return Ok(PauseTerms::NONE) };
+    let body = read::document(node, |field, errors| WantedDrain::read(field, now, errors))?;
+    Ok(PauseTerms { until: body.until, reason: body.reason.map(Into::into) })
 }
 
 fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {

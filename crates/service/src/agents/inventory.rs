@@ -11,9 +11,11 @@ use escapement_domain::agent::{
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
+use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
+use escapement_domain::task::state::PauseTerms;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
@@ -139,6 +141,36 @@ impl<'a> AgentService<'a> {
         let request = AgentRequest::Drain { name: name.clone(), drained };
         self.change_existing(caller, request, AgentRejection::NoSuchAgent).await?;
         self.agent_view(caller, &name)
+    }
+
+    /// Drains an agent, and replaces the end and the reason of an earlier drain.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn drain_with_terms(
+        self,
+        caller: &Caller,
+        name: &str,
+        terms: PauseTerms,
+    ) -> Result<AgentView, ServiceError> {
+        if terms == PauseTerms::NONE {
+            return self.drain_agent(caller, name, true).await;
+        }
+
+        caller.may(Permission::DrainAgents)?;
+        let name = not_a_node(name, "use `escapement cluster drain`")?;
+        self.require(Capability::DrainTerms, "drains with an end or a reason").await?;
+        let request = RequestExtension::DrainAgent(name.clone(), terms, Since);
+        self.execute(caller, Intent::Shared(Request::Extension(request))).await?;
+        self.agent_view(caller, &name)
+    }
+
+    /// The end and the reason of an agent's drain. The caller has read the agent.
+    #[must_use]
+    pub fn drain_terms(self, caller: &Caller, name: &Arc<str>) -> PauseTerms {
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return PauseTerms::NONE };
+        self.deps.machine.read(|replica| replica.agents().drain_terms(&(tenant, name.clone())).clone())
     }
 
     /// Replaces an agent's labels.

@@ -1,6 +1,7 @@
 //! Agents: their join tokens, their administration, and the requests that they send.
 
 pub mod gateway;
+pub mod history;
 pub mod input;
 mod inventory;
 mod join_tokens;

@@ -70,7 +70,7 @@ pub(super) struct Sample {
 impl Sample {
     pub(super) fn new(row: &ExecutionRow, value: Result<f64, &'static str>) -> Self {
         let item =
-            || row.bound_host().cloned().or_else(|| row.matrix_text().map(|text| item_label(text).into()));
+            || row.item_host().cloned().or_else(|| row.matrix_text().map(|text| item_label(text).into()));
         let is_step = row.id.is_step();
         Self {
             task: row.task,

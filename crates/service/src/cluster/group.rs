@@ -50,6 +50,10 @@ impl Cluster for Group {
         async move { status }.boxed()
     }
 
+    fn members(&self) -> Vec<NodeId> {
+        Group::status(self).members.into_keys().map(NodeId).collect()
+    }
+
     fn apis(&self) -> Vec<String> {
         Group::status(self).members.into_values().map(|member| member.member.api).collect()
     }

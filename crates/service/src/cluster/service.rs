@@ -39,6 +39,10 @@ pub trait Cluster: Send + Sync + 'static {
     }
     /// The members' API addresses, from local state.
     fn apis(&self) -> Vec<String>;
+    /// The members, from local state.
+    fn members(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
     /// Adds a learner, which receives the log but does not vote. Idempotent.
     fn add_node(
         &self,

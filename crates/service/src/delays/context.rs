@@ -42,7 +42,7 @@ impl Tracer<'_> {
             } else if position == 0 {
                 notes.extend(self.about(row, is_running && !row.id.is_step())?);
             }
-            period.notes = notes.into_iter().filter(|note| seen.insert(note.clone())).collect();
+            period.notes.extend(notes.into_iter().filter(|note| seen.insert(note.clone())));
         }
         Ok(())
     }
@@ -82,7 +82,7 @@ impl Tracer<'_> {
             }
             None => None,
         };
-        let name = self.task_name(row.task);
+        let name = if took.is_some() { self.label(row) } else { self.task_name(row.task) };
         Ok(match (took, change) {
             (Some(took), Some(change)) => Some(format!("{name} {took}; {change}")),
             (Some(took), None) => Some(format!("{name} {took}")),

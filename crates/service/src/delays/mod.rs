@@ -5,12 +5,15 @@
 //! which `tasks::wait_reasons` reads from the state.
 
 mod context;
+mod holders;
 mod holds;
 mod phases;
 mod queueing;
 #[cfg(test)]
 mod tests;
 mod tracer;
+
+use std::collections::BTreeMap;
 
 use escapement_boxed::boxed;
 use escapement_domain::execution::state::Occurrence;
@@ -71,6 +74,8 @@ pub struct Period {
     pub holders: Vec<ExecutionId>,
     /// How long the holders took, and recent changes of tasks and settings.
     pub notes: Vec<String>,
+    /// The time of each known holder, until `holders` and `detail` name the longest.
+    held: BTreeMap<ExecutionId, Span>,
     /// The pool or limit that it waited for.
     limit: Option<ConcurrencyLimit>,
     /// The called or earlier task's run in which it lies.
@@ -120,12 +125,27 @@ fn condensed(periods: Vec<Period>) -> Vec<Period> {
             (period.from, period.duration) = (moment.from, Span(period.duration.0 + moment.duration.0));
         }
         let same = match is_long {
-            true => joined.iter_mut().find(|it| (it.reason, name(it)) == (period.reason, name(&period))),
+            true => joined
+                .iter_mut()
+                .find(|it| (it.reason, &it.limit, name(it)) == (period.reason, &period.limit, name(&period))),
             false => joined.last_mut().filter(|it| (&it.detail, &it.step) == (&period.detail, &period.step)),
         };
         match same {
             Some(same) => {
                 same.duration = Span(same.duration.0 + period.duration.0);
+                for (holder, time) in &period.held {
+                    same.held.entry(*holder).or_default().0 += time.0;
+                }
+                if same.detail != period.detail && same.step != period.step {
+                    // The detail of the first item would charge the whole sum to its worker.
+                    match same.reason {
+                        "running" => same.detail = "ran, in total for several hosts or items".into(),
+                        "offered" => same.detail = "waited for hosts or workers to accept it".into(),
+                        "lost" => same.detail = "ran attempts that were lost".into(),
+                        "host" => same.detail = "waited for its hosts".into(),
+                        _ => {}
+                    }
+                }
                 same.step = if same.step == period.step { period.step } else { name(&period) };
             }
             None => joined.push(period),

@@ -1,9 +1,10 @@
 //! The phases of one execution, from its events or, where those are not needed or not at hand, from its row.
 
-use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::instance::Acceptance;
+use escapement_domain::agent::{AgentEvent, agent_id};
 use escapement_domain::change::Subject;
-use escapement_domain::event::{Event, ReleaseCause};
-use escapement_domain::execution::state::Status;
+use escapement_domain::event::{Event, ReleaseCause, RequeueCause};
+use escapement_domain::execution::state::{Holder, Status};
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
@@ -34,6 +35,8 @@ pub(super) enum Phase {
     /// A worker has returned it without running it.
     HandedBack,
     Queued,
+    /// It is granted to a worker that has not started it.
+    Offered(String),
     Running(String),
     /// An attempt ran until its worker was given up.
     Lost(String),
@@ -54,8 +57,26 @@ fn ran(attempt: u32, worker: &dyn std::fmt::Display) -> Phase {
     })
 }
 
-fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
+fn offered(worker: &dyn std::fmt::Display) -> Phase {
+    Phase::Offered(format!("was offered to {worker}, which did not start it"))
+}
+
+/// When it first left the queue, by the leader's clock. For an attempt that a host accepted, only that time is known.
+pub(super) fn first_grant(row: &ExecutionRow) -> Option<Timestamp> {
+    let first = row.attempts.first().filter(|it| it.number == 1);
+    first
+        .filter(|it| row.workflow.is_some() || row.was_returned(it))
+        .map(|it| it.started_at)
+        .or(row.started_at)
+}
+
+/// With `needs_acceptance`, the last attempt has not started unless its host accepted it.
+fn from_events(records: &[Record], needs_acceptance: bool) -> Vec<(Timestamp, Phase)> {
     let mut phases: Vec<(Timestamp, Phase)> = Vec::new();
+    let mut number = 1;
+    // The position of the last attempt's phase, and its worker.
+    let mut granted: Option<(usize, &Holder)> = None;
+    let mut is_accepted = false;
     for Record { header, event, .. } in records {
         let last = phases.last_mut().map(|(_, phase)| phase);
         match (event, last) {
@@ -71,6 +92,14 @@ fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
                         Phase::Lost(format!("{detail}, until that was lost and the cluster had noticed it"));
                 }
             }
+            (Event::Agent(AgentEvent::Acceptance { is_overdue: false, name, .. }, _), Some(last)) => {
+                *last = Phase::Offered(format!("waited for host {name} to accept it"));
+            }
+            (Event::TaskRequeued { cause: RequeueCause::NotStarted { .. }, .. }, Some(last))
+                if let Some((_, holder)) = granted =>
+            {
+                *last = offered(holder);
+            }
             _ => {}
         }
         let phase = match event {
@@ -85,7 +114,16 @@ fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
             | Event::TaskReleased { .. }
             | Event::TaskRequeued { .. }
             | Event::TaskReopened { .. } => Phase::Queued,
-            Event::TaskStarted { attempt, holder, .. } => ran(*attempt, holder),
+            Event::TaskStarted { attempt, holder, .. } => {
+                number = *attempt;
+                granted = Some((phases.len(), holder));
+                is_accepted = false;
+                ran(number, holder)
+            }
+            Event::Agent(AgentEvent::Acceptance { is_overdue: false, name, .. }, _) => {
+                is_accepted = true;
+                ran(number, &format_args!("host {name}"))
+            }
             Event::TaskRetry { .. } => Phase::BackOff,
             Event::Agent(AgentEvent::Deferred { .. }, _) => Phase::HandedBack,
             Event::TaskCompleted { .. }
@@ -101,14 +139,27 @@ fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
             phases.push((*until, Phase::Overdue));
         }
     }
+
+    if let Some((position, holder)) = granted.filter(|_| needs_acceptance && !is_accepted)
+        && let Some((_, phase)) = phases.get_mut(position)
+    {
+        *phase = offered(holder);
+    }
     phases
 }
 
 fn from_row(row: &ExecutionRow, fired_at: Timestamp) -> Vec<(Timestamp, Phase)> {
     let mut phases = vec![(fired_at, Phase::Queued)];
     for (position, attempt) in row.attempts.iter().enumerate() {
+        if row.was_returned(attempt) {
+            phases.push((attempt.started_at, offered(&attempt.worker)));
+            phases.extend(attempt.finished_at.map(|end| (end, Phase::Queued)));
+            continue;
+        }
         // Attempts have the times of their workers' clocks, and the row has those of the leader.
-        let start = row.started_at.filter(|_| attempt.number == 1).unwrap_or(attempt.started_at);
+        let first = if attempt.number == 1 { first_grant(row) } else { row.started_at };
+        let is_first = attempt.number == 1 || position > 0 && row.was_returned(&row.attempts[position - 1]);
+        let start = first.filter(|_| is_first).unwrap_or(attempt.started_at);
         phases.push((start, ran(attempt.number, &attempt.worker)));
         let is_last = position + 1 == row.attempts.len() && row.status.is_final();
         phases.extend(attempt.finished_at.filter(|_| !is_last).map(|end| (end, Phase::Unknown)));
@@ -126,6 +177,20 @@ impl Tracer<'_> {
     /// Whether its task has so many events that reading those of a whole wait must be avoided.
     fn is_of_busy_task(&self, row: &ExecutionRow) -> bool {
         self.task(row.task).is_some_and(|task| task.stream.length > SHORT_STREAM_MAX)
+    }
+
+    /// Whether its last attempt has no result from a host that accepts attempts before it starts them.
+    fn may_be_unaccepted(&self, row: &ExecutionRow) -> bool {
+        let Some(host) = row.attempts.last().and_then(|last| last.worker.host()) else { return false };
+        self.service.deps.machine.read(|replica| match replica.execution(row.id) {
+            Some(open) => replica.acceptance(open) == Some(Acceptance::Offered),
+            // The cluster has ended it, and so the attempt has the leader's time.
+            None => {
+                matches!(row.status, Status::Cancelled | Status::TimedOut)
+                    && row.attempts.last().is_some_and(|last| last.finished_at == row.finished_at)
+                    && replica.instances(&agent_id(self.tenant, &host.into())).is_some()
+            }
+        })
     }
 
     /// Each phase with its start and its end, without gaps.
@@ -146,9 +211,16 @@ impl Tracer<'_> {
         let is_between_attempts =
             !row.status.is_final() && row.attempts.last().is_some_and(|last| last.finished_at.is_some());
         let is_lent = row.binding.as_ref().is_some_and(|binding| binding.lent.is_some());
-        let needs_events = !is_lent && (may_be_held && has_waited || row.attempt > 1 || is_between_attempts);
+        let may_be_unaccepted = self.may_be_unaccepted(row);
+        let starts_after_grant = row.host().is_some() || row.workflow.is_some();
+        let needs_events = !is_lent
+            && ((may_be_held || starts_after_grant) && has_waited
+                || may_be_unaccepted
+                || row.attempt > 1
+                || is_between_attempts);
         // Unless it can be held, it was queued until its first attempt, while the whole backlog before it ran.
-        let queued_until = row.started_at.filter(|_| has_waited && !may_be_held && self.is_of_busy_task(row));
+        let queued_until =
+            first_grant(row).filter(|_| has_waited && !may_be_held && self.is_of_busy_task(row));
         let records = if needs_events {
             self.events_of(row.task, queued_until.unwrap_or(from), end, &|event| {
                 event.execution() == Some(row.id)
@@ -161,7 +233,8 @@ impl Tracer<'_> {
                 matches!(it.event, Event::TaskScheduled { .. }) || Some(it.header.at) == queued_until
             })
         });
-        let mut starts = records.map_or_else(|| from_row(row, from), |records| from_events(&records));
+        let mut starts =
+            records.map_or_else(|| from_row(row, from), |records| from_events(&records, may_be_unaccepted));
         if queued_until.is_some() {
             starts.insert(0, (from, Phase::Queued));
         }

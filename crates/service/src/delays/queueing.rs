@@ -4,7 +4,6 @@ use std::ops::ControlFlow;
 
 use escapement_actors::wheel::NOTE_RENEWAL;
 use escapement_domain::event::Event;
-use escapement_domain::identifier::ExecutionId;
 use escapement_domain::replica::placement::{WaitNote, WaitsFor};
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -93,36 +92,19 @@ impl Tracer<'_> {
                 }
                 _ => None,
             };
-            periods.push(
-                self.held_by(Period { limit, ..Period::new(reason, detail, start, end) }, &note.holders)?,
-            );
+            // One period for each reason, so that a holder's whole time counts, whichever note names it.
+            let mut period = periods
+                .pop_if(|last| last.detail == detail)
+                .unwrap_or_else(|| Period { limit, ..Period::new(reason, detail, start, end) });
+            period.duration = end.since(period.from);
+            period.held.extend(note.holders.iter().map(|holder| (*holder, Span::ZERO)));
+            periods.push(period);
+        }
+
+        for period in &mut periods {
+            self.measure_holders(period)?;
         }
         Ok(periods)
-    }
-
-    /// Adds the holders that the caller may read.
-    pub(super) fn held_by(
-        &self,
-        mut period: Period,
-        holders: &[ExecutionId],
-    ) -> Result<Period, ServiceError> {
-        let mut names = Vec::new();
-        for holder in holders {
-            if let Some(row) = self.readable(*holder)? {
-                period.holders.push(*holder);
-                names.push(self.label(&row));
-            }
-        }
-        names.extend((names.len() < holders.len()).then(|| "an execution that you cannot read".to_owned()));
-        if !names.is_empty() {
-            let verb = match period.reason {
-                "overlap" => ", last for",
-                "max_concurrent" | "key" => ":",
-                _ => ", held by",
-            };
-            period.detail = format!("{}{verb} {}", period.detail, names.join(", "));
-        }
-        Ok(period)
     }
 
     fn notes_of_line(

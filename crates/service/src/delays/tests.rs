@@ -5,8 +5,9 @@ use escapement_domain::task::state::PauseTerms;
 use escapement_formats::json;
 use escapement_security::Role;
 
+use super::{Period, condensed};
 use crate::read_models::ExecutionQuery;
-use crate::testing::{TestNode, caller};
+use crate::testing::{NOW, TestNode, caller};
 
 #[actix_web::test]
 async fn an_explanation_stays_the_same_when_its_task_becomes_busy() {
@@ -55,4 +56,14 @@ async fn an_explanation_stays_the_same_when_its_task_becomes_busy() {
         tasks.run_task_many(&ada, task, json::parse(body.as_bytes()).expect("JSON")).await.expect("started");
     }
     assert_eq!(format!("{:?}", explain().await), format!("{quiet:?}"));
+}
+
+#[test]
+fn a_sum_over_hosts_names_none_of_them() {
+    let period = |host: i64| Period {
+        step: Some(format!("patch (web-{host})")),
+        ..Period::new("running", format!("ran on web-{host}"), NOW, NOW)
+    };
+    let sums = condensed((0..50).map(period).collect());
+    assert!(sums.len() == 1 && !sums[0].text().contains("web-"), "{sums:?}");
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::execution::state::Occurrence;
+use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::definition::Overlap;
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, Rules, Timing};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{Plan, item_label};
 
@@ -94,10 +94,21 @@ impl<'a> Tracer<'a> {
         let rules = self.rules_of(row);
         let mut periods = self.before_fire(row, rules.as_deref(), fired_at)?;
         let due = row.delayed_until().or(periods.first().map(|first| first.from)).unwrap_or(fired_at);
-        periods.extend(self.after_fire(row)?);
+        let own = self.after_fire(row)?;
+        // A row counts an offer as a start until it is accepted or withdrawn.
+        let started_at = match row.workflow.is_none() && own.iter().any(|it| it.reason == "offered") {
+            true => own.iter().find(|it| matches!(it.reason, "running" | "lost")).map(|it| it.from),
+            false => row.started_at,
+        };
+        periods.extend(own);
+
         let mut periods = condensed(periods);
+        for period in &mut periods {
+            self.name_holders(period)?;
+        }
         self.add_context(row, &mut periods)?;
-        let start_delay = row.started_at.map(|at| at.since(due));
+
+        let start_delay = started_at.map(|at| at.since(due));
         let counted_from =
             if matches!(row.occurrence, Occurrence::After { .. }) { fired_at } else { row.due_at() };
         let is_watched = !row.id.is_step() && !matches!(row.occurrence, Occurrence::Backfill { .. });
@@ -234,10 +245,30 @@ impl<'a> Tracer<'a> {
                 Ok(vec![Period::new(reason, detail, from, to)])
             });
         }
-        Ok(vec![
-            Period::new("jitter", "waited for its jitter", due, jitter),
-            Period::new(reason, detail, jitter, fired_at),
-        ])
+
+        let saved_at = self.saved_after_due(row, rules)?.map_or(due, |at| at.min(fired_at));
+        let jitter = jitter.max(saved_at);
+        let past = "was already in the past when its task was saved (if_past: run)";
+        let mut periods = Vec::from_iter((due < saved_at).then(|| Period::new("past", past, due, saved_at)));
+        periods.push(Period::new("jitter", "waited for its jitter", saved_at, jitter));
+        periods.push(Period::new(reason, detail, jitter, fired_at));
+        Ok(periods)
+    }
+
+    /// When a task with `if_past: run` was saved, if that was after its time.
+    fn saved_after_due(
+        &self,
+        row: &ExecutionRow,
+        rules: Option<&Rules>,
+    ) -> Result<Option<Timestamp>, ServiceError> {
+        if !rules.is_some_and(|it| matches!(it.timing, Timing::Once { run_if_past: true, .. })) {
+            return Ok(None);
+        }
+        let task = self.task(row.task);
+        let head = task.map(|it| it.stream);
+        let version =
+            self.service.task_service().stored_version(self.tenant, row.task, head, row.task_version)?;
+        Ok(version.map(|it| it.at).or(task.map(|it| it.created_at)).filter(|at| *at > row.scheduled_at))
     }
 
     fn after_fire(&mut self, row: &ExecutionRow) -> Result<Vec<Period>, ServiceError> {
@@ -261,7 +292,7 @@ impl<'a> Tracer<'a> {
                         } else {
                             Period::new("overlap", "waited for earlier executions of its task", from, to)
                         };
-                        Ok(vec![tracer.held_by(period, earlier.as_slice())?])
+                        Ok(vec![tracer.behind_predecessors(row, earlier, period)?])
                     })?
                 }
                 Phase::Queued if has_begun => self.queueing(row, rules.as_deref(), from, to)?,
@@ -269,6 +300,7 @@ impl<'a> Tracer<'a> {
                     tracer.queueing(row, rules.as_deref(), from, to)
                 })?,
                 Phase::Delayed => period("delay", "waited for the delay with which it was started"),
+                Phase::Offered(detail) => period("offered", &detail),
                 Phase::HandedBack => period("back_off", "was handed back, and waited to be offered again"),
                 Phase::Running(_) if row.workflow.is_some() => match self.rows_of_run(row.id)? {
                     Some(mut rows) => {
@@ -290,6 +322,12 @@ impl<'a> Tracer<'a> {
                     "outage",
                     "was not retried, because the cluster was down, had no leader, or was behind",
                 ),
+                Phase::Unreported
+                    if row.status == Status::Succeeded
+                        && rules.as_ref().is_some_and(|it| it.requirement.reboots()) =>
+                {
+                    period("host", "waited for its host to reconnect after the reboot")
+                }
                 Phase::Unreported => {
                     period("outage", "had ended, but the cluster was down or out of its host's reach")
                 }
@@ -342,6 +380,6 @@ impl<'a> Tracer<'a> {
 }
 
 fn step_label(row: &ExecutionRow) -> Option<String> {
-    let item = row.bound_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label));
+    let item = row.item_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label));
     Some(format!("{}{}", row.step_name()?, item.map(|item| format!(" ({item})")).unwrap_or_default()))
 }

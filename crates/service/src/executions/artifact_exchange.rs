@@ -36,6 +36,8 @@ struct StepOfRun {
     run: ExecutionId,
     round: u32,
     step: u16,
+    /// In a rollout: the item of its host. It gets no files of other hosts.
+    host: Option<u32>,
 }
 
 /// A file that a step gets.
@@ -126,11 +128,12 @@ impl InputFinder<'_> {
         self.service.deps.machine.read(|replica| {
             let attempt = replica.attempt(execution)?;
             let open = attempt.open;
-            let Occurrence::Step { run, round, step, .. } = open.occurrence else { return None };
+            let Occurrence::Step { run, round, step, item, .. } = open.occurrence else { return None };
             let (_, state, planned) = attempt.state.step_of(open)?;
             let has_sources = planned.ancestors.iter().any(|at| is_source(state.plan(), step, *at));
+            let host = item.filter(|_| planned.is_by_host());
             has_sources
-                .then(|| (StepOfRun { tenant: attempt.tenant, run, round, step }, state.plan().clone()))
+                .then(|| (StepOfRun { tenant: attempt.tenant, run, round, step, host }, state.plan().clone()))
         })
     }
 
@@ -162,12 +165,20 @@ impl InputFinder<'_> {
 
         let mut own = Vec::new();
         let mut called = Vec::new();
-        for member in &tree.members {
+        for member in tree.members.iter().filter(|it| step.host.is_none_or(|item| it.origin[1] == item)) {
             let Some(attempt) = member.row.attempts.last() else { continue };
             let is_optional =
                 plan.steps[member.origin[0] as usize].step.call().is_some_and(|call| call.author.is_none());
             let list = if member.is_called { &mut called } else { &mut own };
-            for view in ArtifactView::of_member(member, attempt) {
+            for mut view in ArtifactView::of_member(member, attempt) {
+                // A script does not know the position of its host, so the path leaves it out.
+                match step.host.zip(view.step.as_deref()) {
+                    Some((item, path)) if path.contains('/') => {
+                        view.step = Some(path.replacen(&format!("/{item}/"), "/", 1).into())
+                    }
+                    Some(_) => view.item = None,
+                    None => {}
+                }
                 list.push(Input { view, is_optional });
             }
         }

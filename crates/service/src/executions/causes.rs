@@ -73,9 +73,10 @@ impl Failure {
 
 /// The host or the matrix item of an execution.
 fn place_of(row: &ExecutionRow) -> Option<String> {
-    match (row.bound_host(), row.matrix_text()) {
+    match (row.item_host(), row.matrix_text()) {
+        (Some(host), _) => Some(host.to_string()),
         (None, Some(item)) => Some(item_label(item)),
-        _ => row.host().map(str::to_owned),
+        (None, None) => row.host().map(str::to_owned),
     }
 }
 
@@ -110,7 +111,8 @@ pub fn error_of(row: &ExecutionRow) -> String {
 /// Lines that differ only in a host's name or in long numbers, such as times and process ids, mean the same.
 #[must_use]
 pub fn pattern_of(text: &str, row: &ExecutionRow) -> String {
-    let text = row.host().map_or_else(|| text.to_owned(), |host| text.replace(host, ""));
+    let hosts = row.item_host().map(|host| &**host).into_iter().chain(row.host());
+    let text = hosts.fold(text.to_owned(), |text, host| text.replace(host, ""));
     let is_numeric = |character: char| character.is_ascii_digit() || ":.-".contains(character);
     let piece = |piece: &'_ str| {
         let number = piece.len() - piece.trim_start_matches(is_numeric).len();

@@ -94,6 +94,7 @@ impl<'a> NotificationService<'a> {
         tokio::select! {
             biased;
             never = self.report_undecryptable(tenant, name) => match never {},
+            never = self.watch_nodes(&caller, name) => match never {},
             _ = join(join_all(observers), join_all(senders)) => Ok(()),
         }
     }

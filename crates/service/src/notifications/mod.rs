@@ -19,6 +19,7 @@ mod link;
 mod lookups;
 mod mail;
 mod message;
+mod nodes;
 mod observation;
 mod payload;
 mod reasons;

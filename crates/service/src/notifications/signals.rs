@@ -4,14 +4,16 @@
 //! labels cannot leave an incident open.
 
 mod agents;
+mod narrowed_runs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::agent::agent_id;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::codec::Since;
 use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, ShardCheck, SkipReason};
-use escapement_domain::execution::state::Occurrence;
+use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::extension::{EventExtension, KindExtension};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
@@ -174,9 +176,16 @@ impl<'a> Translator<'a> {
                 self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
                 return true;
             }
+            Event::TaskSkipped { reason: SkipReason::HostUnavailable { .. }, .. }
+            | Event::TaskCancelled { cause: CancelCause::HostUnavailable { .. }, .. }
+                if self.rule.notifies_on(MISSED) =>
+            {
+                self.read_absence(record, task);
+                return false;
+            }
             Event::Deadline(_) if is_selected => Kind::Overdue,
             Event::TaskCompleted { .. } => {
-                self.read_success(record, task);
+                self.read_success(record, task).await;
                 return false;
             }
             Event::TaskDeleted { .. } => {
@@ -193,11 +202,38 @@ impl<'a> Translator<'a> {
         true
     }
 
-    fn read_success(&mut self, record: &Record, task: TaskId) {
+    /// An execution that found no host is missed, unless its hosts were drained on purpose. The incident of the agent would not
+    /// reach a notification that covers only some tasks.
+    fn read_absence(&mut self, record: &Record, task: TaskId) {
+        let tenant = record.header.tenant;
+        let reason = self.service.deps.machine.read(|replica| {
+            let needs = replica.task(tenant, task)?.rules.requirement.host()?;
+            let hosts = match needs.bound_to() {
+                Some(name) => vec![name.clone()],
+                None => replica.hosts_matching(tenant, needs.selector.as_ref()?),
+            };
+            let is_drained =
+                |name| replica.agents().get(&agent_id(tenant, name)).is_some_and(|agent| agent.is_drained);
+            match &hosts[..] {
+                [_, ..] if hosts.iter().all(is_drained) => None,
+                [name] => Some(format!("its host {name} was unavailable (if_offline: skip)")),
+                _ => Some("no matching host was available (if_offline: skip)".to_owned()),
+            }
+        });
+
+        let Some(reason) = reason else { return };
+        let detail = Detail { event: MISSED.into(), reason: reason.into(), ..self.detail(record) };
+        self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
+    }
+
+    async fn read_success(&mut self, record: &Record, task: TaskId) {
         let announce = self.rule.notifies_on(RECOVERED);
         for kind in [Kind::Failure, Kind::Missed, Kind::Overdue, Kind::Late] {
             let subject = Subject::of_task(task, kind);
-            if self.has_incident(&subject) && self.is_ended_by_success(&subject, record) {
+            if self.has_incident(&subject)
+                && self.is_ended_by_success(&subject, record)
+                && !self.remains_on_other_hosts(&subject, record).await
+            {
                 let detail = Detail { event: RECOVERED.into(), ..self.detail(record) };
                 self.clear(record, subject, detail, announce);
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use escapement_domain::agent::{
     Agent, HostRequirement, HostSelector, KUBERNETES_FACT, agent_id, is_node_host,
 };
+use escapement_domain::extension::RequirementExtension;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Definition;
@@ -20,6 +21,8 @@ const NAMES_SHOWN_MAX: usize = 5;
 fn unsuited(agent: &Agent, needs: &HostRequirement) -> &'static str {
     if needs.has_workspace() && agent.report.facts.contains_key(KUBERNETES_FACT) {
         "an agent for Kubernetes Jobs, which cannot have a workspace: pass files as results, or choose other hosts"
+    } else if matches!(needs.work, Requirement::Extension(RequirementExtension::Reboot(..))) {
+        "too old for a step with `reboots`: upgrade its agent"
     } else {
         "too old for a task with `script`, `workspace` or its own `env`: upgrade its agent"
     }
@@ -167,7 +170,7 @@ fn names_a_node(selector: &HostSelector) -> bool {
     selector.labels.is_empty() && selector.names.iter().any(|name| is_node_host(name))
 }
 
-fn described(selector: &HostSelector) -> String {
+pub(super) fn described(selector: &HostSelector) -> String {
     let labels: Vec<String> = selector.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let names = listed(&Vec::from_iter(&selector.names));
     match (labels.is_empty(), names.is_empty()) {
@@ -178,7 +181,7 @@ fn described(selector: &HostSelector) -> String {
     }
 }
 
-fn listed(names: &[&Arc<str>]) -> String {
+pub(super) fn listed(names: &[&Arc<str>]) -> String {
     let shown: Vec<String> = names.iter().take(NAMES_SHOWN_MAX).map(|name| format!("`{name}`")).collect();
     match names.len() - shown.len() {
         0 => shown.join(", "),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::agent::{Agent, HostSelector, agent_id};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::bloom_index::BloomQuery;
 use escapement_domain::schedule::calendar::Calendar;
@@ -21,6 +22,8 @@ use crate::error::ServiceError;
 
 /// Tasks scanned per batch.
 pub(crate) const SCAN_BATCH: usize = 131_072;
+/// Tasks scanned per batch for a host, for which the definitions of workflows are decoded.
+const HOST_SCAN_BATCH: usize = SCAN_BATCH / 8;
 
 /// Selects tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -95,6 +98,21 @@ impl TaskFilter {
     }
 }
 
+/// Whether the `hosts` of a task or of one of its steps select a host. One that has not joined is selected only by name.
+fn selects(task: &Task, host: &str, agent: Option<&Arc<Agent>>) -> bool {
+    let matches = |selector: &HostSelector| match agent {
+        Some(agent) => selector.matches(host, &agent.labels),
+        None => selector.names.contains(host),
+    };
+    if !task.rules.is_workflow() {
+        return task.rules.requirement.host().and_then(|needs| needs.selector.as_ref()).is_some_and(matches);
+    }
+
+    let Ok(definition) = task.definition.open_definition() else { return false };
+    let of_steps = definition.action.steps().iter().filter_map(|step| step.hosts.as_ref());
+    of_steps.chain(&definition.hosts).any(|hosts| matches(&hosts.selector))
+}
+
 /// Whether `text` contains `part`, ignoring case.
 fn contains_ignoring_case(text: &str, part: &str) -> bool {
     // No character has more than four bytes. Without this check an overlong part is converted once for every
@@ -122,9 +140,25 @@ impl<'a> TaskService<'a> {
         after: Option<TaskId>,
         limit: usize,
     ) -> Result<TaskPage, ServiceError> {
+        self.tasks_on_host(caller, filter, None, after, limit).await
+    }
+
+    /// As [`Self::tasks`]. With a host, it lists only the tasks that select it.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn tasks_on_host(
+        self,
+        caller: &Caller,
+        filter: &TaskFilter,
+        host: Option<&str>,
+        after: Option<TaskId>,
+        limit: usize,
+    ) -> Result<TaskPage, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let mut found = self.matching_tasks(caller, filter, after, limit.saturating_add(1)).await;
+        let mut found = self.matching_on_host(caller, filter, host, after, limit.saturating_add(1)).await;
         // The extra task shows that there is another page.
         let next = if found.len() > limit { found.get(limit.saturating_sub(1)) } else { None };
         let next = next.map(|(task, _)| task.id);
@@ -148,9 +182,20 @@ impl<'a> TaskService<'a> {
         after: Option<TaskId>,
         wanted: usize,
     ) -> Vec<(Task, Vec<Arc<Calendar>>)> {
+        self.matching_on_host(caller, filter, None, after, wanted).await
+    }
+
+    pub(crate) async fn matching_on_host(
+        self,
+        caller: &Caller,
+        filter: &TaskFilter,
+        host: Option<&str>,
+        after: Option<TaskId>,
+        wanted: usize,
+    ) -> Vec<(Task, Vec<Arc<Calendar>>)> {
         let mut found = Vec::new();
         let mut from = after;
-        while let Some(last) = self.scan_batch(caller, filter, from, wanted, &mut found) {
+        while let Some(last) = self.scan_batch(caller, filter, host, from, wanted, &mut found) {
             from = Some(last);
             tokio::task::yield_now().await;
         }
@@ -163,14 +208,20 @@ impl<'a> TaskService<'a> {
         self,
         caller: &Caller,
         filter: &TaskFilter,
+        host: Option<&str>,
         after: Option<TaskId>,
         wanted: usize,
         found: &mut Vec<(Task, Vec<Arc<Calendar>>)>,
     ) -> Option<TaskId> {
         self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
-            replica.scan_candidates(tenant, after, &filter.wanted(), SCAN_BATCH, |task| {
-                if filter.fits(task) && caller.reaches(task) {
+            let agent = host.and_then(|host| replica.agents().get(&agent_id(tenant, &host.into())));
+            let batch = if host.is_some() { HOST_SCAN_BATCH } else { SCAN_BATCH };
+            replica.scan_candidates(tenant, after, &filter.wanted(), batch, |task| {
+                if filter.fits(task)
+                    && caller.reaches(task)
+                    && host.is_none_or(|host| selects(task, host, agent))
+                {
                     found.push((task.clone(), replica.calendars().named_by(task)));
                 }
                 found.len() < wanted

@@ -115,7 +115,8 @@ impl<'a> TaskService<'a> {
         let declared = task.definition.open_definition()?.parameters;
         let start = self.validate(caller, body, true, move |body| ManualStart::bulk(&declared, body)).await;
         let start = start.map_err(|faults| ServiceError::Invalid { faults })?;
-        self.submit_start(caller, id, authorized(caller, &task, start)?, Way::Bulk).await
+        let start = self.narrow(caller, &task, authorized(caller, &task, start)?, Way::Bulk).await?;
+        self.submit_start(caller, id, start, Way::Bulk).await
     }
 
     async fn check_run(
@@ -137,7 +138,8 @@ impl<'a> TaskService<'a> {
                     .await
             }
         };
-        authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)
+        let start = authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)?;
+        self.narrow(caller, &task, start, Way::Manual).await
     }
 
     async fn submit_start(
@@ -151,7 +153,7 @@ impl<'a> TaskService<'a> {
         let request = if start.has_options() {
             self.require(
                 Capability::StartRules,
-                "starts with `key`, `delay`, `priority` or `override_calendar`",
+                "starts with `key`, `delay`, `priority`, `on` or `override_calendar`",
             )
             .await?;
             StartRequest::Run { task, jobs: start.jobs, override_reason: start.override_reason }.into()

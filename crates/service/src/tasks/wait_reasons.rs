@@ -253,6 +253,9 @@ fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, St
             let (reason, detail) = parked(replica.execution(callee)?, replica)?;
             Some((reason, format!("waiting for the execution that it called, {callee}, which is {detail}")))
         }
+        Stage::Retrying { .. } if let Some((host, until)) = replica.awaited_host(open) => {
+            Some(("retry", format!("waiting until {until} at most for `{host}`, which is unavailable")))
+        }
         Stage::Retrying { until } if options.is_returned => {
             Some(("handed_back", format!("a worker handed it back; it is offered again at {until}")))
         }

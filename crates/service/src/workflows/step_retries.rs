@@ -256,7 +256,8 @@ impl<'a> WorkflowService<'a> {
             }
             Some(_) => step.rows().next().is_none(),
         };
-        let has_hosts = plan.steps.iter().any(|step| step.each_host.is_some());
+        let is_rollout = plan.rollout().is_some();
+        let has_hosts = !is_rollout && plan.steps.iter().any(|step| step.each_host.is_some());
         let own = run.clone();
         let hosts = if has_hosts {
             self.offload(caller.tenant(), move |it| it.workflow_service().hosts_by_step(&own)).await?
@@ -270,14 +271,21 @@ impl<'a> WorkflowService<'a> {
                 .is_some_and(|hosts| (0..).zip(hosts.keys()).any(|(at, item)| at != *item))
         };
         if let Some(step) = steps.iter().find(|step| is_gone(step) || lacks_hosts(step)) {
-            let reason = format!(
-                "cannot retry the run: this node no longer has the history of step `{}`. Start a new run",
-                step.name
-            );
-            return Err(ServiceError::Unprepared { reason });
+            return Err(history_is_gone(step));
         }
-        let mut ended = ended_steps(&plan, &steps, &hosts, from, run.calling_run().is_some());
-        let is_repeated = |kept: &&mut KeptStep| from.is_none() && kept.status != Some(Status::Succeeded);
+
+        let mut ended = ended_steps(&plan, &steps, &hosts, from, is_rollout || run.calling_run().is_some());
+        if is_rollout {
+            ended.retain(|kept| !plan.steps[usize::from(kept.step)].is_by_host());
+            let (run, plan, steps) = (run.clone(), plan.clone(), steps.clone());
+            let recalled = self.offload(caller.tenant(), move |it| {
+                it.workflow_service().recalled_rollout(&run, &plan, &steps, from.map(|from| from.step))
+            });
+            ended.extend(recalled.await?);
+        }
+        let is_repeated = |kept: &&mut KeptStep| {
+            from.is_none() && kept.status.is_none_or(|status| !is_rollout && status != Status::Succeeded)
+        };
         for kept in ended.iter_mut().filter(is_repeated) {
             kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
         }
@@ -363,6 +371,14 @@ fn check_workspace(run: &ExecutionRow, plan: &Plan, kept: &[KeptStep]) -> Result
     Ok(())
 }
 
+pub(super) fn history_is_gone(step: &WorkflowStep) -> ServiceError {
+    let reason = format!(
+        "cannot retry the run: this node no longer has the history of step `{}`. Start a new run",
+        step.name
+    );
+    ServiceError::Unprepared { reason }
+}
+
 fn definition_is_gone(run: &ExecutionRow) -> ServiceError {
     let reason = format!(
         "cannot retry the run: it used version {} of its task, which is no longer in the event log. Start a new run",
@@ -398,7 +414,7 @@ fn ended_steps(
     steps: &[WorkflowStep],
     hosts: &HostsByStep,
     from: Option<RetryFrom>,
-    is_called: bool,
+    keeps_all_results: bool,
 ) -> Vec<KeptStep> {
     let mut repeated = BTreeSet::new();
     let mut read = plan.read_by_next_run();
@@ -422,7 +438,7 @@ fn ended_steps(
         let items = step.items.iter().map(|(item, row)| (*item, row));
         let own = step.row.iter().map(|row| (0, row)).filter(|_| is_kept);
         let counted = items.filter(|(_, row)| is_kept || row.status == Status::Succeeded);
-        let is_read = is_called || read.contains(&usize::from(step.position));
+        let is_read = keeps_all_results || read.contains(&usize::from(step.position));
         let hosts = hosts.get(&step.position).filter(|_| !is_kept);
         KeptStep {
             step: step.position,
@@ -441,7 +457,7 @@ fn ended_steps(
 
 /// The results of a step, up to the one that makes them too long. The state machine then discards them, as it did
 /// before.
-fn results<'a>(rows: impl Iterator<Item = (u32, &'a Arc<ExecutionRow>)>) -> Vec<(u32, Sealed)> {
+pub(super) fn results<'a>(rows: impl Iterator<Item = (u32, &'a Arc<ExecutionRow>)>) -> Vec<(u32, Sealed)> {
     let mut bytes = 0;
     let results = rows.filter_map(|(item, row)| Some((item, row.result.clone()?)));
     let is_needed = |(_, result): &(u32, Sealed)| {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
+use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::json::Json;
@@ -22,6 +23,8 @@ const ROWS_READ_MAX: usize = 20_000;
 const DEFINITION_ROWS: usize = 50;
 /// The steps of each kind that a sentence names.
 const NAMES_SHOWN: usize = 5;
+/// The skipped hosts of a rollout that a summary names.
+const HOSTS_NAMED_MAX: usize = 100;
 
 /// See the [module](self). It is empty for any other execution.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,15 +67,25 @@ impl StepSummary {
         (!parts.is_empty()).then(|| parts.join("; "))
     }
 
-    /// The items of a matrix must be added one after the other.
     fn add(&mut self, row: &ExecutionRow) {
+        if let Some(host) = &row.options().rollout_host
+            && row.skip_reason().is_some_and(SkipReason::excludes_host)
+        {
+            let name = format!("all on {host}");
+            if self.skipped.len() < HOSTS_NAMED_MAX && !self.skipped.contains(&name) {
+                self.skipped.push(name);
+            }
+            return;
+        }
+
         let names = match row.occurrence {
             _ if row.status.is_failure() => &mut self.failed,
             Occurrence::Step { item: None, .. } if row.status == Status::Skipped => &mut self.skipped,
+            _ if row.options().rollout_host.is_some() && row.status == Status::Skipped => &mut self.skipped,
             _ => return,
         };
         let name = row.step_name().unwrap_or_default();
-        if names.last().is_none_or(|last| last != name) {
+        if !names.iter().any(|other| other == name) {
             names.push(name.to_owned());
         }
     }
@@ -174,7 +187,7 @@ impl<'a> WorkflowService<'a> {
         let needs_items = steps.iter().any(|step| {
             let may_have_items =
                 !step.matrix.is_empty() || step.hosts.is_some() || definition.hosts.is_some();
-            may_have_items && step.extension.allows_failure
+            may_have_items && step.extension.allows_failure || definition.is_rollout()
         });
         u16::try_from(steps.len() + usize::from(definition.workspace().is_some()))
             .ok()

@@ -82,7 +82,10 @@ impl WorkflowStep {
     /// Whether its items are hosts.
     #[must_use]
     pub fn is_on_each_host(&self) -> bool {
-        self.items.values().next().is_some_and(|row| row.bound_host().is_some())
+        self.items
+            .values()
+            .next()
+            .is_some_and(|row| row.bound_host().is_some() || row.options().rollout_host.is_some())
     }
 
     /// The number of its started items with each status that occurs.
@@ -112,6 +115,10 @@ impl WorkflowStep {
             || self.items.values().any(was_stopped)
         {
             Status::Cancelled
+        } else if !any(|status| status != Status::Skipped)
+            && self.items.values().any(|row| row.options().rollout_host.is_some())
+        {
+            Status::Skipped
         } else {
             Status::Succeeded
         }
@@ -382,7 +389,7 @@ impl<'a> WorkflowService<'a> {
         Ok(hosts)
     }
 
-    fn visit_rows(
+    pub(super) fn visit_rows(
         self,
         run: &ExecutionRow,
         mut visit: impl FnMut(Arc<ExecutionRow>),

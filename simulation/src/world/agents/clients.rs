@@ -13,7 +13,7 @@ use crate::world::World;
 use crate::world::job_client::insist;
 
 /// The number of tasks, including the fixed ones.
-const TASKS: usize = 11;
+const TASKS: usize = 13;
 /// The mean pause between two requests, in ms.
 const PAUSE_MS: u64 = 400;
 
@@ -24,7 +24,9 @@ pub(super) async fn operate(world: Rc<World>) {
         let request = world.context.draw(|rng| match fixed.get(tasks.len()) {
             Some(definition) => ClientRequest::Create(vec![definition.clone()]),
             None if tasks.len() < TASKS => ClientRequest::Create(vec![draw(rng)]),
-            None => world.random_host_request(rng, &tasks[fixed.len()..], tasks[fixed.len() - 1]),
+            None => {
+                world.random_host_request(rng, &tasks[fixed.len()..], &tasks[fixed.len() - 2..fixed.len()])
+            }
         });
         let number = world.issue(TENANT, request, None);
         world.execute(number).await;
@@ -81,19 +83,14 @@ impl World {
         Some(task.activity.last_execution.as_ref()?.id)
     }
 
-    fn random_host_request(
-        &self,
-        rng: &mut SimRng,
-        tasks: &[TaskId],
-        with_workspace: TaskId,
-    ) -> ClientRequest {
+    fn random_host_request(&self, rng: &mut SimRng, tasks: &[TaskId], workflows: &[TaskId]) -> ClientRequest {
         let task = rng.pick(tasks);
-        let request = match rng.below(12) {
+        let request = match rng.below(14) {
             0 => self.random_execution(TENANT, rng, true).map(ClientRequest::Cancel),
             1 | 2 => self.random_execution(TENANT, rng, false).map(ClientRequest::Retry),
             3 => Some(ClientRequest::Pause(task)),
             4 | 5 => Some(ClientRequest::Run(task)),
-            6 | 7 => self.last_run(with_workspace).map(ClientRequest::Retry),
+            6..=9 => self.last_run(rng.pick(workflows)).map(ClientRequest::Retry),
             _ => None,
         };
         request.unwrap_or(ClientRequest::Resume(task))

@@ -1,7 +1,7 @@
 //! A simulated host's journal, ledger and supervisors. All outlive its agent.
 //!
 //! Invariants: an attempt ends at its deadline or timeout, whatever the agent does, unless it is stuck. A reboot ends every running
-//! attempt as lost, and keeps the journal and the ledger. Does not contain: artifacts.
+//! attempt as lost unless that expects it, and keeps the journal and the ledger. Does not contain: artifacts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use escapement_actors::agent::{Ledger, LocalAttempt, Supervisors};
 use escapement_actors::ports::Clock as _;
-use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
     AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,
 };
+use escapement_domain::agent::{AgentEnd, reboot};
 use escapement_domain::codec;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
@@ -97,6 +97,7 @@ struct Entry {
     kill: CancellationToken,
     output: Vec<Chunk>,
     is_stuck: bool,
+    reboots: bool,
     end: Option<AgentEnd>,
 }
 
@@ -172,7 +173,13 @@ impl HostSupervisors {
     /// Ends every running attempt as lost, and restarts the clock.
     pub(super) fn reboot(&self) {
         let ids: Vec<AttemptId> = self.disk.lock().entries.keys().copied().collect();
-        ids.into_iter().for_each(|id| self.finish(id, Ended::Died, None));
+        for id in ids {
+            if self.with_running(id, |entry| entry.reboots) == Some(true) {
+                self.finish(id, Ended::Succeeded, reboot::outcome(None, true));
+            } else {
+                self.finish(id, Ended::Died, None);
+            }
+        }
         let mut disk = self.disk.lock();
         disk.booted = self.context.elapsed();
         disk.lock = disk.lock.wrapping_add(1);
@@ -253,7 +260,7 @@ impl HostSupervisors {
         };
         let work = async {
             sleep(Duration::from_millis(takes_ms)).await;
-            if self.with_running(id, |entry| entry.is_stuck) == Some(true) {
+            if self.with_running(id, |entry| entry.is_stuck || entry.reboots && !fails) == Some(true) {
                 std::future::pending::<()>().await;
             }
         };
@@ -333,6 +340,7 @@ impl Supervisors for HostSupervisors {
         self.check()?;
         let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("order", &order.0).map_err(io::Error::other)?;
         let (execution, token) = id;
+        let reboots = order.action.extension().reboots;
         let Order { task, scheduled_at, attempt, .. } = order;
         let guard =
             self.target.begin(self.node, AttemptStart { task, execution, scheduled_at, attempt, token });
@@ -349,8 +357,17 @@ impl Supervisors for HostSupervisors {
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
         // The runtime owns the task, so it does not die with the agent's process.
         tokio::spawn(self.clone().supervise(id, order, cancel.clone(), kill.clone()));
-        let entry =
-            Entry { guard, result, deadline, cancel, kill, output: Vec::new(), is_stuck: false, end: None };
+        let entry = Entry {
+            guard,
+            result,
+            deadline,
+            cancel,
+            kill,
+            output: Vec::new(),
+            is_stuck: false,
+            reboots,
+            end: None,
+        };
         self.disk.lock().entries.insert(id, entry);
         Ok(())
     }

@@ -8,12 +8,13 @@ use crate::agent::instance::{
     Acceptance, InstanceFact, InstanceReport, InstanceRequest, Instances, KILL_TIMEOUT, Standing,
 };
 use crate::agent::protocol::AttemptId;
-use crate::agent::{AgentEvent, AgentId, instance};
+use crate::agent::{AgentEvent, AgentId, instance, reboot};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::{Event, GiveUpCause};
 use crate::execution::decide as execution_rules;
+use crate::execution::failure::{Failure, FailureClass};
 use crate::execution::state::{CancelCause, Execution};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
@@ -62,6 +63,23 @@ impl Replica {
             return Vec::new();
         }
         Instances::decide(self.instances(agent), report, agent.0 == TenantId::CLUSTER, now)
+    }
+
+    /// Whether an attempt that reboots its host has run out of time.
+    #[must_use]
+    pub fn is_reboot_overdue(&self, open: &Execution, now: Timestamp) -> bool {
+        let Some(Acceptance::Accepted { at, .. }) = self.acceptance(open) else { return false };
+        if !open.rules.requirement.reboots() || now.since(at) < open.rules.timeout {
+            return false;
+        }
+
+        let instances = open.agent().and_then(|agent| self.instances(&agent));
+        let is_back = instances.is_some_and(|it| it.has_arrival_since(at));
+        now >= at.plus(open.rules.timeout).plus(if is_back {
+            reboot::REPORT_TIMEOUT
+        } else {
+            open.kill_grace()
+        })
     }
 
     fn offers_to(&self, agent: &AgentId) -> Vec<Arc<Execution>> {
@@ -160,6 +178,7 @@ impl ApplyContext<'_> {
     /// First asks the host to kill the attempt, so that a result which it already has still counts.
     fn enforce_timeout(&mut self, agent: &AgentId, id: AttemptId, is_asked: bool) {
         match self.held_by(agent, id) {
+            Some((open, _)) if open.rules.requirement.reboots() => self.end_overdue_reboot(agent, &open),
             Some((open, Some(Acceptance::Accepted { at, .. })))
                 if self.at.since(at) >= open.rules.timeout =>
             {
@@ -180,6 +199,18 @@ impl ApplyContext<'_> {
             }
             Some(_) | None => {}
         }
+    }
+
+    /// The host is not asked first, because it may never return.
+    fn end_overdue_reboot(&mut self, (_, name): &AgentId, open: &Execution) {
+        if !self.replica.is_reboot_overdue(open, self.at) {
+            return;
+        }
+
+        let error = format!("the host `{name}` did not reboot and return within {}", open.rules.timeout);
+        let failure = Failure { class: FailureClass::TimedOut, ..Failure::new(error) };
+        self.conclude(open, self.ended_by_cluster(open, AttemptOutcome::Failed(failure)));
+        self.continue_after(open);
     }
 
     /// The event that ends a running attempt without a result from its host.

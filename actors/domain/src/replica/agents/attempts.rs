@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use crate::agent::instance::Acceptance;
 use crate::agent::protocol::AttemptId;
-use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, KUBERNETES_FACT};
+use crate::agent::{
+    AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, KUBERNETES_FACT, SCRIPTS_FACT,
+};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
@@ -34,7 +36,7 @@ impl Replica {
     /// Whether an attempt keeps running while its host is out of contact. Nothing stops a Job whose agent has vanished.
     #[must_use]
     pub fn is_bound(&self, open: &Execution) -> bool {
-        open.rules.is_bound() || self.runs_as_job(open)
+        open.rules.is_bound() || open.rules.requirement.reboots() || self.runs_as_job(open)
     }
 
     /// Whether an attempt on an agent is kept however long its host is silent.
@@ -74,6 +76,10 @@ impl ApplyContext<'_> {
             }
             match &update.end {
                 Some(AgentEnd::Finished(result)) => {
+                    // The leader would record this only after `if_offline` has been applied to the next step.
+                    if open.rules.requirement.reboots() {
+                        self.record_connections(&[(update.agent.clone(), true)])?;
+                    }
                     self.record_contact((execution, token), true);
                     let result =
                         AttemptResult { execution, tenant: open.tenant, token, ..(**result).clone() };
@@ -169,15 +175,21 @@ impl ApplyContext<'_> {
             Acceptance::Overdue(at) => (Timestamp::MIN, at),
             Acceptance::Offered => return None,
         };
-        let end = match instances.copied_at().filter(|at| accepted_at <= *at) {
-            // Its supervisor has no deadline for contact, so only the timeout ends it.
-            Some(at) if self.replica.is_bound(open) => at.max(timeout_at.plus(open.kill_grace())),
-            Some(at) => at,
-            // The host has rebooted.
-            None if *end == AgentEnd::Lost => return None,
-            // Not every copy has another origin.
-            None => instances.taken_over_at().filter(|at| accepted_at <= *at)?,
-        };
+
+        // A directory that is restored in place keeps its origin, and an older agent does not look for supervisors.
+        let is_untraced = *end != AgentEnd::Lost
+            && self.replica.supports(Capability::UntracedAttempts)
+            && !self.replica.agents.get(agent)?.report.facts.contains_key(SCRIPTS_FACT);
+        let end =
+            match instances.copied_at().filter(|at| accepted_at <= *at).or(is_untraced.then_some(self.at)) {
+                // Its supervisor has no deadline for contact, so only the timeout ends it.
+                Some(at) if self.replica.is_bound(open) => at.max(timeout_at.plus(open.kill_grace())),
+                Some(at) => at,
+                // The host has rebooted.
+                None if *end == AgentEnd::Lost => return None,
+                // Not every copy has another origin.
+                None => instances.taken_over_at().filter(|at| accepted_at <= *at)?,
+            };
         Some(end.plus(open.rules.silence_timeout()))
     }
 

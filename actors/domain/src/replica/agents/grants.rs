@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::agent::{Agent, AgentEvent, AgentId, HostRequirement, HostSelector, IfOffline, agent_id};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::decide as execution_rules;
@@ -11,6 +12,7 @@ use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::GRANTS_PER_COMMAND_MAX;
+use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::chains::ended_without_worker;
@@ -68,9 +70,34 @@ impl Replica {
         names.into_iter().cloned().collect()
     }
 
-    /// Whether `if_offline: skip` applies to a new execution.
+    /// Whether `if_offline: skip` finds no host. A step is then skipped at once, so that its host takes no place in a batch.
     pub(in crate::replica) fn skips_for_host(&self, tenant: TenantId, needs: &HostRequirement) -> bool {
         needs.if_offline == IfOffline::Skip && self.queue.available_hosts(tenant, needs).next().is_none()
+    }
+
+    /// Whether `if_offline: skip` waits although no host is available. An agent that is stopped or unresponsive may only be
+    /// restarting, and otherwise soon goes offline, which ends the wait.
+    pub(in crate::replica) fn awaits_restart(&self, tenant: TenantId, needs: &HostRequirement) -> bool {
+        if needs.if_offline != IfOffline::Skip
+            || !self.supports(Capability::AwaitedRestarts)
+            || Defect::SkippedRestart.is_planted()
+        {
+            return false;
+        }
+
+        let may_return = |name: &Arc<str>, agent: &Agent| {
+            agent.is_online
+                && !agent.is_drained
+                && !agent.is_revoked
+                && needs.matches(name, &agent.labels)
+                && self.instances(&(tenant, name.clone())).is_some_and(|it| it.obstacle().is_none())
+        };
+        match needs.bound_to() {
+            Some(name) => {
+                self.agents.get(&(tenant, name.clone())).is_some_and(|agent| may_return(name, agent))
+            }
+            None => self.agents.of(tenant).any(|(name, agent)| may_return(name, agent)),
+        }
     }
 
     /// Until when the original of a restored or imported tenant may run an execution on another host. A bound one needs no
@@ -98,6 +125,7 @@ impl Replica {
         lane.needs().is_some_and(|needs| {
             (needs.if_offline != IfOffline::Wait || self.has_lost_workspace(lane.tenant, needs))
                 && self.queue.available_hosts(lane.tenant, needs).next().is_none()
+                && !self.awaits_restart(lane.tenant, needs)
         })
     }
 
@@ -158,7 +186,7 @@ impl ApplyContext<'_> {
         true
     }
 
-    fn without_host(&self, open: &Execution) -> Event {
+    pub(in crate::replica) fn without_host(&self, open: &Execution) -> Event {
         let needs = open.rules.requirement.host();
         if needs.is_some_and(|needs| needs.if_offline == IfOffline::Skip) {
             return execution_rules::stopped(open, CancelCause::HostUnavailable { since: Since }, None);
@@ -201,7 +229,9 @@ impl ApplyContext<'_> {
                 next,
                 binding,
                 ..
-            } if self.replica.skips_for_host(tenant, needs) => {
+            } if self.replica.skips_for_host(tenant, needs)
+                && !self.replica.awaits_restart(tenant, needs) =>
+            {
                 let reason = SkipReason::HostUnavailable { since: Since };
                 Event::TaskSkipped {
                     slot,

@@ -6,6 +6,7 @@
 
 mod acceptance;
 mod attempts;
+mod drains;
 mod grants;
 mod lending;
 mod loans;
@@ -26,6 +27,7 @@ use crate::execution::state::{Execution, Stage, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::shards::Transfer;
+use crate::task::state::PauseTerms;
 use crate::timestamp::Timestamp;
 
 /// The revoked keys that are remembered for one name.
@@ -47,6 +49,9 @@ pub struct Agents {
     /// The running attempts of agents that have instances, by the execution's tenant.
     #[serde(with = "Since::<23>")]
     acceptances: BTreeMap<(TenantId, ExecutionId), Acceptance>,
+    /// The drains that have an end or a reason.
+    #[serde(with = "Since::<24>")]
+    drains: BTreeMap<AgentId, PauseTerms>,
 }
 
 impl Agents {
@@ -80,6 +85,7 @@ impl Agents {
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.all.retain(|(owner, _), _| *owner != tenant);
         self.tokens.retain(|(owner, _), _| *owner != tenant);
+        self.drains.retain(|(owner, _), _| *owner != tenant);
         self.former.retain(|(owner, _), _| *owner != tenant);
         self.instances.retain(|(owner, _), _| *owner != tenant);
         self.acceptances.retain(|(owner, _), _| *owner != tenant);
@@ -158,6 +164,7 @@ impl Replica {
                 self.change_agent(&id(name), |agent| agent.labels = labels.clone());
             }
             AgentEvent::Drained { name, drained } => {
+                self.agents.drains.remove(&id(name));
                 self.change_agent(&id(name), |agent| agent.is_drained = *drained);
             }
             AgentEvent::Revoked { name } => self.revoke_agent(&id(name)),
@@ -225,6 +232,7 @@ impl Replica {
     }
 
     fn revoke_agent(&mut self, id: &AgentId) {
+        self.agents.drains.remove(id);
         if let Some(key) = self
             .agents
             .get(id)
@@ -318,6 +326,7 @@ impl Replica {
     /// Copies agents, join tokens and loans. The tasks must be there already.
     pub(super) fn transfer_agents(&mut self, source: &Self, transfer: Transfer) {
         self.agents.tokens.extend(transfer.entries(&source.agents.tokens));
+        self.agents.drains.extend(transfer.entries(&source.agents.drains));
         self.agents.former.extend(transfer.entries(&source.agents.former));
         self.agents.instances.extend(transfer.entries(&source.agents.instances));
         self.agents.acceptances.extend(transfer.entries(&source.agents.acceptances));

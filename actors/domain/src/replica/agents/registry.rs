@@ -13,6 +13,7 @@ use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, AGENTS_MAX, JOIN_TOKENS_MAX};
 use crate::record::Hash;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
+use crate::task::state::PauseTerms;
 
 fn rejected(rejection: AgentRejection) -> Rejection {
     Rejection::Agent(rejection, Since)
@@ -34,8 +35,9 @@ impl ApplyContext<'_> {
             AgentRequest::Join { id, name, key, report } => self.join_agent(id, name, *key, report)?,
             AgentRequest::Label { name, labels } => (self.own_agent(name)?.labels != *labels)
                 .then(|| AgentEvent::Labelled { name: name.clone(), labels: labels.clone() }),
-            AgentRequest::Drain { name, drained } => (self.own_agent(name)?.is_drained != *drained)
-                .then(|| AgentEvent::Drained { name: name.clone(), drained: *drained }),
+            AgentRequest::Drain { name, drained } => {
+                return self.drain_agent(name, drained.then_some(&PauseTerms::NONE));
+            }
             AgentRequest::Revoke { name } => {
                 self.own_agent(name)?;
                 Some(AgentEvent::Revoked { name: name.clone() })
@@ -63,7 +65,7 @@ impl ApplyContext<'_> {
         agent.ok_or(rejected(AgentRejection::NoSuchAgent))
     }
 
-    fn own_agent(&self, name: &Arc<str>) -> Result<&Arc<Agent>, Rejection> {
+    pub(super) fn own_agent(&self, name: &Arc<str>) -> Result<&Arc<Agent>, Rejection> {
         self.active_agent(&(self.tenant, name.clone()))
     }
 
@@ -140,7 +142,7 @@ impl ApplyContext<'_> {
         Accepted::Done
     }
 
-    fn record_connections(&mut self, changes: &[(AgentId, bool)]) -> Result<Accepted, Rejection> {
+    pub(super) fn record_connections(&mut self, changes: &[(AgentId, bool)]) -> Result<Accepted, Rejection> {
         check_limit("agents in one command", changes.len(), AGENT_CHANGES_PER_COMMAND_MAX)?;
         for (id, is_online) in changes {
             if self.active_agent(id).is_ok_and(|agent| agent.is_online != *is_online) {

@@ -138,6 +138,7 @@ impl ApplyContext<'_> {
             if first != position {
                 if self.resolved_values(task, job, self.at)
                     != self.resolved_values(task, &jobs[first], self.at)
+                    || job.hosts != jobs[first].hosts
                 {
                     return Err(StartRejection::RepeatedKey(key.clone()).into());
                 }
@@ -154,7 +155,9 @@ impl ApplyContext<'_> {
         job: &NewJob,
         waiting: &Execution,
     ) -> Result<(), Rejection> {
-        if self.resolved_values(task, job, waiting.scheduled_at) != waiting.parameters().unwrap_or("{}") {
+        if self.resolved_values(task, job, waiting.scheduled_at) != waiting.parameters().unwrap_or("{}")
+            || job.hosts != waiting.options().hosts
+        {
             return Err(StartRejection::KeyConflict(key.clone(), waiting.id).into());
         }
         let requesters = waiting.binding.as_ref().map(|binding| &binding.requesters);
@@ -210,9 +213,10 @@ fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Tim
     if job.parameters.is_some() {
         start.binding_mut().parameters.clone_from(&job.parameters);
     }
-    if job.key.is_some() || job.delay.is_some() || job.priority.is_some() {
+    if job.key.is_some() || job.delay.is_some() || job.priority.is_some() || job.hosts.is_some() {
         start.binding_mut().extension.change(|options| {
             options.key.clone_from(&job.key);
+            options.hosts.clone_from(&job.hosts);
             options.delay = job.delay.filter(|delay| *delay > Span::ZERO).map(|delay| delay.min(DELAY_MAX));
             options.priority = job.priority.map(|priority| priority.min(PRIORITY_MAX));
         });

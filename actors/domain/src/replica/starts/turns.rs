@@ -99,7 +99,7 @@ impl ApplyContext<'_> {
         let has_exempt = self.rivals(task).any(|other| is_exempt(&other));
         let counted = || self.rivals(task).filter(|other| !is_exempt(other));
 
-        let by_host = if has_exempt { None } else { self.overlap_of_run(task) };
+        let by_host = if has_exempt { None } else { self.overlap_of_run(task, options.hosts.as_deref()) };
         match by_host.unwrap_or(task.rules.overlap) {
             Overlap::Allow => Ok(false),
             Overlap::Skip if counted().next().is_some() => Err(SkipReason::Overlap),

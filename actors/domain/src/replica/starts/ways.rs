@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Decision, Start};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::event::{Event, SkipReason};
@@ -126,8 +127,8 @@ impl ApplyContext<'_> {
         if way == Way::CatchUp {
             start.binding_mut().extension.change(|options| options.is_catch_up = true);
         }
-        if task.rules.has_parameters
-            && task.definition.open_definition().is_ok_and(|it| it.extension.reads_previous)
+        if task.definition.may_use(Capability::Scripts)
+            && task.definition.open_definition().is_ok_and(|it| it.is_exclusive())
         {
             start.binding_mut().extension.change(|options| options.is_exclusive = true);
         }

@@ -50,6 +50,12 @@ impl World {
         self.count(|event| event.name() == name)
     }
 
+    fn upgrade_agent(&mut self, name: &str) {
+        let mut report = super::agents::report(1);
+        report.facts.insert(crate::agent::SCRIPTS_FACT.into(), "yes".into());
+        self.observe(AgentRequest::Report { agent: self.host(name), report });
+    }
+
     fn withdraw_from(&mut self, name: &str) {
         self.request_instance(InstanceRequest::Withdraw(vec![self.attempt_on(name)]));
     }
@@ -83,8 +89,11 @@ fn a_claimant_takes_over_from_a_silent_instance_but_a_delayed_request_does_not()
 
 #[test]
 fn an_attempt_that_a_copy_does_not_know_is_not_repeated_while_the_original_may_run_it() {
-    for (lock, hosts) in [(1, "a"), (2, "")] {
+    for (lock, is_upgraded, hosts) in [(1, true, "a"), (1, false, ""), (2, true, "")] {
         let mut world = World::with_instances("a", &on(one()));
+        if is_upgraded {
+            world.upgrade_agent("a");
+        }
         world.run_patch();
         world.accept_on("a", 1);
         for _ in 0..2 {
@@ -171,6 +180,29 @@ fn a_host_that_is_blocked_or_stopped_is_treated_by_if_offline_at_once() {
         world.run_patch();
         world.attend("a", report);
         assert_eq!((world.recorded("TaskFailed"), world.open().len()), (1, 0));
+    }
+}
+
+#[test]
+fn if_offline_skip_waits_for_a_restart_until_the_agent_is_offline() {
+    for (hosts, is_killed) in [(named("a"), false), (named("a"), true), (one(), false)] {
+        let mut world = World::with_instances("a", &on(Hosts { if_offline: IfOffline::Skip, ..hosts }));
+        if is_killed {
+            world.run_patch();
+            world.withdraw_from("a");
+        } else {
+            world.attend("a", InstanceReport { is_stopping: true, ..process(1, 1) });
+            world.run_patch();
+        }
+        assert_eq!((world.busy_hosts().as_str(), world.open().len()), ("", 1));
+
+        world.attend("a", process(2, 1));
+        assert_eq!(world.busy_hosts(), "a");
+
+        world.attend("a", InstanceReport { is_stopping: true, ..process(2, 1) });
+        assert_eq!(world.open().len(), 1);
+        world.connect("a", false);
+        assert_eq!((world.recorded("TaskCancelled"), world.open().len()), (1, 0));
     }
 }
 
@@ -265,4 +297,45 @@ fn a_restored_attempt_waits_for_lost_after_and_each_restore_raises_the_tokens() 
         );
         newest = token + 1_000;
     }
+}
+
+/// The host `a` has accepted an attempt that reboots it, and is offline.
+fn rebooting() -> World {
+    let retry = Retry { max_attempts: 3, ..Retry::NONE };
+    let mut definition = Definition { timeout: Span::seconds(100), retry, ..on(one()) };
+    definition.action.change_extension(|extension| extension.reboots = true);
+    let mut world = World::with_instances("a", &definition);
+    world.run_patch();
+    assert_eq!(world.busy_hosts(), "", "the agent is too old");
+
+    world.upgrade_agent("a");
+    world.accept_on("a", 1);
+    world.connect("a", false);
+    world
+}
+
+#[test]
+fn a_reboot_ends_at_its_timeout_without_a_retry_unless_the_host_is_about_to_report() {
+    for (is_back, left_ms) in [(false, 1_000), (true, 31_000)] {
+        let mut world = rebooting();
+        world.now += 99_000;
+        if is_back {
+            world.attend("a", process(2, 2));
+        }
+        for (later_ms, ends) in [(left_ms - 500, 0), (500, 1)] {
+            world.now += later_ms;
+            world.request_instance(InstanceRequest::Overdue(
+                world.host("a"),
+                vec![(world.attempt_on("a"), false)],
+            ));
+            assert_eq!(world.recorded("TaskTimedOut"), ends);
+        }
+    }
+}
+
+#[test]
+fn a_host_is_online_when_its_reboot_succeeds() {
+    let mut world = rebooting();
+    world.end_on("a", succeeded());
+    assert_eq!((world.recorded("AgentOnline"), world.recorded("TaskCompleted")), (1, 1));
 }

@@ -20,6 +20,7 @@ mod changing;
 mod clock_corrections;
 mod deadlines;
 mod deadlocks;
+mod drains;
 mod ending_pauses;
 mod events;
 mod exactly_once;

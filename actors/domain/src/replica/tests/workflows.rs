@@ -1,6 +1,7 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
 mod joins;
+mod rollouts;
 mod workspaces;
 
 use std::collections::BTreeMap;

@@ -2,10 +2,10 @@
 
 use actix_web::HttpResponse;
 use escapement_responses::List;
-use escapement_responses::agents::Agent;
+use escapement_responses::agents::{Agent, AgentExtension};
 use escapement_service::Caller;
 use escapement_service::agents::AgentView;
-use escapement_service::agents::input::{WantedAgentLabels, agent_labels};
+use escapement_service::agents::input::{WantedAgentLabels, WantedDrain, agent_labels, drain_terms};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
@@ -14,12 +14,23 @@ use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
 
-fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> Agent {
+#[derive(serde::Serialize)]
+struct ExtendedAgent {
+    #[serde(flatten)]
+    agent: Agent,
+    #[serde(flatten)]
+    extension: AgentExtension,
+}
+
+fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> ExtendedAgent {
+    let terms = call.service.agent_service().drain_terms(caller, &view.name);
+    let mut extension = AgentExtension::default();
+    extension.drained_until = terms.until.map(|until| until.to_string());
+    extension.drain_reason = terms.reason.map(|reason| reason.to_string());
+
     let problems = call.service.agent_service().problems(caller, &view.name);
-    Agent {
-        problems: problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect(),
-        ..view.into()
-    }
+    let problems = problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect();
+    ExtendedAgent { agent: Agent { problems, ..view.into() }, extension }
 }
 
 /// Lists agents, and the nodes that are hosts, by name.
@@ -59,15 +70,21 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
 /// Drains an agent: it finishes its current attempts and takes no new ones.
 #[utoipa::path(
     post, path = "/api/agents/{name}/drain", operation_id = "drain_agent", tag = "agents",
+    request_body(content = Option<WantedDrain>, description = "The end time and the reason"),
     params(("name" = String, Path, description = "The agent's name"), IdempotencyKey),
     responses(
         (status = 200, description = "The agent", body = Agent),
         (status = 404, description = "Not found"),
-        (status = 422, description = "The host is a node"),
+        (status = 422, description = "Validation failed, or the host is a node"),
     )
 )]
 pub(crate) async fn drain(call: Call, body: Content) -> HandlerResult {
-    set_drained(&call, &body, true).await
+    call.parameters()?.finish()?;
+    let node = call.content(&body)?;
+    let terms = drain_terms(node, call.service.now()).map_err(Problem::invalid)?;
+    let caller = call.writer(node)?;
+    let view = call.service.agent_service().drain_with_terms(&caller, call.segment("name"), terms).await?;
+    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
 }
 
 /// Lets a drained agent take attempts again.
@@ -81,15 +98,11 @@ pub(crate) async fn drain(call: Call, body: Content) -> HandlerResult {
     )
 )]
 pub(crate) async fn undrain(call: Call, body: Content) -> HandlerResult {
-    set_drained(&call, &body, false).await
-}
-
-async fn set_drained(call: &Call, body: &Content, drained: bool) -> HandlerResult {
     call.parameters()?.finish()?;
-    call.no_content(body)?;
+    call.no_content(&body)?;
     let caller = call.writer(None)?;
-    let view = call.service.agent_service().drain_agent(&caller, call.segment("name"), drained).await?;
-    Ok(HttpResponse::Ok().json(agent_response(call, &caller, view)))
+    let view = call.service.agent_service().drain_agent(&caller, call.segment("name"), false).await?;
+    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
 }
 
 /// Replaces an agent's labels. They decide which tasks, and so which secrets, it receives.

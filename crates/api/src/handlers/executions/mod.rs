@@ -44,6 +44,7 @@ const LOG_POSITION_BYTES: usize = 12;
     params(
         ("task_id" = Option<String>, Query, description = "Filter by task"),
         ("run_id" = Option<String>, Query, description = "Filter by run"),
+        ("host" = Option<String>, Query, description = "Only the executions and steps of this host. A page may be empty and still have a `next_cursor`"),
         ("number" = Option<u64>, Query, description = "With `task_id` alone: the run that has this number"),
         ("id_prefix" = Option<String>, Query, description = "Alone: the executions whose id begins with this, up to `limit`"),
         ("status" = Option<Status>, Query, description = "Filter by status"),
@@ -62,14 +63,17 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let run = parameters.id("run_id");
     let (number, ids) =
         (parameters.number("number", 1..=u64::MAX), parameters.read("id_prefix", ids_with_prefix));
-    let (query, listing) = filter("executions", run, status, &mut parameters, &caller);
+    let host = parameters.host();
+    let list = format!("executions{}", host.as_deref().unwrap_or_default());
+    let (query, listing) = filter(&list, run, status, &mut parameters, &caller);
     let alone = ExecutionQuery {
         task: query.task.filter(|_| number.is_some()),
         ..ExecutionQuery::newest(query.limit)
     };
-    if number.is_some() && (query != alone || query.task.is_none() || ids.is_some()) {
+    let is_filtered = query != alone || host.is_some();
+    if number.is_some() && (is_filtered || query.task.is_none() || ids.is_some()) {
         parameters.refuse("number", "`number` requires `task_id`, and allows no other filter");
-    } else if ids.is_some() && query != alone {
+    } else if ids.is_some() && is_filtered {
         parameters.refuse("id_prefix", "`id_prefix` allows no other filter");
     }
     parameters.finish()?;
@@ -78,6 +82,9 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let page = match (query.task.zip(number), ids) {
         (Some((task, number)), _) => whole(Vec::from_iter(service.numbered(&caller, task, number).await?)),
         (None, Some(ids)) => whole(service.with_ids(&caller, ids, query.limit).await?),
+        (None, None) if let Some(host) = &host => {
+            call.service.agent_service().history(&caller, host, &query, &[]).await?
+        }
         (None, None) => service.executions(&caller, &query).await?,
     };
     Ok(HttpResponse::Ok().json(List {
@@ -129,7 +136,7 @@ pub(crate) async fn why(call: Call) -> HandlerResult {
 
 /// Reads the filters of an execution list, and returns the query and the list's cursor codec.
 pub(crate) fn filter(
-    list: &'static str,
+    list: &str,
     run: Option<ExecutionId>,
     status: Option<DomainStatus>,
     parameters: &mut Parameters,

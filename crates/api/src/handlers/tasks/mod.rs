@@ -102,6 +102,7 @@ pub(crate) async fn create(call: Call, body: Content) -> HandlerResult {
         ("id" = Option<String>, Query, description = "Filter by a substring of the id"),
         ("search" = Option<String>, Query, description = "Filter by a case-insensitive substring of the name"),
         ("calendar" = Option<String>, Query, description = "Only tasks that reference this calendar"),
+        ("host" = Option<String>, Query, description = "Only tasks whose `hosts`, or those of a step, select this host"),
         ReadConsistency,
     ),
     responses((status = 200, description = "A page of results", body = List<Task>))
@@ -120,10 +121,13 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
         calendar: parameters.text("calendar"),
         ran_since: None,
     };
-    let listing = Listing::new("tasks", caller.tenant()).filtered(&format!("{filter:?}"));
+    let host = parameters.host();
+    let filters = format!("{filter:?}{}", host.as_deref().unwrap_or_default());
+    let listing = Listing::new("tasks", caller.tenant()).filtered(&filters);
     let after = parameters.cursor(|text| listing.position(text).map(u128::from_be_bytes).map(TaskId));
     parameters.finish()?;
-    let page = call.service.task_service().tasks(&caller, &filter, after, limit).await?;
+    let page =
+        call.service.task_service().tasks_on_host(&caller, &filter, host.as_deref(), after, limit).await?;
     Ok(HttpResponse::Ok().json(List {
         items: page.items.into_iter().map(|task| with_hold(&call, task)).collect::<Vec<_>>(),
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),

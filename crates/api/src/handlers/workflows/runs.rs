@@ -7,11 +7,12 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;
-use escapement_responses::workflows::run::Run;
+use escapement_responses::workflows::run::{Run, RunExtension};
 use escapement_responses::workflows::steps::{MatrixItem, items_of};
 use escapement_service::Caller;
+use escapement_service::workflows::host_grid::HostGrid;
 use escapement_service::workflows::step_retries::RunRetryBody;
-use escapement_service::workflows::steps::WholeRun;
+use escapement_service::workflows::steps::{WholeRun, WorkflowStep};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};
@@ -41,7 +42,12 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
         Some(workflow) => workflows.clean_up_of(&caller, workflow).await,
         None => None,
     };
-    Ok(HttpResponse::Ok().json(response(&caller, run).extended(clean_up)))
+    let grid = match run.workflow.as_ref().filter(|it| it.steps.iter().any(WorkflowStep::is_on_each_host)) {
+        Some(workflow) => HostGrid::of(workflow, workflows.plan_of(&workflow.row).await?.as_deref()),
+        None => None,
+    };
+    let extension = RunExtension::new(clean_up, grid);
+    Ok(HttpResponse::Ok().json(response(&caller, run).extended(extension)))
 }
 
 /// Lists the started items of a step's matrix, in the order of the matrix.

@@ -2,7 +2,6 @@
 //! differences. Nothing is sent to the node.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -18,6 +17,7 @@ use escapement_client::system;
 use escapement_client::table::{Table, visible};
 use escapement_documents::tasks::{RequestedState, TaskNames, definition_json, validate_without_cluster};
 use escapement_domain::change::{Saved, Subject};
+use escapement_domain::command::Programs;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::{duration, json};
 use escapement_service::limits::gate_input;
@@ -37,7 +37,7 @@ pub(super) struct BacktestOptions {
     /// Change nothing, but replay this much of the past with the files' tasks and settings, such as 30d
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, conflicts_with = "check")]
     pub(super) backtest: Option<Span>,
-    /// With --backtest, exit with 1 if a task misses more deadlines or skips more occurrences
+    /// With --backtest, exit with 1 if a task no longer runs, or has more failures, missed deadlines, skips or unfinished runs
     #[arg(long, requires = "backtest")]
     fail_if_worse: bool,
     /// With --backtest, how long a task or step without a history takes
@@ -194,6 +194,22 @@ async fn download(state: SchedulingState, from: Timestamp, client: &Client) -> R
     Ok(recording)
 }
 
+/// The programs that some node allows; `None` if the caller may not list the workers, or there are none.
+async fn node_programs(client: &Client) -> Option<Programs> {
+    let response = client.execute_for_bytes(&Request::get(["api", "workers"])).await.ok()?;
+    let workers: serde_json::Value = serde_json::from_slice(&response).ok()?;
+    let mut listed = None;
+    for worker in
+        workers["items"].as_array()?.iter().filter(|it| it["state"] != "lost" && it["offers"].is_object())
+    {
+        let Some(programs) = worker["offers"]["programs"].as_array() else { return Some(Programs::Any) };
+        listed
+            .get_or_insert_with(Vec::new)
+            .extend(programs.iter().filter_map(|it| Some(it.as_str()?.into())));
+    }
+    listed.map(Programs::Listed)
+}
+
 fn findings(TaskDifference { task, before, after, .. }: &TaskDifference) -> Vec<String> {
     let total = after.runs + after.skipped;
     let counts = [
@@ -208,10 +224,14 @@ fn findings(TaskDifference { task, before, after, .. }: &TaskDifference) -> Vec<
         ),
     ];
     let changed = counts.into_iter().filter(|(_, before, after)| before != after);
+    let fewer = (total < before.runs + before.skipped)
+        .then(|| format!("With this change, `{task}` keeps {} of its {} runs.", after.runs, before.runs))
+        .filter(|_| after.runs < before.runs);
     changed
         .map(|(what, before, after)| {
             format!("With this change, `{task}` {what} {after} of {total} runs, instead of {before}.")
         })
+        .chain(fewer)
         .collect()
 }
 
@@ -219,10 +239,12 @@ fn report(backtest: &Backtest) -> String {
     let pair =
         |before: String, after: String| if before == after { after } else { format!("{before} -> {after}") };
     let mut lines = vec![format!("Replayed {} to {}. Nothing was changed.", backtest.from, backtest.to)];
+    lines.extend(backtest.cannot_run.iter().map(|it| format!("With this change, {it}.")));
     lines.extend(backtest.tasks.iter().flat_map(findings));
+    lines.extend(backtest.unpredictable.iter().map(|it| format!("The history does not show {it}.")));
     lines.extend(
-        (backtest.tasks.is_empty() && backtest.pools.is_empty())
-            .then(|| "The change makes no difference.".to_owned()),
+        (lines.len() == 1 && backtest.tasks.is_empty() && backtest.pools.is_empty())
+            .then(|| "The change makes no difference to the scheduling. No action was run.".to_owned()),
     );
     let mut text: String = lines.iter().map(|line| visible(line) + "\n").collect();
     let mut table = Table::new([
@@ -288,8 +310,9 @@ impl BacktestOptions {
             .query("from", Some(from))
             .timeout(RESPONSE_TIMEOUT);
         let state = SchedulingState::decode(&client.execute_for_bytes(&request).await?);
-        let state =
+        let mut state =
             state.map_err(|error| Failure::caused_by(&error).advise("use the same release as the node"))?;
+        state.node_programs = node_programs(client).await;
         let proposal = proposal(input, &state, pruned_label, prunes_settings)?;
         let backtest = download(state, from, client).await?.backtest(&proposal, self.assume);
         if !backtest.refused.is_empty() {
@@ -300,13 +323,13 @@ impl BacktestOptions {
             Output::Json => screen.line(&serde_json::json!(backtest).to_string())?,
             Output::Table => screen.formatted(&report(&backtest))?,
         }
-        let worse: Vec<Arc<str>> =
-            backtest.tasks.iter().filter(|it| it.is_worse()).map(|it| it.task.as_str().into()).collect();
+
+        let mut worse = backtest.cannot_run;
+        worse.extend(
+            backtest.tasks.iter().filter_map(|it| Some(format!("`{}` {}", it.task, it.regression()?))),
+        );
         if self.fail_if_worse && !worse.is_empty() {
-            return Err(Failure::stopped(format!(
-                "more deadlines are missed or occurrences skipped: {}",
-                visible(&worse.join(", "))
-            )));
+            return Err(Failure::stopped(format!("the change is worse: {}", visible(&worse.join("; ")))));
         }
         Ok(())
     }

@@ -189,6 +189,10 @@ impl<'a> Adaptation<'a> {
                 return Err(refuse(&format!("{place}/action"), detail)
                     .advise(format!("run it on the cluster{other_steps}")));
             }
+            if step["reboots"] == true {
+                return Err(refuse(&format!("{place}/reboots"), "it would reboot this machine")
+                    .advise(format!("run it on the cluster{other_steps}")));
+            }
             if self.host.is_none() && hosts_of(step, &task.document).is_some() {
                 let place = if step["hosts"].is_object() { &place } else { "" };
                 return Err(refuse(&format!("{place}/hosts"), "it is meant to run on other hosts")
@@ -244,7 +248,8 @@ impl<'a> Adaptation<'a> {
 
         let steps = document.pointer_mut("/action/steps").and_then(Value::as_object_mut);
         for step in steps.into_iter().flat_map(|steps| steps.values_mut()) {
-            if hosts_of(step, &inherited).is_some_and(|hosts| hosts["run"] == "each") {
+            let is_by_host = task.definition.is_rollout() && step["approval"].is_null();
+            if is_by_host || hosts_of(step, &inherited).is_some_and(|hosts| hosts["run"] == "each") {
                 step["matrix"] = json!({ "host": [self.host] });
             }
             remove(step, "hosts");

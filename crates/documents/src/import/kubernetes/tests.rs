@@ -232,3 +232,14 @@ fn a_job_keeps_the_whole_template_with_the_types_that_kubectl_gives_it() {
     let expected = json!({ "type": "container", "image": "tool:1", "entrypoint": ["run"], "env": { "A": "1" }, "kubernetes": { "template": { "spec": spec } } });
     assert_eq!(conversion.tasks.remove(0).definition["action"], expected);
 }
+
+#[test]
+fn a_no_break_space_is_named_with_its_line_whatever_the_line_ends() {
+    let job = cron_job("", "", "");
+    let text = format!("{job}---\n{}", job.replace("kind: ", "kind:\u{a0}"));
+    for line_end in ["\n", "\r\n", "\r"] {
+        let found = convert(&text.replace('\n', line_end));
+        assert_eq!(found.tasks.len(), 1);
+        assert!(notes(&found)[0].starts_with("a.yaml:9: column 6 has a no-break space"), "{:?}", found.notes);
+    }
+}

@@ -105,7 +105,10 @@ impl Setting {
             "OnFailure" | "OnSuccess" => "use a notification, or a task with an `after` trigger",
             "Restart" | "RestartSec" => "set `retry` in the task",
             "DynamicUser" => "set `user` in the action",
-            "Group" | "SupplementaryGroups" => "the program runs with the primary group of its user",
+            "SupplementaryGroups" => {
+                "add its user to the groups, and list the user in execution.users_with_groups"
+            }
+            "Group" => "the program runs with the primary group of its user",
             "StateDirectory"
             | "CacheDirectory"
             | "LogsDirectory"
@@ -145,6 +148,9 @@ impl Settings {
                 let at = Location::line(&file.path, number);
                 if line.contains(['\0', char::REPLACEMENT_CHARACTER]) && !line.starts_with("Description") {
                     return Err(Refusal { at, reason: "the line is not valid UTF-8 text".into() });
+                }
+                if !line.starts_with("Description") {
+                    conversion.report_odd_character(&at, &line);
                 }
                 if let Some(header) = line.strip_prefix('[') {
                     let Some(name) = header.strip_suffix(']') else {

@@ -113,3 +113,26 @@ fn the_hosts_decide_on_programs_and_users_instead_of_the_nodes() {
         workflow(Value::Null, json!({ "a": { "action": call(), "hosts": {} }, "b": { "action": program } }));
     assert!(checked(&mixed, Purpose::Create, &ProgramsOffered::Any).is_err());
 }
+
+#[test]
+fn a_rollout_keeps_its_order_and_refuses_steps_that_cannot_run_for_one_host() {
+    let rollout = |order: Option<&str>, mut second: Value| {
+        second["name"] = "two".into();
+        let steps = json!([{ "name": "one", "script": "ls" }, second]);
+        json!({ "name": "patch", "hosts": { "run": "each", "batch": [1], "stop_after_failures": 1, "order": order }, "steps": steps })
+    };
+    for order in [None, Some("by_step"), Some("by_host")] {
+        let definition = accepted(&rollout(order, json!({ "script": "ls" })));
+        assert_eq!(accepted(&definition_json(&definition)), definition);
+        assert_eq!(definition.is_rollout(), order == Some("by_host"));
+        assert_eq!(crate::tasks::hosts::order_warning(&definition).is_some(), order.is_none());
+    }
+
+    for (field, step) in [
+        ("approval", json!({ "approval": {} })),
+        ("matrix", json!({ "script": "ls", "matrix": { "n": [1] } })),
+        ("hosts/run", json!({ "script": "ls", "hosts": { "run": "each" } })),
+    ] {
+        refused(&rollout(Some("by_host"), step), &format!("/steps/1/{field}"), "order: by_host");
+    }
+}

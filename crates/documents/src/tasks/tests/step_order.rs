@@ -20,7 +20,7 @@ fn a_list_is_a_chain_of_joins_that_reads_back() {
         { "name": "z", "script": "ls", "allow_failure": true, "matrix": { "n": [1, 2] }, "exclude": [{ "n": 2 }] },
         { "name": "approve", "if": "parameters.target == 'production'", "approval": {} },
         { "name": "migrate", "script": "ls" },
-        { "name": "deploy", "script": "ls" },
+        { "name": "deploy", "script": "ls", "reboots": true, "hosts": { "names": ["web-1"] } },
         { "name": "undo", "when": "failed", "script": "ls" },
     ]));
     let definition = accepted(&task);
@@ -44,6 +44,8 @@ fn a_mistake_in_a_list_is_refused_at_its_index() {
         (json!({ "name": null }), "/name", "each step of a list"),
         (json!({ "name": "a" }), "", "already the name"),
         (json!({ "needs": "a" }), "/needs", "as a map"),
+        (json!({ "reboots": true }), "/reboots", "requires `hosts`"),
+        (json!({ "reboots": true, "script": null, "approval": {} }), "/reboots", "requires a script"),
         (json!({ "if": "parameters.targte == 'a'" }), "/if", "did you mean `target`"),
         (json!({ "if": "steps.b.result == 1" }), "/if", "does not end before"),
         (json!({ "if": "steps.a.status == 'success'" }), "/if", "allowed: succeeded"),

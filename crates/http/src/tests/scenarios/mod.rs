@@ -9,6 +9,7 @@ mod breakage;
 mod calls;
 mod chains;
 mod changes;
+mod delays;
 mod filters;
 mod holds;
 mod job_options;

@@ -12,7 +12,7 @@ use escapement_domain::agent::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, HostRequest, HostResponse, LoanAssignment,
     MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX, WORKSPACES_MAX,
 };
-use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
+use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, KUBERNETES_FACT};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::collecting::CollectTree as _;
@@ -24,7 +24,7 @@ use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Overlap;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
 use super::checks::{ResultBounds, check_instance, check_report, check_uploads, checked_end};
@@ -44,6 +44,8 @@ const BACKLOG_DELAY: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a response waits for the outcomes of runs with workspaces.
 const HISTORY_TIMEOUT: Duration = Duration::from_millis(200);
+/// How far in the future the lines of a Kubernetes Job keep their times, by which repeats are recognized.
+const JOB_CLOCK_LEAD_MAX: Span = Span::minutes(1);
 
 /// The attempts that a request lists, and whether the agent knows that each must stop.
 pub(super) type Listed = BTreeMap<AttemptId, bool>;
@@ -54,8 +56,9 @@ struct ReportedAttempt {
     number: u32,
     stored_on: Option<NodeId>,
     bounds: ResultBounds,
-    /// The earliest time at which it can have written output.
+    /// The earliest and the latest time at which it can have written output.
     earliest: Timestamp,
+    latest: Timestamp,
 }
 
 /// What one state says to an agent.
@@ -141,6 +144,9 @@ impl<'a> AgentService<'a> {
         if let Some(admission) = self.register_instance(&exchange.instance).await? {
             return Ok(response(node, News { admission: Some(admission), ..News::default() }));
         }
+        if report.facts.contains_key(KUBERNETES_FACT) {
+            self.set_log_reader(&agent.id, &exchange).await;
+        }
         let (mut requests, wait_max) = self.deps.machine.read(|replica| {
             let mut requests = exchange.loans.requests(replica, self.now());
             requests.extend(exchange.instance.requests(replica, self.now()));
@@ -211,6 +217,18 @@ impl<'a> AgentService<'a> {
         is_recorded.then_some(AgentRequest::Progress(reports, codec::Since))
     }
 
+    /// Covers the attempts without an upload too, because the response has their positions.
+    async fn set_log_reader(self, agent: &AgentId, exchange: &Exchange<'_>) {
+        let Some(report) = &exchange.instance.report else { return };
+        for id in exchange.listed.keys() {
+            if self.reported_attempt(agent, *id).is_some()
+                && let Some(upload) = self.gateway.uploads.open(&self.deps.machine, *id)
+            {
+                upload.lock().await.set_log_reader(report.instance.id);
+            }
+        }
+    }
+
     /// Stores a request's uploads, and returns the updates for the log.
     async fn store_all(
         self,
@@ -251,6 +269,11 @@ impl<'a> AgentService<'a> {
                 stored_on: held.stored_on,
                 // A lent attempt is granted only when it is reported.
                 earliest: if grant.holder.lent().is_some() { open.scheduled_at } else { granted_at },
+                latest: self.now().plus(if replica.runs_as_job(open) {
+                    JOB_CLOCK_LEAD_MAX
+                } else {
+                    Span::ZERO
+                }),
                 bounds: ResultBounds {
                     granted_at,
                     now: self.now(),
@@ -283,7 +306,7 @@ impl<'a> AgentService<'a> {
         report
             .output
             .iter_mut()
-            .for_each(|chunk| chunk.at = chunk.at.max(attempt.earliest).min(attempt.bounds.now));
+            .for_each(|chunk| chunk.at = chunk.at.max(attempt.earliest).min(attempt.latest));
         upload.append_output(report.from.chunks, report.output);
         upload.artifacts.append(target, report.from.artifact_bytes, report.artifacts).await;
         let stored = upload.position();

@@ -2,6 +2,9 @@
 //!
 //! Invariant: what is stored is a prefix of the attempt's spool, without gaps or repeats. After a restart of the node,
 //! output continues after what was written to disk, and artifacts start again.
+//!
+//! Each instance of a Kubernetes agent builds its own spool, from a log that may have been rotated. Its positions therefore
+//! hold only for that instance, and the node joins the spools by the times of their lines.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -68,9 +71,19 @@ pub(super) struct Upload {
     pub(super) artifacts: ArtifactUpload,
     /// Held by the request that delivers the files of a worker or target.
     pub(super) delivery: Arc<tokio::sync::Mutex<()>>,
+    /// The instance that reads the log, if the attempt is a Kubernetes Job.
+    log_reader: Option<u64>,
 }
 
 impl Upload {
+    pub(super) fn set_log_reader(&mut self, instance: u64) {
+        if self.log_reader.replace(instance) != Some(instance)
+            && let Some(output) = &mut self.output
+        {
+            output.rewind();
+        }
+    }
+
     pub(super) fn position(&self) -> Position {
         let chunks = self.output.as_ref().map_or(0, UploadedOutput::chunks);
         Position { chunks, artifact_bytes: self.artifacts.bytes }
@@ -86,7 +99,11 @@ impl Upload {
     ) -> Result<&UploadedOutput, ServiceError> {
         let resume = || UploadedOutput::resume(store.clone(), tenant, execution, attempt);
         let unreadable = |error| ServiceError::internal(format!("cannot read the stored output: {error}"));
-        let output = self.output.take().map_or_else(resume, Ok).map_err(unreadable)?;
+        let must_rewind = self.output.is_none() && self.log_reader.is_some();
+        let mut output = self.output.take().map_or_else(resume, Ok).map_err(unreadable)?;
+        if must_rewind {
+            output.rewind();
+        }
         Ok(self.output.insert(output))
     }
 

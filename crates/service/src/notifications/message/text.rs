@@ -70,6 +70,7 @@ impl Message {
         match (noun(&self.event), &*self.event) {
             ("alert", _) if subject.task.is_some() => format!("an alert for {}", subject.name),
             ("task", _) | (_, "AlertRaised" | "AlertSettled") => subject.name.clone(),
+            ("agent", _) if escapement_domain::agent::is_node_host(&subject.name) => subject.name.clone(),
             (noun, _) => format!("{noun} {}", subject.name),
         }
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::instance::InstanceFact;
+use escapement_domain::agent::{Agent, AgentEvent};
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -13,7 +13,8 @@ use escapement_domain::record::Record;
 use super::{RECOVERED, Translator};
 
 /// The event types that start and end these incidents, besides the failures and successes that are always read.
-pub(super) const EVENT_TYPES: [&str; 13] = [
+pub(super) const EVENT_TYPES: [&str; 14] = [
+    "AgentUndrained",
     "AgentOffline",
     "AgentOnline",
     "AgentRevoked",
@@ -40,6 +41,14 @@ impl Translator<'_> {
         let (subject, detail, is_start) = match event {
             AgentEvent::Connection { name, is_online: false } if self.is_drained(record, name) => return,
             AgentEvent::Connection { name, is_online } => (of_agent(name), named(name), !is_online),
+            // The drain has kept it from being reported when it went offline.
+            AgentEvent::Drained { name, drained: false }
+                if self.agent(record, name).is_some_and(|it| !it.is_online && !it.is_drained)
+                    && !self.has_incident(&of_agent(name)) =>
+            {
+                let reason = "its drain has ended".into();
+                (of_agent(name), Detail { event: "AgentOffline".into(), reason, ..named(name) }, true)
+            }
             AgentEvent::Revoked { name } => {
                 let detail = named(name);
                 self.clear_instance_incidents(record, name);
@@ -77,7 +86,7 @@ impl Translator<'_> {
         is_start: bool,
     ) {
         let implied_by = if is_start { "TaskLost" } else { RECOVERED };
-        let is_selected = self.rule.notifies_on(record.event.name()) || self.rule.notifies_on(implied_by);
+        let is_selected = self.rule.notifies_on(&detail.event) || self.rule.notifies_on(implied_by);
         if is_start {
             if is_selected {
                 self.problem(record, subject, detail, true);
@@ -123,10 +132,11 @@ impl Translator<'_> {
 
     /// A drained agent is expected to go offline for maintenance.
     fn is_drained(&self, record: &Record, name: &Arc<str>) -> bool {
+        self.agent(record, name).is_some_and(|agent| agent.is_drained)
+    }
+
+    fn agent(&self, record: &Record, name: &Arc<str>) -> Option<Arc<Agent>> {
         let id = (record.header.tenant, name.clone());
-        self.service
-            .deps
-            .machine
-            .read(|replica| replica.agents().get(&id).is_some_and(|agent| agent.is_drained))
+        self.service.deps.machine.read(|replica| replica.agents().get(&id).cloned())
     }
 }

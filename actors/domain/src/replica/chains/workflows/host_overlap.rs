@@ -4,6 +4,7 @@
 //!
 //! Invariant: of the executions that the policy counts for one host, at most one is not held.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::run::HostItem;
@@ -22,12 +23,16 @@ use crate::workflow::{Plan, PlannedStep};
 /// The only step of a plan whose hosts are independent.
 fn independent_step(plan: &Plan) -> Option<&PlannedStep> {
     let [step] = &plan.steps[..] else { return None };
-    step.each_host.as_ref().filter(|hosts| hosts.batch.is_empty()).map(|_| step)
+    step.each_host.as_ref().filter(|hosts| hosts.batch.is_empty() && !step.is_by_host()).map(|_| step)
 }
 
 impl ApplyContext<'_> {
-    /// The policy that decides about a task's next run as a whole, if it differs from its own.
-    pub(in crate::replica) fn overlap_of_run(&self, task: &Task) -> Option<Overlap> {
+    /// The policy that decides about a task's next run as a whole, if it differs from its own. `only` narrows its hosts.
+    pub(in crate::replica) fn overlap_of_run(
+        &self,
+        task: &Task,
+        only: Option<&BTreeSet<Arc<str>>>,
+    ) -> Option<Overlap> {
         let applies = task.rules.is_workflow()
             && task.rules.overlap != Overlap::Allow
             && self.replica.supports(Capability::AgentInstances)
@@ -55,6 +60,7 @@ impl ApplyContext<'_> {
             let ahead = self.runs_of(task).filter(|run| self.item_on(run, host).is_some());
             let rules = step.rules.bound_to(host);
             ahead.count() <= ahead_max
+                && only.is_none_or(|names| names.contains(host))
                 && !rules.requirement.host().is_some_and(|it| self.replica.skips_for_host(task.tenant, it))
         };
         let hosts = self.replica.hosts_matching(task.tenant, &step.each_host.as_ref()?.selector);

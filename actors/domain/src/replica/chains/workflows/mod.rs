@@ -5,7 +5,9 @@
 //!
 //! Invariant: a run ends only when none of its steps is open, so its resources are held until then.
 
+mod absent_hosts;
 mod approvals;
+mod by_host;
 mod calls;
 mod conditions;
 mod deadlock;
@@ -22,13 +24,14 @@ mod workspace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
+use by_host::HostStep;
 pub(in crate::replica) use moves::ended_without_worker;
 use run::Move;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
 use crate::capability::Capability;
-use crate::event::{Event, SkipReason};
+use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
@@ -196,8 +199,8 @@ impl Replica {
             if step == 0 && status == Status::Succeeded && run.plan.has_workspace() {
                 run.workspace_host = open.agent().map(|(_, name)| name);
             }
-            if let Event::TaskFailed { ended, .. } = event
-                && ended.failure == Some(FailureClass::Inputs)
+            let lacked_inputs = matches!(event, Event::TaskFailed { ended, .. } if ended.failure == Some(FailureClass::Inputs));
+            if lacked_inputs
                 && Capability::Scripts.is_in(format)
                 && let Some(state) = run.steps.get_mut(step)
             {
@@ -207,6 +210,12 @@ impl Replica {
                 run.note_failure(step, open, &calls::error_in(event));
             }
             run.ended(step, item, open.id, status, result_in(event));
+            if let Some(item) = item {
+                if lacked_inputs && matches!(event, Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. }) {
+                    run.exclude_absent_host(item);
+                }
+                run.advance_host(item, step, if lacked_inputs { HostStep::LackedInputs } else { HostStep::Ended(status) }, None);
+            }
             if !was_stopped && run.has_reached_failure_limit(step) {
                 run.stop_waiting_hosts(step, |id| {
                     executions.get(id).is_none_or(|open| has_begun(open, format))
@@ -271,8 +280,7 @@ impl Replica {
                 reason,
                 ..
             } => {
-                let is_cancelled = matches!(reason, SkipReason::RunStopped { .. });
-                self.workflows.change(*run, |run| run.host_skipped((*step).into(), *item, is_cancelled));
+                self.workflows.change(*run, |run| run.host_skipped((*step).into(), *item, reason));
             }
             Event::TaskSkipped {
                 execution, occurrence: Occurrence::Step { run, step, .. }, reason, ..

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use super::absent_hosts::failed_for_absence;
 use super::run::{Move, WorkflowRun};
+use crate::agent::{Hosts, IfOffline};
 use crate::codec::Since;
 use crate::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
 use crate::execution::binding::Binding;
@@ -21,7 +23,7 @@ use crate::task::definition::Overlap;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
-use crate::workflow::{Axis, Matrix, Plan, PlannedStep, WorkflowEvent};
+use crate::workflow::{Axis, Matrix, MatrixError, Plan, PlannedStep, WorkflowEvent};
 
 impl ApplyContext<'_> {
     /// Starts the workflows whose resources are free, up to the bound.
@@ -137,6 +139,8 @@ impl Decider<'_, '_> {
                 let open = self.replica.executions.get(&step);
                 open.and_then(|open| execution_rules::stop(open, cause)).into_iter().collect()
             }
+            Move::Decide(step) if self.run.plan.steps[step].is_by_host() => self.expand_rollout(step),
+            Move::StartItem(step, item) if self.run.hosts.is_some() => self.decide_for_host(step, item),
             Move::Decide(step) => self.decide(step),
             Move::StartItem(step, item) => match self.reason_to_skip_host(step, item) {
                 Some(reason) => vec![self.skipped(step, Some(item), reason)],
@@ -174,7 +178,7 @@ impl Decider<'_, '_> {
         match self.run.reason_to_skip(step, &values) {
             Ok(None) => {}
             Ok(Some(reason)) => return vec![self.skipped(step, None, reason)],
-            Err(error) => return self.failed(step, error),
+            Err(error) => return self.failed(step, None, error),
         }
 
         let (task, run, name) = (self.whole.task, self.whole.id, planned.name.clone());
@@ -183,16 +187,10 @@ impl Decider<'_, '_> {
             let requested = WorkflowEvent::ApprovalRequested { task, run, execution, name };
             return vec![self.scheduled(step, None, true), Event::Workflow(requested, Since)];
         }
-        let kept_hosts = &self.run.steps[step].rollout.kept_hosts;
         let matrix = match &planned.each_host {
-            Some(_) if !kept_hosts.is_empty() => Matrix::of_hosts(kept_hosts),
-            Some(hosts) => {
-                let known = self.replica.agents.of(self.whole.tenant).count() + hosts.selector.names.len();
-                self.context.charge(VISIT_COST * known * (1 + hosts.selector.labels.len()));
-                Matrix::of_hosts(&self.replica.hosts_matching(self.whole.tenant, &hosts.selector))
-            }
+            Some(hosts) => self.matrix_of_hosts(step, hosts),
             None if planned.step.matrix.is_empty() => {
-                return vec![if self.lacks_host(&self.run.rules_of(planned)) {
+                return vec![if self.lacks_host(&self.run.rules_of(self.whole, planned)) {
                     self.skipped(step, None, SkipReason::HostUnavailable { since: Since })
                 } else {
                     self.scheduled(step, None, false)
@@ -213,12 +211,86 @@ impl Decider<'_, '_> {
                 })
             }
         };
+        self.expanded(step, matrix)
+    }
+
+    fn matrix_of_hosts(&self, step: usize, hosts: &Hosts) -> Result<Matrix, MatrixError> {
+        let kept = &self.run.steps[step].rollout.kept_hosts;
+        if !kept.is_empty() {
+            return Matrix::of_hosts(kept);
+        }
+
+        let known = self.replica.agents.of(self.whole.tenant).count() + hosts.selector.names.len();
+        self.context.charge(VISIT_COST * known * (1 + hosts.selector.labels.len()));
+        let mut names = self.replica.hosts_matching(self.whole.tenant, &hosts.selector);
+
+        let planned = &self.run.plan.steps[step];
+        if let Some(only) = &self.whole.options().hosts
+            && (planned.is_by_host() || self.run.plan.has_task_hosts(planned))
+        {
+            names.retain(|name| only.contains(name));
+        }
+        Matrix::of_hosts(&names)
+    }
+
+    /// Gives a step of a rollout the hosts that its first step has chosen.
+    fn expand_rollout(&self, step: usize) -> Vec<Event> {
+        let Some((first, hosts)) = self.run.plan.rollout() else { return Vec::new() };
+        if let Some(matrix) = &self.run.steps[first].matrix {
+            self.context.charge(VISIT_COST * matrix.items() as usize);
+            return self.expanded(step, Ok(Matrix::clone(matrix)));
+        }
+        match self.run.reason_to_skip_rollout() {
+            Some(reason) => vec![self.skipped(step, None, reason)],
+            None => self.expanded(step, self.matrix_of_hosts(step, hosts)),
+        }
+    }
+
+    /// Starts, skips or fails a step for one host of a rollout.
+    fn decide_for_host(&self, step: usize, item: u32) -> Vec<Event> {
+        let host = self.rollout_host(step, item).unwrap_or_default();
+        let absence = self.replica.absence(self.run, item, &host);
+        if let Some(reason) = self.run.reason_to_exclude(item, matches!(absence, Some((IfOffline::Skip, _))))
+        {
+            return vec![self.skipped(step, Some(item), reason)];
+        }
+
+        let run = &self.run.for_host(item);
+        let mut values = Decider { run, ..*self }.values(&run.plan.steps[step]);
+        if let Json::Object(fields) = &mut values {
+            fields.insert(
+                "matrix".into(),
+                Json::Object([("host".into(), Json::Text(host.to_string()))].into()),
+            );
+        }
+        match run.reason_to_skip(step, &values) {
+            // A call is never queued, so it cannot wait.
+            Ok(None) if absence.is_some() && run.plan.steps[step].step.call().is_some() => {
+                let execution = self.identify(step, Some(item)).0;
+                vec![
+                    self.scheduled(step, Some(item), true),
+                    failed_for_absence(self.whole.task, execution, &host, self.now),
+                ]
+            }
+            Ok(None) => vec![self.scheduled(step, Some(item), false)],
+            Ok(Some(reason)) => vec![self.skipped(step, Some(item), reason)],
+            Err(error) => self.failed(step, Some(item), error),
+        }
+    }
+
+    fn rollout_host(&self, step: usize, item: u32) -> Option<Arc<str>> {
+        self.run.hosts.as_ref().and(self.run.steps[step].matrix.as_ref())?.host(item)
+    }
+
+    fn expanded(&self, step: usize, matrix: Result<Matrix, MatrixError>) -> Vec<Event> {
+        let Execution { task, id: run, .. } = *self.whole;
+        let name = self.run.plan.steps[step].name.clone();
         match matrix {
             Ok(matrix) => {
                 let (step, matrix) = (position(step), Arc::new(matrix));
                 vec![Event::Workflow(WorkflowEvent::MatrixExpanded { task, run, step, name, matrix }, Since)]
             }
-            Err(error) => self.failed(step, error.to_string()),
+            Err(error) => self.failed(step, None, error.to_string()),
         }
     }
 
@@ -248,15 +320,15 @@ impl Decider<'_, '_> {
     }
 
     /// The events of a step that fails before it has an attempt.
-    fn failed(&self, step: usize, error: String) -> Vec<Event> {
+    fn failed(&self, step: usize, item: Option<u32>, error: String) -> Vec<Event> {
         let failed = Event::TaskFailed {
             task: self.whole.task,
-            execution: self.identify(step, None).0,
+            execution: self.identify(step, item).0,
             ended: ended_without_worker(self.now, self.now, Some((FailureClass::Inputs, error))),
             result: None,
             cause: GiveUpCause::NotRetried,
         };
-        vec![self.scheduled(step, None, true), failed]
+        vec![self.scheduled(step, item, true), failed]
     }
 
     fn lacks_host(&self, rules: &Rules) -> bool {
@@ -304,6 +376,7 @@ impl Decider<'_, '_> {
             retry_items: state.retry_items.get(&item.unwrap_or(0)).cloned(),
             extension: BindingExtension {
                 is_whole_task: self.run.plan.steps[step].step.extension.is_whole_task,
+                rollout_host: item.and_then(|item| self.rollout_host(step, item)),
                 ..BindingExtension::default()
             }
             .into(),
@@ -401,8 +474,8 @@ impl Decider<'_, '_> {
 
         let cause = if !named(|status| status == Status::Cancelled).is_empty() {
             CancelCause::StepCancelled { since: Since }
-        } else if self.run.lacks_workspace() {
-            // `if_offline: skip` has skipped the set-up, and with it all work.
+        } else if self.run.lacks_workspace() || self.run.has_skipped_all_hosts() {
+            // `if_offline: skip` has skipped all work.
             CancelCause::HostUnavailable { since: Since }
         } else {
             return Event::TaskCompleted { task, execution, ended: ended(None), result };

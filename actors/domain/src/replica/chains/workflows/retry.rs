@@ -55,6 +55,11 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
     let mut kept = Vec::new();
     let repeats_all = plan.has_workspace() && recalled.from.is_some_and(|from| from.step == 0);
     for (position, planned) in plan.steps.iter().enumerate().skip(plan.has_workspace().into()) {
+        // The proposer has decided each host's steps with `KeptRollout`.
+        if planned.is_by_host() {
+            kept.extend(recalled.steps.iter().filter(|step| usize::from(step.step) == position).cloned());
+            continue;
+        }
         let before = recalled.steps.iter().find(|step| usize::from(step.step) == position);
         let is_chosen = recalled.from.is_some_and(|from| usize::from(from.step) == position);
         let starts_over =

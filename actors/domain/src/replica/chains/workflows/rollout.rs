@@ -1,4 +1,4 @@
-//! The progress of a step across its hosts: batches and the failure limit.
+//! The progress of a step, or of a whole run, across its hosts: batches and the failure limit.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(super) struct Rollout {
     /// The number of hosts in this round.
     pub(super) total: u32,
     /// The number of batches that have begun.
-    batches: u32,
+    pub(super) batches: u32,
     /// Hosts that the current batch has yet to start.
     left_in_batch: u32,
     pub(super) failures: u32,
@@ -33,6 +33,10 @@ impl Rollout {
             self.batches += 1;
         }
         self.left_in_batch -= 1;
+    }
+
+    pub(super) fn close_batch(&mut self) {
+        self.left_in_batch = 0;
     }
 
     pub(super) fn has_reached_limit(&self, hosts: &Hosts) -> bool {

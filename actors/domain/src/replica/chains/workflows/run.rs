@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::by_host::{HostProgress, HostStep};
 use super::calls::CallMove;
 use super::rollout::Rollout;
 use crate::codec::Since;
 use crate::command::Reopening;
+use crate::event::SkipReason;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
@@ -17,7 +19,7 @@ use crate::record::Hash;
 use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES};
 use crate::task::sealed::Sealed;
 use crate::template::first_line;
-use crate::workflow::{KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
+use crate::workflow::{KeptRollout, KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
 
 /// Bytes of an item and of its error in the error of the run.
 const ITEM_BYTES_MAX: usize = 100;
@@ -65,6 +67,9 @@ pub struct WorkflowRun {
     /// Whether that set-up was skipped, because no step needs it.
     #[serde(with = "Since::<24>")]
     pub(super) is_workspace_unused: bool,
+    /// If it is a rollout: its hosts, once they are chosen.
+    #[serde(with = "Since::<24>")]
+    pub(super) hosts: Option<Box<HostProgress>>,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -76,7 +81,7 @@ pub struct WorkflowRun {
 /// The progress of one step.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct StepState {
-    is_decided: bool,
+    pub(super) is_decided: bool,
     /// How it ended.
     pub(super) status: Option<Status>,
     pub(super) open: BTreeSet<ExecutionId>,
@@ -165,6 +170,7 @@ impl WorkflowRun {
             has_acted: false,
             workspace_host: None,
             is_workspace_unused: false,
+            hosts: None,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -178,6 +184,7 @@ impl WorkflowRun {
     /// The definition stands for the plan.
     pub(super) fn bytes(&self) -> usize {
         let mut bytes = RUN_BYTES + self.definition.size();
+        bytes += self.hosts.as_ref().map_or(0, |hosts| hosts.bytes(self.steps.len()));
         for step in &self.steps {
             bytes += RUN_BYTES + step.value_bytes;
             if step.result_bytes > 0 && !step.has_too_long_results() {
@@ -251,8 +258,13 @@ impl WorkflowRun {
         if let Some(execution) = self.to_stop.first() {
             return Some(Move::Stop(*execution));
         }
+        let mut is_rollout = false;
         let has_ended = |step: &usize| self.steps[*step].status.is_some();
         for (position, (state, planned)) in self.steps.iter().zip(&self.plan.steps).enumerate() {
+            if planned.is_by_host() {
+                is_rollout = true;
+                continue;
+            }
             let is_early = planted::has(Bug::EarlyStep) && planned.needs.iter().any(has_ended);
             if !state.is_decided
                 && (planned.needs.iter().all(has_ended) || is_early)
@@ -264,11 +276,19 @@ impl WorkflowRun {
                 return Some(Move::StartItem(position, state.next_item));
             }
         }
+        if is_rollout && let Some(next) = self.next_rollout_move() {
+            return Some(next);
+        }
         self.steps.iter().all(|step| step.status.is_some()).then_some(Move::Finish)
     }
 
     /// The hosts of a stopped run remain to be skipped, so that each has an outcome.
     fn has_items_to_start(&self, state: &StepState, planned: &PlannedStep) -> bool {
+        if let Some(hosts) = &self.hosts {
+            // The first step keeps its matrix until the others have copied it.
+            return planned.is_by_host()
+                && (!hosts.has_ended() || self.steps.iter().any(|it| !it.is_decided));
+        }
         state.matrix.is_some()
             && Some(state.next_item) < state.items
             && (!self.stops(planned) || planned.each_host.is_some())
@@ -288,7 +308,7 @@ impl WorkflowRun {
     /// Whether a step has reached its `stop_after_failures`.
     pub(super) fn has_reached_failure_limit(&self, step: usize) -> bool {
         let hosts = self.plan.steps.get(step).and_then(|planned| planned.each_host.as_ref());
-        hosts.is_some_and(|hosts| self.steps[step].rollout.has_reached_limit(hosts))
+        self.hosts.is_none() && hosts.is_some_and(|hosts| self.steps[step].rollout.has_reached_limit(hosts))
     }
 
     /// Cancels the open hosts of a step that `has_started` does not name.
@@ -326,6 +346,9 @@ impl WorkflowRun {
         state.matrix_record = sequence;
         state.measure_values();
         state.continue_from(0);
+        if self.plan.steps[step].is_by_host() {
+            self.hosts.get_or_insert_with(|| Box::new(HostProgress::new(matrix.items())));
+        }
         if self.plan.steps[step].each_host.is_some() {
             let kept = u32::try_from(state.kept_items.len()).unwrap_or(u32::MAX);
             state.rollout = Rollout::default();
@@ -341,13 +364,17 @@ impl WorkflowRun {
         if let Some(hosts) = self.plan.steps[step].each_host.as_ref().filter(|_| item.is_some()) {
             state.rollout.host_began(hosts);
         }
+        if let Some(item) = item {
+            self.advance_host(item, step, HostStep::Open, None);
+        }
     }
 
     /// Handles a host that never got an execution.
-    pub(super) fn host_skipped(&mut self, step: usize, item: u32, is_cancelled: bool) {
+    pub(super) fn host_skipped(&mut self, step: usize, item: u32, reason: &SkipReason) {
+        self.advance_host(item, step, HostStep::Ended(Status::Skipped), Some(reason));
         let Some(state) = self.steps.get_mut(step) else { return };
         state.continue_from(item + 1);
-        if is_cancelled {
+        if matches!(reason, SkipReason::RunStopped { .. }) {
             state.unsuccessful.get_or_insert(Status::Cancelled);
         }
     }
@@ -358,6 +385,7 @@ impl WorkflowRun {
         }
         let item = open
             .host()
+            .or(open.options().rollout_host.as_ref())
             .map(ToString::to_string)
             .or_else(|| Some(item_label(&self.item_of(open.occurrence)?)));
         let item = item.map(|item| first_line(&item, ITEM_BYTES_MAX) + ": ").unwrap_or_default();
@@ -399,7 +427,7 @@ impl WorkflowRun {
             let is_idle = state.matrix.is_some() && state.open.is_empty();
             if is_idle && !self.has_items_to_start(state, &self.plan.steps[position]) {
                 let state = &mut self.steps[position];
-                let is_cut_short = Some(state.next_item) < state.items;
+                let is_cut_short = self.hosts.is_none() && Some(state.next_item) < state.items;
                 let otherwise = if is_cut_short { Status::Cancelled } else { Status::Succeeded };
                 state.status = Some(state.unsuccessful.unwrap_or(otherwise));
                 state.matrix = None;
@@ -414,6 +442,9 @@ impl WorkflowRun {
         self.forced = from.filter(|from| from.is_forced).map(|from| from.step);
         for step in kept {
             let Some(state) = self.steps.get_mut(usize::from(step.step)) else { continue };
+            if step.status.is_some() && self.plan.steps[usize::from(step.step)].is_by_host() {
+                continue;
+            }
             state.is_decided = step.status.is_some();
             state.status = step.status;
             if step.step == 0 && self.plan.has_workspace() {
@@ -428,6 +459,12 @@ impl WorkflowRun {
                 state.kept_items = step.succeeded.iter().copied().collect();
             }
             step.results.iter().for_each(|(item, result)| state.add_result(*item, result));
+        }
+
+        if let Some((rollout, (first, _))) = KeptRollout::of_steps(kept).zip(self.plan.rollout()) {
+            self.hosts = Some(Box::new(HostProgress::resumed(&self.plan, &rollout)));
+            self.steps.iter_mut().for_each(|state| state.kept_items.clear());
+            self.steps[first].rollout.kept_hosts = rollout.hosts;
         }
     }
 }

@@ -86,6 +86,14 @@ impl ApplyContext<'_> {
                     execution,
                     cause: RequeueCause::Stalled { token: grant.token, since },
                 },
+                None if open
+                    .rules
+                    .requirement
+                    .host()
+                    .is_some_and(|it| self.replica.awaits_restart(open.tenant, it)) =>
+                {
+                    self.without_host(&open)
+                }
                 None => Event::TaskTimedOut {
                     task,
                     execution,

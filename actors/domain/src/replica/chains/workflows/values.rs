@@ -35,11 +35,16 @@ impl Replica {
             return Some(AttemptValues { document, parameters: definition.ok()?.parameters });
         };
         let matrix = run.item_of(execution.occurrence);
+        let steps = match execution.occurrence {
+            Occurrence::Step { item: Some(item), .. } if planned.is_by_host() => {
+                run.for_host(item).steps_document(&planned.action_reads)
+            }
+            _ => run.steps_document(&planned.action_reads),
+        };
         let document = format!(
-            r#"{{"parameters":{},"matrix":{},"steps":{}}}"#,
+            r#"{{"parameters":{},"matrix":{},"steps":{steps}}}"#,
             whole.parameters().unwrap_or("{}"),
             matrix.as_deref().unwrap_or("{}"),
-            run.steps_document(&planned.action_reads),
         );
         let checked =
             run.plan.parameters.iter().filter(|(name, _)| !planned.unchecked_parameters.contains(*name));
@@ -98,7 +103,12 @@ impl WorkflowRun {
         }
 
         let (mut fields, mut bytes) = (Vec::new(), 0);
-        for (state, planned) in self.steps.iter().zip(&self.plan.steps).filter(|_| self.is_called) {
+        for (state, planned) in self
+            .steps
+            .iter()
+            .zip(&self.plan.steps)
+            .filter(|(_, planned)| self.is_called && !planned.is_by_host())
+        {
             let field = state.result().map(|result| format!("{}:{result}", quoted(&planned.name)));
             if let Some(field) = field.filter(|field| bytes + field.len() <= STEP_RESULTS_BYTES_MAX) {
                 bytes += field.len();

@@ -45,12 +45,16 @@ impl WorkflowRun {
     }
 
     /// The rules of a step's executions.
-    pub(in crate::replica) fn rules_of(&self, planned: &PlannedStep) -> Arc<Rules> {
+    pub(in crate::replica) fn rules_of(&self, whole: &Execution, planned: &PlannedStep) -> Arc<Rules> {
+        let rules = match &whole.options().hosts {
+            Some(names) if self.plan.has_task_hosts(planned) => Arc::new(planned.rules.narrowed_to(names)),
+            _ => planned.rules.clone(),
+        };
         match &self.workspace_host {
             Some(host) if planned.step.shares_workspace() && !Defect::ScatteredWorkspace.is_planted() => {
-                Arc::new(planned.rules.in_workspace_on(host, planned.step.is_finally))
+                Arc::new(rules.in_workspace_on(host, planned.step.is_finally))
             }
-            _ => planned.rules.clone(),
+            _ => rules,
         }
     }
 }

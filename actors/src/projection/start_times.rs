@@ -1,0 +1,85 @@
+//! When an execution really started. A grant is only an offer: a host accepts it later or never, and a worker may return it. A
+//! workflow does nothing until one of its steps starts.
+
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::event::Event;
+use escapement_domain::execution::state::{Holder, Status};
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::record::Record;
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::WorkflowEvent;
+
+use super::execution::{AttemptRow, ExecutionRow, Outcome};
+
+/// What a record of a step or of a called task says about the start of its workflow.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StepStart {
+    At(Timestamp),
+    /// The attempt that was granted at this time was returned.
+    Withdrawn(Timestamp),
+}
+
+impl StepStart {
+    /// `before` is the row's start before the record was applied.
+    pub(super) fn of(row: &ExecutionRow, before: Option<Timestamp>, record: &Record) -> Option<Self> {
+        match &record.event {
+            // The called task reports the start.
+            _ if row.callee().is_some() => None,
+            Event::Workflow(WorkflowEvent::ApprovalRequested { .. }, _) => Some(Self::At(record.header.at)),
+            // An offer to a host never counts, so that withdrawing it cannot undo the simultaneous start on another.
+            Event::TaskStarted { holder: Holder::Agent { .. }, .. } => None,
+            Event::TaskRequeued { .. } if row.started_at.is_none() => {
+                before.filter(|_| row.host().is_none()).map(Self::Withdrawn)
+            }
+            // An agent of an older release accepts nothing, so its output or result is the first sign.
+            Event::TaskStarted { .. }
+            | Event::Agent(AgentEvent::Acceptance { .. } | AgentEvent::OutputStored { .. }, _)
+            | Event::TaskRetry { .. }
+            | Event::TaskCompleted { .. }
+            | Event::TaskFailed { .. }
+            | Event::TaskLost { .. }
+            | Event::TaskTimedOut { ended: Some(_), .. }
+            | Event::TaskCancelled { ended: Some(_), .. } => row.started_at.map(Self::At),
+            _ => None,
+        }
+    }
+
+    /// The start of a workflow that had the start `known`.
+    pub(super) fn applied_to(self, known: Option<Timestamp>) -> Option<Timestamp> {
+        match self {
+            Self::At(at) => Some(known.map_or(at, |known| known.min(at))),
+            Self::Withdrawn(at) => known.filter(|known| *known != at),
+        }
+    }
+}
+
+impl ExecutionRow {
+    /// Its start. While a workflow waits for its first step, it is the time at which the workflow left the queue.
+    #[must_use]
+    pub fn running_since(&self) -> Option<Timestamp> {
+        let running = self.attempts.last().filter(|_| self.status == Status::Running);
+        self.started_at.or(running.map(|attempt| attempt.started_at))
+    }
+
+    /// Whether one of its attempts was withdrawn or returned before the execution had started.
+    #[must_use]
+    pub fn was_returned(&self, attempt: &AttemptRow) -> bool {
+        attempt.outcome == Some(Outcome::HandedBack)
+            && self.started_at.is_none_or(|at| attempt.started_at < at)
+    }
+
+    /// The workflow whose step it is, or whose step has called it.
+    pub(super) fn parent_run(&self) -> Option<ExecutionId> {
+        if self.id.is_step() { Some(self.run()) } else { self.calling_run() }
+    }
+
+    /// Notes that the running attempt started at another time than its grant, or never.
+    pub(super) fn correct_start(&mut self, at: Option<Timestamp>) {
+        let Some(attempt) = self.running() else { return };
+        let granted_at = attempt.started_at;
+        attempt.started_at = at.unwrap_or(granted_at);
+        if self.started_at == Some(granted_at) {
+            self.started_at = at;
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Derives the outcome of a Job from what is known of it and of its Pod. Pure.
+//!
+//! Invariants: a program that has exited by itself keeps its exit code, whatever stops its Pod later. One that may have
+//! finished unseen never ends with an exit code or a timeout, after which `at_most_once` would allow a retry.
+
+use super::status::{Exit, Pod, Program, Status};
+
+/// The messages of a Job that cannot create its Pod, and that no later try changes.
+const HOPELESS_REFUSALS: [&str; 3] = ["violates PodSecurity", "must specify", " is invalid: "];
+const DELETED_UNSEEN: &str =
+    "its Pod was deleted after its timeout, before the agent saw it end, so its outcome is unknown";
+
+/// How an attempt ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Its program has exited by itself, or an init container has failed.
+    Exited(Exit),
+    /// Kubernetes or a person has stopped it, and it is unknown how much of its work is done.
+    Disrupted(String),
+    /// Its container cannot start.
+    Refused(String),
+    TimedOut,
+    Cancelled,
+    Lost,
+}
+
+/// What the agent knows besides the status.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stage<'a> {
+    Watching,
+    /// A direct read has found no Pod.
+    PodGone,
+    /// The agent has deleted the Job for this reason, and nothing of it runs any more.
+    Stopped(&'a Verdict),
+}
+
+/// Returns `None` while the attempt continues.
+pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
+    let unknown = |error: &str| Verdict::Disrupted(error.into());
+    let Some(pod) = &status.pod else {
+        let refusal =
+            status.warning.clone().filter(|warning| HOPELESS_REFUSALS.iter().any(|it| warning.contains(it)));
+        return match (stage, &status.job_end) {
+            (Stage::Stopped(reason), _) => Some(reason.clone()),
+            (Stage::Watching, _) => refusal.map(Verdict::Refused),
+            _ if refusal.is_some() => refusal.map(Verdict::Refused),
+            (Stage::PodGone, Some(Verdict::TimedOut)) => Some(unknown(DELETED_UNSEEN)),
+            (Stage::PodGone, end) => end.clone(),
+        };
+    };
+
+    // First, why the Pod has ended.
+    let is_overdue = status.job_end == Some(Verdict::TimedOut);
+    let cause = match stage {
+        Stage::Stopped(reason) => reason.clone(),
+        _ if pod.refusal.is_some() => return pod.refusal.clone().map(Verdict::Refused),
+        _ if pod.has_stopped && (pod.is_overdue || is_overdue) => Verdict::TimedOut,
+        _ if pod.has_stopped => unknown(pod.disruption.as_deref().unwrap_or("its Pod failed")),
+        Stage::Watching => return None,
+        // The Job's deadline also deletes a Pod whose success an outage has kept from being reported.
+        Stage::PodGone if is_overdue => unknown(DELETED_UNSEEN),
+        Stage::PodGone => pod.disruption.as_deref().map_or(status.job_end.clone()?, unknown),
+    };
+
+    // Then, whether that is also why its program has ended.
+    Some(match (&pod.program, cause) {
+        (Program::Finished(exit), _) => Verdict::Exited(exit_of_pod(pod, exit)),
+        (Program::NotStarted, cause) => pod.init_failure.clone().map_or(cause, Verdict::Exited),
+        (Program::Running, Verdict::TimedOut) => unknown(DELETED_UNSEEN),
+        (Program::Unknown(error), Verdict::TimedOut) => unknown(error),
+        (Program::Unknown(error), Verdict::Disrupted(_)) if pod.disruption.is_none() => unknown(error),
+        (_, cause) => cause,
+    })
+}
+
+/// As in any Job, another container that fails by itself fails the Pod.
+fn exit_of_pod(pod: &Pod, program: &Exit) -> Exit {
+    let failure = pod.exits.iter().find(|it| program.code == 0 && it.code != 0);
+    let mut exit = failure.unwrap_or(program).clone();
+    if let Some(name) = &pod.unfinished {
+        exit.description =
+            format!("{}; the container `{name}` was stopped before it finished", exit.description);
+    }
+    exit
+}

@@ -1,0 +1,158 @@
+//! The outcome of each history of a Pod.
+
+use escapement_domain::timestamp::Timestamp;
+use serde_json::{Value, json};
+
+use crate::kubernetes::outcome::{Stage, Verdict, outcome};
+use crate::kubernetes::status::Status;
+
+/// A row has what the agent sees or does, in order, and then the outcome. A state of the Pod is its phase and its fields.
+/// An exit is `CODE@SECOND` or `CODE@SECOND@REASON`. The Pod's deadline is second 100, and its grace is 30 s.
+const HISTORIES: &str = "
+    # Undisturbed
+    Pending main=waits; Running main=runs -> continues
+    Running main=runs; Succeeded main=0@10 -> exit 0
+    Succeeded main=0@10; Running main=runs -> exit 0
+    Succeeded main=0@101 -> exit 0
+    Failed main=137@10@OOMKilled -> exit 137
+    Failed init=4@10 main=waits -> exit 4
+    Succeeded init=137@40 main=0@10 -> exit 0
+    Failed main=0@10 side=2@20 -> exit 2
+    Failed main=3@10 side=2@5 -> exit 3
+    Pending main=InvalidImageName -> refused
+
+    # The node reboots or fails
+    Running main=runs; Failed main=255@50@Unknown -> unknown
+    Pending main=waits; Failed main=255@50@Unknown -> unknown
+    Failed init=255@50@Unknown main=waits -> unknown
+    Running main=runs; Failed main=137@0@ContainerStatusUnknown -> unknown
+    Running main=runs; Failed main=255@200@Unknown reason=DeadlineExceeded -> unknown
+    Running main=runs; timeout; Failed main=255@200@Unknown deleted=100 -> unknown
+    Running main=runs; timeout; Failed main=runs target=DeletionByPodGC deleted=100 -> unknown
+    Running main=runs; timeout; Succeeded main=0@50 deleted=100 -> exit 0
+    Failed main=255@50@Unknown side=2@20 -> unknown
+    Failed main=0@10 side=255@50@Unknown -> exit 0
+    Running main=0@10 side=runs; Failed main=137@0@ContainerStatusUnknown side=255@50@Unknown -> exit 0
+    Failed main=255@50@Error -> exit 255
+
+    # A sidecar outlasts the program
+    Running main=0@10 side=runs -> continues
+    Running main=0@99 side=runs; timeout; Failed main=0@99 side=137@130 deleted=100 -> exit 0
+    Running main=5@10 side=runs; timeout -> exit 5
+    Running main=0@10 init=runs; timeout -> exit 0
+    Running main=0@10 side=runs; cancel -> exit 0
+    Failed main=0@10 side=137@130 reason=DeadlineExceeded -> exit 0
+    Running main=0@10 side=runs; job DeadlineExceeded; gone -> exit 0
+    Running main=0@10 side=runs; Failed main=0@10 side=137@50 reason=Evicted -> exit 0
+
+    # Timeouts and cancels
+    timeout -> timed out
+    Pending main=waits; timeout; Failed main=137@0@ContainerStatusUnknown deleted=100 -> timed out
+    Pending init=runs main=waits; timeout; Failed init=137@130 main=waits deleted=100 -> timed out
+    Running main=runs; timeout; Succeeded main=0@100 deleted=100 -> timed out
+    Running main=runs; timeout; Succeeded main=0@99 deleted=100 -> unknown
+    Running main=0@100; Failed main=0@100 reason=DeadlineExceeded -> timed out
+    job DeadlineExceeded; Failed main=137@170 deleted=140 -> timed out
+    Running main=runs; cancel; Succeeded main=0@50 deleted=50 -> cancelled
+
+    # Evictions and deletions
+    Running main=runs target=PreemptionByScheduler; Running main=runs; Succeeded main=0@50 -> exit 0
+    Running main=runs target=Other; Running main=runs; Failed main=3@50 -> exit 3
+    Succeeded main=0@50 target=EvictionByEvictionAPI -> exit 0
+    Running main=runs; Succeeded main=0@50 target=EvictionByEvictionAPI deleted=50 -> unknown
+    Running main=0@49; Succeeded main=0@49 target=PreemptionByScheduler deleted=50 -> exit 0
+    Running main=runs; Succeeded main=0@50 target=TerminationByKubelet -> unknown
+    Running main=137@50; Failed main=137@50 reason=Evicted -> unknown
+    Running main=runs deleted=50; Succeeded main=0@20 deleted=50 -> exit 0
+    Succeeded main=0@40 deleted=50 grace=0 -> exit 0
+    Succeeded main=0@51 deleted=50 -> unknown
+    Failed main=0@50 side=137@80 deleted=81 grace=0 -> unknown
+
+    # The Pod's end is not seen
+    gone -> continues
+    job Complete -> continues
+    job Complete; gone -> unknown
+    job DeadlineExceeded; gone -> unknown
+    Pending main=waits; job DeadlineExceeded; gone -> unknown
+    Running main=runs; job BackoffLimitExceeded; gone -> unknown
+";
+
+fn time(second: i64) -> String {
+    Timestamp(second * 1_000).to_string()
+}
+
+fn container(name: &str, state: &str) -> Value {
+    let state = match state.split('@').collect::<Vec<_>>()[..] {
+        ["runs"] => json!({ "running": {} }),
+        [code, second, ref reason @ ..] => {
+            let code: i32 = code.parse().unwrap();
+            let at = time(second.parse().unwrap());
+            json!({ "terminated": { "exitCode": code, "finishedAt": at, "reason": reason.first() } })
+        }
+        _ => json!({ "waiting": { "reason": state } }),
+    };
+    json!({ "name": name, "state": state })
+}
+
+pub(super) fn pod(state: &str) -> Value {
+    let (phase, fields) = state.split_once(' ').unwrap();
+    let grace = if fields.contains("grace=0") { 0 } else { 30 };
+    let mut metadata = json!({ "name": "p" });
+    let mut status = json!({ "phase": phase, "startTime": time(0), "containerStatuses": [] });
+    for (key, value) in fields.split(' ').map(|it| it.split_once('=').unwrap()) {
+        match key {
+            "main" | "side" => {
+                status["containerStatuses"].as_array_mut().unwrap().push(container(key, value))
+            }
+            "init" => status["initContainerStatuses"] = json!([container(key, value)]),
+            "reason" => status["reason"] = value.into(),
+            "target" => {
+                status["conditions"] =
+                    json!([{ "type": "DisruptionTarget", "status": "True", "reason": value }])
+            }
+            "deleted" => {
+                metadata["deletionTimestamp"] = time(value.parse::<i64>().unwrap() + grace).into();
+                metadata["deletionGracePeriodSeconds"] = grace.into();
+            }
+            _ => assert_eq!(key, "grace"),
+        }
+    }
+    let spec = json!({ "activeDeadlineSeconds": 100, "terminationGracePeriodSeconds": 30 });
+    json!({ "metadata": metadata, "spec": spec, "status": status })
+}
+
+fn outcome_of(history: &str) -> Option<Verdict> {
+    let mut status = Status::default();
+    let mut stage = Stage::Watching;
+    for step in history.split("; ") {
+        match (step, step.strip_prefix("job ")) {
+            ("timeout", _) => stage = Stage::Stopped(&Verdict::TimedOut),
+            ("cancel", _) => stage = Stage::Stopped(&Verdict::Cancelled),
+            ("gone", _) => stage = Stage::PodGone,
+            (_, Some(reason)) => {
+                let kind = if reason == "Complete" { reason } else { "Failed" };
+                let condition = json!({ "type": kind, "status": "True", "reason": reason });
+                status.take_job(&json!({ "status": { "conditions": [condition] } }));
+            }
+            _ => status.take_pod(&pod(step), "main"),
+        }
+    }
+    outcome(&status, stage)
+}
+
+#[test]
+fn a_finished_program_keeps_its_exit_code_and_an_unknown_outcome_is_no_known_failure() {
+    for row in HISTORIES.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#')) {
+        let (history, expected) = row.split_once(" -> ").unwrap();
+        let found = match outcome_of(history) {
+            None => "continues",
+            Some(Verdict::Exited(exit)) => &format!("exit {}", exit.code),
+            Some(Verdict::Disrupted(_)) => "unknown",
+            Some(Verdict::Refused(_)) => "refused",
+            Some(Verdict::TimedOut) => "timed out",
+            Some(Verdict::Cancelled) => "cancelled",
+            Some(Verdict::Lost) => "lost",
+        };
+        assert_eq!(found, expected, "{history}");
+    }
+}

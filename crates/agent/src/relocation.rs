@@ -1,0 +1,246 @@
+//! Keeps a supervisor and its agent together when the data directory is renamed, moved or restored.
+//!
+//! Both reach their files through a descriptor, which follows a rename. A supervisor also listens on an abstract socket, which no
+//! restore removes. By that socket, the agent finds supervisors that its journal lacks, and names the directory in which it expects
+//! their files. Abstract sockets have no permissions, so each side checks the other's user.
+//!
+//! Invariant: a copy at another path takes no attempt from a directory that still has it.
+
+use std::cell::RefCell;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Seek as _};
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::ports::Clock as _;
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::AttemptId;
+use escapement_domain::timestamp::Timestamp;
+use escapement_executor::procfs::boot_id;
+use escapement_node::clock::SystemClock;
+use parking_lot::Mutex;
+use rustix::fs::{Mode, OFlags};
+use rustix::net::{AddressFamily, SendFlags, SocketAddrUnix, SocketFlags, SocketType};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{UnixListener, UnixStream};
+
+use super::joining::KEY_FILE;
+use super::journal::{AttemptFiles, parse_attempt};
+use super::origin::short_hash;
+use super::process_identity::ProcessIdentity;
+use super::reboot;
+use super::spool::SpoolWriter;
+use super::supervisor::{RETRY_DELAY, report};
+
+/// How often, and how far apart, writing the end is tried. A full disk may get space again, and a removed directory be restored.
+const END_WRITES_MAX: u32 = 600;
+const END_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// An open directory, with a path that stays valid in this process.
+#[derive(Debug)]
+pub(crate) struct DirectoryHandle(Mutex<OwnedFd>);
+
+impl DirectoryHandle {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self(Mutex::new(rustix::fs::open(path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.lock().as_raw_fd()).into()
+    }
+
+    /// Makes [`Self::path`] lead to another directory.
+    pub(crate) fn point_to(&self, path: &Path) -> io::Result<()> {
+        let other = Self::open(path)?.0.into_inner();
+        Ok(rustix::io::dup3(other, &mut self.0.lock(), rustix::io::DupFlags::CLOEXEC)?)
+    }
+}
+
+/// The device and the inode of a file.
+pub(crate) fn inode_of(path: &Path) -> Option<(u64, u64)> {
+    path.metadata().ok().map(|found| (found.dev(), found.ino()))
+}
+
+pub(crate) fn create_readable(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).create(true).truncate(true).open(path)
+}
+
+/// Replaces an open file with a durable copy at a path, unless it is already there.
+pub(crate) fn move_file(file: &mut File, path: &Path) -> io::Result<()> {
+    let own = file.metadata()?;
+    if inode_of(path) == Some((own.dev(), own.ino())) {
+        return Ok(());
+    }
+
+    let temporary = path.with_extension("new");
+    let mut copy = create_readable(&temporary)?;
+    file.rewind()?;
+    io::copy(file, &mut copy)?;
+    copy.sync_data()?;
+    fs::rename(temporary, path)?;
+    *file = copy;
+    Ok(())
+}
+
+/// The start of the socket names of a host's supervisors. It is derived from an agent's key, or from a node's path.
+pub(crate) fn socket_prefix(root: &Path) -> String {
+    let owner = fs::read_to_string(root.join(KEY_FILE)).unwrap_or_else(|_| root.display().to_string());
+    format!("escapement/{:x}/", short_hash(&format!("supervisors of {owner}")).unwrap_or(0))
+}
+
+/// The peer's process, if it is of this user and visible here.
+fn trusted_peer(stream: &UnixStream) -> Option<u32> {
+    let peer = stream.peer_cred().ok().filter(|peer| peer.uid() == rustix::process::geteuid().as_raw())?;
+    u32::try_from(peer.pid()?).ok().filter(|pid| *pid != 0)
+}
+
+/// Connects to a supervisor without waiting for it, and returns its process.
+fn connect(prefix: &str, (execution, token): AttemptId) -> Option<(UnixStream, u32)> {
+    let address =
+        SocketAddrUnix::new_abstract_name(format!("{prefix}{execution}.{token}").as_bytes()).ok()?;
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None).ok()?;
+    rustix::net::connect(&socket, &address).ok()?;
+
+    let stream = UnixStream::from_std(socket.into()).ok()?;
+    trusted_peer(&stream).map(|pid| (stream, pid))
+}
+
+/// The running supervisors of a host, whatever its journal says.
+pub(crate) fn find_supervisors(prefix: &str, boot_id: &str) -> Vec<(AttemptId, ProcessIdentity)> {
+    let sockets = fs::read("/proc/self/net/unix").unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot list sockets, so jobs that the journal lacks are not found");
+        Vec::new()
+    });
+
+    let mut found = Vec::new();
+    for line in String::from_utf8_lossy(&sockets).lines() {
+        if let Some(id) = line.split_once(prefix).and_then(|(_, name)| parse_attempt(name))
+            && let Some((_, pid)) = connect(prefix, id)
+            && let Ok(supervisor) = ProcessIdentity::of(pid, boot_id)
+        {
+            found.push((id, supervisor));
+        }
+    }
+    found
+}
+
+/// Asks a supervisor to continue in these files. Returns `None` if it or the journal is gone.
+pub(crate) fn request_move(prefix: &str, id: AttemptId, files: &AttemptFiles) -> Option<usize> {
+    let directory = fs::canonicalize(files.directory.parent()?).ok()?.join(files.directory.file_name()?);
+    rustix::net::send(&connect(prefix, id)?.0, directory.as_os_str().as_bytes(), SendFlags::NOSIGNAL).ok()
+}
+
+/// A supervisor's files, which it can write again in another directory.
+pub(crate) struct MovableFiles {
+    pub(crate) files: AttemptFiles,
+    pub(crate) spool: Arc<SpoolWriter>,
+    pub(crate) artifacts: File,
+    /// When the attempt started, if it reboots the host.
+    pub(crate) reboot: Option<Timestamp>,
+    handle: DirectoryHandle,
+    /// The directory that the agent has named last.
+    path: RefCell<PathBuf>,
+    prefix: String,
+    requests: Option<UnixListener>,
+}
+
+impl MovableFiles {
+    /// It must be called on a runtime.
+    pub(crate) fn open(
+        prefix: &str,
+        (execution, token): AttemptId,
+        given: &AttemptFiles,
+    ) -> io::Result<Self> {
+        let handle = DirectoryHandle::open(&given.directory)?;
+        let files = AttemptFiles { directory: handle.path(), work: given.work.clone() };
+        let requests = UnixListener::bind(format!("\0{prefix}{execution}.{token}"))
+            .inspect_err(|error| report(format_args!("cannot listen on an abstract socket: {error}")));
+        Ok(Self {
+            spool: Arc::new(SpoolWriter::create(&files.output())?),
+            artifacts: create_readable(&files.artifacts())?,
+            reboot: None,
+            files,
+            handle,
+            path: RefCell::new(given.directory.clone()),
+            prefix: prefix.to_owned(),
+            requests: requests.ok(),
+        })
+    }
+
+    /// Resolves with the new socket once the attempt has moved at the agent's request.
+    pub(crate) async fn moved(&self) -> UnixListener {
+        let Some(requests) = &self.requests else { return std::future::pending().await };
+        loop {
+            let Ok((mut agent, _)) = requests.accept().await else {
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
+            };
+            let mut path = Vec::new();
+            if trusted_peer(&agent).is_none() || agent.read_to_end(&mut path).await.is_err() {
+                continue;
+            }
+
+            // The agent repeats its request after a failure.
+            if let Ok(listener) = self.move_to(Path::new(OsStr::from_bytes(&path))) {
+                return listener;
+            }
+        }
+    }
+
+    fn move_to(&self, directory: &Path) -> io::Result<UnixListener> {
+        let is_of_host = directory.ancestors().nth(2).is_some_and(|root| socket_prefix(root) == self.prefix);
+        let is_own =
+            directory == *self.path.borrow() || inode_of(directory) == inode_of(&self.files.directory);
+        if !is_of_host || !is_own && self.files.entry().exists() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+
+        let target = AttemptFiles { directory: directory.to_owned(), work: PathBuf::new() };
+        target.create_if_missing()?;
+        self.reboot.map_or(Ok(()), |started_at| reboot::expect(&target, started_at))?;
+        target.commit(Some(ProcessIdentity::of(std::process::id(), &boot_id()?)?))?;
+        self.spool.move_to(&target.output())?;
+        self.handle.point_to(directory)?;
+        self.path.replace(target.directory);
+
+        let listener = self.files.listen()?;
+        listener.set_nonblocking(true)?;
+        UnixListener::from_std(listener)
+    }
+
+    /// Stores the end wherever the agent may look for it.
+    pub(crate) async fn finish(&mut self, end: &AgentEnd) -> io::Result<()> {
+        if let Err(error) = self.spool.finish(SystemClock.now()) {
+            report(format_args!("cannot sync the output: {error}"));
+        }
+
+        for _ in 1..END_WRITES_MAX {
+            let mut written = self.write_end(end);
+            let path = self.path.borrow().clone();
+            let is_replaced =
+                inode_of(&path) != inode_of(&self.files.directory) || !self.files.entry().exists();
+            if is_replaced && self.move_to(&path).is_ok() {
+                written = self.write_end(end);
+            }
+
+            // An attempt without an end counts as lost anyway.
+            if written.is_ok() || *end == AgentEnd::Lost {
+                return written;
+            }
+            let _ = tokio::time::timeout(END_RETRY_DELAY, self.moved()).await;
+        }
+        self.write_end(end)
+    }
+
+    fn write_end(&mut self, end: &AgentEnd) -> io::Result<()> {
+        self.spool.move_to(&self.files.output())?;
+        move_file(&mut self.artifacts, &self.files.artifacts())?;
+        self.files.write_end(end)
+    }
+}

@@ -1,0 +1,147 @@
+//! What a proposal's definitions show without a replay: work that no host or node would run, and changed timeouts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_domain::agent::is_node_host;
+use escapement_domain::change::{Saved, Subject};
+use escapement_domain::command::WorkerCapabilities;
+use escapement_domain::extension::RequirementExtension;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::timestamp::Span;
+use escapement_domain::workflow::Plan;
+
+use super::recording::WorkKey;
+use super::replay::any_work;
+use super::{Proposal, Proposed, Recording, SchedulingState};
+
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    /// Today's timeout of each task or step that gets another. The keys have no item.
+    pub(super) timeouts: BTreeMap<WorkKey, Span>,
+    /// The tasks that the proposal deletes or pauses.
+    pub(super) stopped: BTreeSet<TaskId>,
+    pub(super) cannot_run: Vec<String>,
+    pub(super) unpredictable: Vec<String>,
+}
+
+/// A task, or one of its steps.
+struct Part {
+    step: Option<Arc<str>>,
+    rules: Arc<Rules>,
+    is_on_each_host: bool,
+}
+
+fn parts(definition: &Definition) -> Vec<Part> {
+    let mut parts = vec![Part { step: None, rules: Arc::new(Rules::of(definition)), is_on_each_host: false }];
+    for step in Plan::of(definition).steps {
+        parts.push(Part {
+            step: Some(step.name),
+            rules: step.rules,
+            is_on_each_host: step.each_host.is_some(),
+        });
+    }
+    parts
+}
+
+/// The first part of some work that a worker does not allow.
+fn forbidden(work: &Requirement, offers: &WorkerCapabilities) -> Option<String> {
+    if let Requirement::Extension(RequirementExtension::Workspace(works, ..)) = work {
+        return works.iter().find_map(|work| forbidden(work, offers));
+    }
+    match work.work() {
+        work if offers.satisfies(work) => None,
+        Requirement::Process(program) => Some(format!("the program {program}")),
+        Requirement::Container(image, _) => Some(format!("the image {image}")),
+        Requirement::Http => Some("HTTP calls".into()),
+        _ => None,
+    }
+}
+
+impl Part {
+    /// Why it would fail, or wait forever, on today's hosts and nodes.
+    fn obstacles(&self, state: &SchedulingState) -> Vec<String> {
+        let requirement = &self.rules.requirement;
+        // A node becomes a host only when work needs it.
+        let on_nodes = || {
+            let offers = WorkerCapabilities { programs: state.node_programs.clone()?, ..any_work() };
+            Some(format!("no node allows {}", forbidden(requirement, &offers)?))
+        };
+        let Some((needs, selector)) = requirement.host().and_then(|it| Some((it, it.selector.as_ref()?)))
+        else {
+            return Vec::from_iter(on_nodes());
+        };
+
+        let mut matching = 0;
+        let mut refusals = Vec::new();
+        for (name, _, report) in state.hosts.iter().filter(|(name, labels, _)| selector.matches(name, labels))
+        {
+            matching += 1;
+            // An agent without slots is stopped, so its allow list is not known.
+            if let Some(what) = forbidden(&needs.work, &report.offers).filter(|_| report.slots > 0) {
+                refusals.push(format!("the host `{name}` does not allow {what}"));
+            }
+        }
+        match matching {
+            0 if selector.names.iter().any(|name| is_node_host(name)) => Vec::from_iter(on_nodes()),
+            0 => vec!["no host matches its `hosts`".into()],
+            _ if self.is_on_each_host || refusals.len() == matching => refusals,
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl Review {
+    pub(super) fn of(recording: &Recording, proposal: &Proposal) -> Self {
+        let mut review = Self::default();
+        for (subject, proposed) in proposal {
+            let Subject::Task(task) = subject else { continue };
+            match proposed {
+                Proposed::Task(definition, None | Some(false)) => review.add(recording, *task, definition),
+                _ => _ = review.stopped.insert(*task),
+            }
+        }
+        review
+    }
+
+    fn add(&mut self, recording: &Recording, task: TaskId, definition: &Definition) {
+        let state = &recording.state;
+        let saved = state.values.get(&Subject::Task(task)).and_then(Saved::task);
+        let current =
+            saved.and_then(|it| Some(parts(&it.definition.open_definition().ok()?))).unwrap_or_default();
+
+        for part in parts(definition) {
+            let name = match &part.step {
+                Some(step) => format!("step `{step}` of `{}`", definition.name),
+                None => format!("`{}`", definition.name),
+            };
+            let today = current.iter().find(|it| it.step == part.step);
+            let known = today.map(|it| it.obstacles(state)).unwrap_or_default();
+            if let Some(obstacle) = part.obstacles(state).iter().find(|it| !known.contains(it)) {
+                self.cannot_run.push(format!("{name} cannot run: {obstacle}"));
+            }
+
+            let Some(today) = today else { continue };
+            let key = (task, part.step, None);
+            let timeouts = recording.timeouts.get(&key).copied().unwrap_or_default();
+            if part.rules.timeout > today.rules.timeout && timeouts.attempts > 0 {
+                self.unpredictable.push(format!(
+                    "whether the longer `timeout` is enough for {name}. Attempts that timed out ({}) are replayed as they were",
+                    timeouts.attempts
+                ));
+            }
+            let limit = |rules: &Rules| rules.execution_timeout.unwrap_or(Span(u64::MAX));
+            if limit(&part.rules) > limit(&today.rules) && timeouts.executions > 0 {
+                self.unpredictable.push(format!(
+                    "whether the longer `execution_timeout` is enough for {name}. Executions that timed out ({}) are assumed to have been about to succeed",
+                    timeouts.executions
+                ));
+            }
+            if part.rules.timeout != today.rules.timeout {
+                self.timeouts.insert(key, today.rules.timeout);
+            }
+        }
+    }
+}

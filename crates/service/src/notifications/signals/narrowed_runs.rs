@@ -1,0 +1,89 @@
+//! Decides whether the success of a run on some of its task's hosts ends an incident.
+//!
+//! An incident names no hosts, so they come from the task's history.
+
+use escapement_domain::execution::state::Status;
+use escapement_domain::incident::{Kind, Signal, Subject};
+use escapement_domain::record::Record;
+use escapement_domain::timestamp::Timestamp;
+
+use super::Translator;
+use crate::read_models::{ExecutionQuery, ExecutionRow};
+
+/// The failed runs, and the successful ones, that are compared.
+const RUNS_MAX: usize = 100;
+
+impl Translator<'_> {
+    /// Whether a success was narrowed, and so leaves a part of the problem.
+    pub(super) async fn remains_on_other_hosts(&self, subject: &Subject, success: &Record) -> bool {
+        let (Kind::Failure | Kind::Missed, Some(id)) = (&subject.kind, success.event.execution()) else {
+            return false;
+        };
+        let run = self.service.execution_service().execution(self.caller, id).await;
+        run.is_ok_and(|run| run.options().hosts.is_some())
+            && (subject.kind == Kind::Missed
+                || self.have_all_recovered(subject, success.header.at).await != Some(true))
+    }
+
+    /// Whether every host that failed during the incident has succeeded since. `None` if the history cannot tell.
+    async fn have_all_recovered(&self, subject: &Subject, now: Timestamp) -> Option<bool> {
+        // The tracker does not have the signals of this batch yet.
+        let mut open = self.tracker.incidents().get(subject).map(|open| (open.since, open.detail.execution));
+        for (_, signal) in &self.signals {
+            match signal {
+                Signal::Problem { subject: of, detail, .. } if of == subject => {
+                    open = Some((open.map_or(detail.at, |(since, _)| since), detail.execution));
+                }
+                Signal::Clear { subject: of, .. } if of == subject => open = None,
+                _ => {}
+            }
+        }
+        let (since, latest) = open?;
+
+        // A run that is pruned or being retried is not listed as a failure.
+        let executions = self.service.execution_service();
+        let latest = executions.execution(self.caller, latest?).await.ok()?.status;
+        if !latest.is_failure() && latest != Status::Succeeded {
+            return None;
+        }
+        let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(RUNS_MAX) };
+        let failed = [Status::Failed, Status::TimedOut, Status::Lost];
+        let failures = executions.executions_by_status(self.caller, &query, &failed).await.ok()?;
+        let successes =
+            executions.executions_by_status(self.caller, &query, &[Status::Succeeded]).await.ok()?;
+        if failures.next.is_some() && failures.items.last()?.finished_at? >= since {
+            return None;
+        }
+
+        let has_ended_since =
+            |row: &ExecutionRow, from| row.finished_at.is_some_and(|at| from <= at && at <= now);
+        for run in &failures.items {
+            if !has_ended_since(run, since) {
+                continue;
+            }
+            let failed_at = run.finished_at?;
+            let has_recovered = |host: &str| {
+                successes.items.iter().any(|later| {
+                    has_ended_since(later, failed_at)
+                        && later.options().hosts.as_ref().is_some_and(|hosts| hosts.contains(host))
+                })
+            };
+            if run.options().hosts.as_ref().is_some_and(|hosts| hosts.iter().all(|host| has_recovered(host)))
+            {
+                continue;
+            }
+
+            let mut rows = self.service.workflow_service().read_step_rows(run.tenant, run.id).await.ok()?;
+            rows.retain(|row| row.status.is_failure());
+            if rows.is_empty() {
+                rows.push(run.clone());
+            }
+            for row in &rows {
+                if !has_recovered(row.options().rollout_host.as_deref().or(row.host())?) {
+                    return Some(false);
+                }
+            }
+        }
+        Some(true)
+    }
+}

@@ -1,0 +1,126 @@
+//! Resolves the `on` of a manual start to names of hosts.
+//!
+//! Invariant: the result is a non-empty subset of the hosts that the task selects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_documents::tasks::ManualStart;
+use escapement_domain::agent::{HostSelector, Labels, agent_id};
+use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::identifier::TenantId;
+use escapement_domain::limits::HOST_NAMES_BYTES_MAX;
+use escapement_domain::start::Way;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::state::Task;
+use escapement_formats::json::ValidationError;
+
+use super::TaskService;
+use super::hosts::{described, listed};
+use crate::TaskView;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+/// The hosts that a task selects, with their labels.
+type Candidates = BTreeMap<Arc<str>, Arc<Labels>>;
+
+impl TaskService<'_> {
+    /// The hosts that a start with this `on` would have now.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if the task's hosts cannot be narrowed, or not in this way.
+    pub fn hosts_of_start(
+        self,
+        caller: &Caller,
+        task: &TaskView,
+        on: Option<&HostSelector>,
+    ) -> Result<BTreeSet<Arc<str>>, ServiceError> {
+        caller.may_start_task(task)?;
+        let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
+        let hosts = self.candidates(tenant, &task.definition).and_then(|candidates| match on {
+            Some(on) => narrowed(&candidates, on),
+            None => Ok(candidates.into_keys().collect_tree()),
+        });
+        hosts.map_err(|detail| invalid(Way::Manual, 0, detail))
+    }
+
+    /// Sets the `hosts` of the jobs that have `on`.
+    pub(super) async fn narrow(
+        self,
+        caller: &Caller,
+        task: &Task,
+        mut start: ManualStart,
+        way: Way,
+    ) -> Result<ManualStart, ServiceError> {
+        let Some(first) = start.selectors.iter().position(Option::is_some) else { return Ok(start) };
+        // A label that was just removed must not select its host.
+        self.barrier().await?;
+        let candidates = self.candidates(task.tenant, &task.definition.open_definition()?);
+        let candidates = candidates.map_err(|detail| invalid(way, first, detail))?;
+
+        // A bulk start compares each of its jobs with every host.
+        let resolve = move || {
+            let mut bytes = 0;
+            for (index, (job, on)) in start.jobs.iter_mut().zip(&start.selectors).enumerate() {
+                let Some(on) = on else { continue };
+                let hosts = narrowed(&candidates, on).map_err(|detail| invalid(way, index, detail))?;
+                bytes += hosts.iter().map(|name| name.len() + 1).sum::<usize>();
+                if bytes > HOST_NAMES_BYTES_MAX {
+                    let detail =
+                        format!("the names of the hosts exceed {HOST_NAMES_BYTES_MAX} bytes: select fewer");
+                    return Err(invalid(way, index, detail));
+                }
+                job.hosts = Some(Arc::new(hosts));
+            }
+            Ok(start)
+        };
+        self.compute(caller, resolve).await
+    }
+
+    fn candidates(self, tenant: TenantId, definition: &Definition) -> Result<Candidates, String> {
+        let hosts = definition.hosts.as_ref().ok_or("the task has no `hosts` to narrow")?;
+        let steps = definition.action.steps();
+        let is_inherited =
+            steps.iter().any(|step| step.hosts.is_none() && definition.hosts_of(step).is_some());
+        if !steps.is_empty() && !is_inherited && !definition.is_rollout() {
+            return Err("no step runs on the task's `hosts`, and a step's own cannot be narrowed".into());
+        }
+
+        Ok(self.deps.machine.read(|replica| {
+            let labelled = |name: Arc<str>| {
+                let agent = replica.agents().get(&agent_id(tenant, &name)).filter(|agent| !agent.is_revoked);
+                (name, agent.map(|agent| agent.labels.clone()).unwrap_or_default())
+            };
+            replica.hosts_matching(tenant, &hosts.selector).into_iter().map(labelled).collect_tree()
+        }))
+    }
+}
+
+fn narrowed(candidates: &Candidates, on: &HostSelector) -> Result<BTreeSet<Arc<str>>, String> {
+    if candidates.is_empty() {
+        return Err("no host matches the task's `hosts`".into());
+    }
+    let all = || listed(&Vec::from_iter(candidates.keys()));
+    for name in &on.names {
+        let Some(labels) = candidates.get(name) else {
+            return Err(format!("`{name}` is not among the task's hosts, which are {}", all()));
+        };
+        if !on.matches(name, labels) {
+            return Err(format!(
+                "`{name}` lacks one of the given labels; a host must match both names and labels"
+            ));
+        }
+    }
+
+    let matching = candidates.iter().filter(|(name, labels)| on.matches(name, labels));
+    let hosts: BTreeSet<Arc<str>> = matching.map(|(name, _)| name.clone()).collect_tree();
+    if hosts.is_empty() {
+        return Err(format!("{} matches none of the task's hosts, which are {}", described(on), all()));
+    }
+    Ok(hosts)
+}
+
+fn invalid(way: Way, job: usize, detail: String) -> ServiceError {
+    let pointer = if way == Way::Bulk { format!("/runs/{job}/on") } else { "/on".into() };
+    ServiceError::Invalid { faults: vec![ValidationError { pointer, detail }] }
+}
