@@ -33,8 +33,8 @@ fn retries_continue_a_failed_host_with_its_own_results_before_they_take_the_next
     let id = eventually("the task fires", || executions(&api, &task).first().map(|run| text(run, "id")));
 
     await_status(&api, &id, "failed");
-    run_cli(&api, &["run", "retry", &id, "--wait"], None).expect(1);
-    run_cli(&api, &["run", "retry", &id, "--from", "drain", "--wait"], None).expect(0);
+    run_cli(&api, &["run", "retry", &id, "--from", "upgrade", "--wait"], None).expect(1);
+    run_cli(&api, &["run", "retry", &id, "--wait"], None).expect(0);
     assert_eq!(
         fs::read_to_string(&trace)
             .expect("a trace")

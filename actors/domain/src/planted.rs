@@ -171,6 +171,10 @@ pub enum Defect {
     RepeatedReboot,
     /// `if_offline: skip` applies to an agent that is only restarting.
     SkippedRestart,
+    /// The end of one agent's drain also ends those that last longer.
+    ShortenedDrain,
+    /// A node has an incident as soon as it loses its lease.
+    EarlyNodeIncident,
 }
 
 impl Defect {

@@ -1,8 +1,8 @@
 //! The invariants of rollouts with `order: by_host` whose steps follow one another, and of which the last is `finally`.
 //!
 //! - *one-batch*: the hosts in progress belong to one run and one batch, and a host is in progress until its last step has ended.
-//! - *host-steps*: a host runs each step after its own success in the one before, never repeats a success, and runs `finally`
-//!   exactly if it has begun. A run succeeds only if every host has.
+//! - *host-steps*: a host runs each step after its own success in the one before, and runs `finally` exactly if it has
+//!   begun. A retry takes a failed host through all steps, unless only `finally` failed. A run succeeds only if every host has.
 //! - *failed-first*: a retry begins no other host before those that were interrupted have ended.
 //! - *failure-limit*: no host begins past the limit.
 
@@ -74,7 +74,10 @@ impl Rollout {
                 let run = self.runs.entry(run).or_default();
                 run.total = matrix.items();
                 run.round = Round { total: run.total, ..Round::default() };
-                for (item, reached) in &run.reached {
+                for (item, reached) in &mut run.reached {
+                    if *reached < self.last_step {
+                        *reached = 0;
+                    }
                     if *reached > self.last_step {
                         run.round.total -= 1;
                     } else {

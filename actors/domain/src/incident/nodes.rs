@@ -9,6 +9,7 @@ use super::{Detail, Kind, Signal, Subject, Tracker};
 use crate::agent::{is_node_host, node_host};
 use crate::codec::Since;
 use crate::identifier::NodeId;
+use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::replica::placement::Condition;
 use crate::timestamp::{Span, Timestamp};
@@ -58,7 +59,8 @@ impl NodeWatch {
             let since = known.iter().find(|(id, _)| *id == node).map_or(monotonic, |(_, since)| *since);
             self.silent.push((node, since));
             let subject = Subject::named(Kind::Agent(Since), node_host(node));
-            if monotonic.0 >= since.0 + OFFLINE_AFTER.0 && !tracker.incidents().contains_key(&subject) {
+            let is_dead = monotonic.0 >= since.0 + OFFLINE_AFTER.0 || Defect::EarlyNodeIncident.is_planted();
+            if is_dead && !tracker.incidents().contains_key(&subject) {
                 let reason = "the node has held no lease for a minute; see `escapement cluster status`";
                 let detail = detail("AgentOffline", &subject.name, reason);
                 signals.push(Signal::Problem { subject, detail, announce: true, is_worse: false });

@@ -88,7 +88,7 @@ impl Replica {
             None => rules,
         };
         let rules = match &BindingExtension::of(binding.as_deref()).hosts {
-            Some(names) => Arc::new(rules.narrowed_to(names)),
+            Some(names) => Arc::new(rules.for_narrowed_start(names)),
             None => rules,
         };
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);

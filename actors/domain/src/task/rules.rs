@@ -19,6 +19,9 @@ use crate::identifier::TaskId;
 use crate::planted::Defect;
 use crate::timestamp::{Span, Timestamp};
 
+/// A name that no host can have.
+const NO_HOST: &str = "(none)";
+
 /// The part of a definition that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rules {
@@ -335,6 +338,22 @@ impl Rules {
         Self { requirement: Requirement::Host(Arc::new(needs), Since), ..self.clone() }
     }
 
+    pub(crate) fn selects_hosts(&self) -> bool {
+        self.requirement.host().is_some_and(|needs| needs.selector.is_some())
+    }
+
+    /// These rules for a narrowed start. If the task has lost its `hosts` since, it fails instead of running elsewhere.
+    pub(crate) fn for_narrowed_start(&self, names: &std::collections::BTreeSet<Arc<str>>) -> Self {
+        if self.selects_hosts() || matches!(self.requirement, Requirement::Workflow { .. }) {
+            return self.narrowed_to(names);
+        }
+
+        let selector = Some(HostSelector { names: [NO_HOST.into()].into(), ..HostSelector::default() });
+        let needs =
+            HostRequirement { selector, if_offline: agent::IfOffline::Fail, work: Requirement::Builtin };
+        Self { requirement: Requirement::Host(Arc::new(needs), Since), ..self.clone() }
+    }
+
     /// These rules for those of the matching hosts that have one of these names.
     #[must_use]
     pub fn narrowed_to(&self, names: &std::collections::BTreeSet<Arc<str>>) -> Self {
@@ -344,9 +363,9 @@ impl Rules {
         {
             selector.names =
                 names.iter().filter(|name| selector.matches(name, &selector.labels)).cloned().collect();
-            // Without names, every host would match. No host can have this one.
+            // Without names, every host would match.
             if selector.names.is_empty() {
-                selector.names.insert("(none)".into());
+                selector.names.insert(NO_HOST.into());
             }
         }
         rules

@@ -191,6 +191,11 @@ impl Plan {
         users.min_by_key(|it| !it.step.shares_workspace()).unwrap_or(planned).step.hosts.is_none()
     }
 
+    /// Whether it uses its task's `hosts`, so that a start can narrow them.
+    pub(crate) fn can_be_narrowed(&self) -> bool {
+        self.steps.iter().any(|it| it.is_by_host() || it.rules.selects_hosts() && self.has_task_hosts(it))
+    }
+
     /// Whether its first step prepares a workspace.
     #[must_use]
     pub fn has_workspace(&self) -> bool {
@@ -275,8 +280,9 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
     });
     let is_set_up = action.workspace().is_some_and(|workspace| workspace.is_set_up);
     Definition {
+        // In a rollout it concerns the hosts, and must not make an HTTP step depend on a node's supervisor.
+        lost_after: workflow.lost_after.filter(|_| hosts.is_some() || !workflow.is_rollout()),
         hosts,
-        lost_after: workflow.lost_after,
         // Only a task that is written without steps has inputs.
         inputs: if is_set_up { BTreeMap::new() } else { workflow.inputs.clone() },
         kind: workflow.kind,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{KeptStep, Plan, Step};
+use super::{KeptStep, Plan, Step, When};
 use crate::execution::state::Status;
 use crate::words::words;
 
@@ -48,6 +48,7 @@ pub struct KeptRollout {
 
 impl KeptRollout {
     /// Decides what stays of the outcomes so far. `from` applies to the unfinished hosts, or to all if none is.
+    /// Without it, a host starts over if a clean-up has followed its failure, because that may have undone its first steps.
     #[must_use]
     pub fn decide(
         plan: &Plan,
@@ -71,10 +72,23 @@ impl KeptRollout {
             repeated.extend(items);
         }
 
+        let is_clean_up = |step: &Step| step.is_finally || step.when != When::Succeeded;
         for item in repeated {
+            let unfinished: BTreeSet<usize> = steps()
+                .filter(|(step, it)| !is_clean_up(&it.step) && !outcomes.contains_key(&(item, *step)))
+                .map(|(step, _)| step.into())
+                .collect();
+            // A clean-up without an outcome may have failed halfway, or have run in an earlier round.
+            let starts_over = from.is_none()
+                && steps().any(|(step, it)| {
+                    is_clean_up(&it.step)
+                        && outcomes.get(&(item, step)) != Some(&Status::Skipped)
+                        && !it.ancestors.is_disjoint(&unfinished)
+                });
+
             let mut is_repeated = vec![false; plan.steps.len()];
             for (step, planned) in steps() {
-                if from == Some(step) || planned.needs.iter().any(|need| is_repeated[*need]) {
+                if starts_over || from == Some(step) || planned.needs.iter().any(|need| is_repeated[*need]) {
                     outcomes.remove(&(item, step));
                 }
                 is_repeated[usize::from(step)] = !outcomes.contains_key(&(item, step));

@@ -169,6 +169,10 @@ fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeSet<Ar
 }
 
 fn batch(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<BatchSize>> {
+    if !field.node.text().starts_with('[') {
+        return batch_size(field, errors).map(|size| vec![size]);
+    }
+
     let elements = field.elements_up_to(BATCH_SIZES_MAX, "sizes", errors)?;
     if elements.is_empty() {
         errors.add(
@@ -311,7 +315,9 @@ fn check_completion(
 ) {
     let is_callback =
         matches!(action, Action::Http(call) if matches!(call.completion, Completion::Callback { .. }));
-    let conflict = hosts.map(|_| "hosts").or(definition.lost_after.map(|_| "lost_after"));
+    let conflict = hosts
+        .map(|_| "hosts")
+        .or(definition.lost_after.filter(|_| !definition.is_rollout()).map(|_| "lost_after"));
     if let Some(name) = conflict.filter(|_| is_callback) {
         errors.add(format!("{place}/completion"), format!("`callback` is not allowed with `{name}`"));
     }

@@ -10,6 +10,7 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::extension::EventExtension;
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
 use crate::response::{Accepted, Rejection};
 use crate::task::state::PauseTerms;
@@ -62,7 +63,9 @@ impl ApplyContext<'_> {
     pub(in crate::replica) fn end_drains(&mut self, now: Timestamp) -> Accepted {
         let mut ended = Vec::new();
         for (id, terms) in &self.replica.agents.drains {
-            if terms.until.is_some_and(|until| until <= now) && ended.len() < AGENT_CHANGES_PER_COMMAND_MAX {
+            if terms.until.is_some_and(|until| until <= now || Defect::ShortenedDrain.is_planted())
+                && ended.len() < AGENT_CHANGES_PER_COMMAND_MAX
+            {
                 ended.push(id.clone());
             }
         }

@@ -47,6 +47,13 @@ fn hosts_survive_a_response_and_an_export() {
 }
 
 #[test]
+fn a_single_batch_size_needs_no_list() {
+    let read = |batch: Value| accepted(&with("/hosts", json!({ "run": "each", "batch": batch })));
+    assert_eq!(read(json!(1)), read(json!([1])));
+    assert_eq!(read(json!("25%")), read(json!(["25%"])));
+}
+
+#[test]
 fn each_mistake_in_hosts_names_its_field() {
     for (hosts, pointer, detail) in [
         (json!({ "names": [] }), "/hosts/names", "at least one name"),
@@ -56,6 +63,7 @@ fn each_mistake_in_hosts_names_its_field() {
         (json!({ "stop_after_failures": 1 }), "/hosts/stop_after_failures", "`run: each`"),
         (json!({ "run": "all", "batch": [1] }), "/hosts/run", "each"),
         (json!({ "run": "each", "batch": [] }), "/hosts/batch", "at least one size"),
+        (json!({ "run": "each", "batch": 0 }), "/hosts/batch", "a number of hosts"),
         (json!({ "run": "each", "batch": [0] }), "/hosts/batch/0", "a number of hosts"),
         (json!({ "run": "each", "batch": [1, "101%"] }), "/hosts/batch/1", "`100%`"),
         (json!({ "if_offline": "skip", "wait": "1h" }), "/hosts/wait", "`if_offline: wait`"),

@@ -180,6 +180,10 @@ impl Decider<'_, '_> {
             Ok(Some(reason)) => return vec![self.skipped(step, None, reason)],
             Err(error) => return self.failed(step, None, error),
         }
+        if self.whole.options().hosts.is_some() && !self.run.plan.can_be_narrowed() {
+            let error = "the run was narrowed with `on`, but no step uses the task's `hosts` any more; start a new run";
+            return self.failed(step, None, error.into());
+        }
 
         let (task, run, name) = (self.whole.task, self.whole.id, planned.name.clone());
         let execution = self.identify(step, None).0;

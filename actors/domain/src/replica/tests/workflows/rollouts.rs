@@ -55,7 +55,8 @@ fn a_failure_lets_its_batch_finish_and_a_retry_takes_the_failed_host_first() {
     let hosts = ["a", "b", "c", "d"].map(Into::into).into();
     let kept = KeptRollout::decide(&plan, hosts, outcomes.into(), &[0, 1].into(), None);
     world.retry_workflow(&before, kept.to_steps(&plan), None);
-    assert_eq!(open(&world), "upgrade:b");
+    assert_eq!(open(&world), "drain:b");
+    pass(&mut world, "drain", "b");
     world.end_on("b", succeeded());
     pass(&mut world, "enable", "b");
     assert_eq!(open(&world), "drain:c drain:d");
@@ -122,5 +123,33 @@ fn a_start_narrows_its_tasks_hosts_and_never_widens_them() {
                 .expect("started");
             assert_eq!(world.busy_hosts(), expected);
         }
+    }
+}
+
+#[test]
+fn a_narrowed_start_fails_if_its_task_has_lost_its_hosts() {
+    let plain = Definition { hosts: None, ..on(one()) };
+    let moved =
+        Step { hosts: Some(each().into()), ..Step::new("patch", StepWork::Action(plain.action.clone())) };
+    for definition in [plain, workflow(vec![moved])] {
+        let mut world = World::with_agents("a b", &definition);
+        let jobs = vec![NewJob { hosts: Some(Arc::new(["a".into()].into())), ..NewJob::default() }];
+        world.client(StartRequest::Run { task: TASK, jobs, override_reason: None }.into()).expect("started");
+        assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
+    }
+}
+
+#[test]
+fn a_retry_keeps_the_steps_that_no_clean_up_can_have_undone() {
+    let plan = Plan::of(&rollout(1));
+    for (step, status, from, expected) in [
+        (2, Status::Failed, None, 0),
+        (2, Status::Skipped, None, 1),
+        (2, Status::Succeeded, Some(1), 1),
+        (1, Status::Succeeded, None, 2),
+    ] {
+        let outcomes = [((0, 0), Status::Succeeded), ((0, step), status)];
+        let kept = KeptRollout::decide(&plan, vec!["a".into()], outcomes.into(), &[0].into(), from);
+        assert_eq!(kept.outcomes.len(), expected, "step {step}: {status:?}");
     }
 }
