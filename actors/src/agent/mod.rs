@@ -36,6 +36,9 @@ pub use self::ports::{Cluster, Ledger, LocalAttempt, Supervisors, SyncError};
 use self::session::Session;
 use crate::ports::{Clock, Entropy};
 
+/// The fact with the users that an agent's programs may ask for, separated by spaces. Without it they are unknown.
+pub const USERS_FACT: &str = "users";
+
 /// The delay after the first failed request. It doubles up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);

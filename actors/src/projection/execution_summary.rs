@@ -47,7 +47,7 @@ impl ExecutionMetrics {
         let took = row.final_duration().filter(|_| row.status == Status::Succeeded);
         Self {
             status: row.status,
-            retries: row.attempt.saturating_sub(1),
+            retries: row.retries(),
             usage: row.attempts.last().and_then(|attempt| attempt.usage),
             took: took.map(|took| took.0),
             late: row.lateness_ms(),

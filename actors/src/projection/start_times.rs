@@ -61,11 +61,28 @@ impl ExecutionRow {
         self.started_at.or(running.map(|attempt| attempt.started_at))
     }
 
-    /// Whether one of its attempts was withdrawn or returned before the execution had started.
+    /// Whether one of its attempts was withdrawn or returned without having started. For a worker other than a host, that is
+    /// known only until the execution has started, because it also hands back interrupted attempts.
     #[must_use]
     pub fn was_returned(&self, attempt: &AttemptRow) -> bool {
         attempt.outcome == Some(Outcome::HandedBack)
-            && self.started_at.is_none_or(|at| attempt.started_at < at)
+            && (attempt.worker.host().is_some() || self.precedes_start(attempt))
+    }
+
+    fn precedes_start(&self, attempt: &AttemptRow) -> bool {
+        self.started_at.is_none_or(|at| attempt.started_at < at)
+    }
+
+    /// The attempts after the first one, without those that [were returned](Self::was_returned).
+    #[must_use]
+    pub fn retries(&self) -> u32 {
+        let mut counted = self.attempt;
+        for (position, attempt) in self.attempts.iter().enumerate().filter(|(_, it)| self.was_returned(it)) {
+            // The attempts that the row no longer keeps were before the start as well.
+            let includes_earlier = position == 0 && self.precedes_start(attempt);
+            counted = counted.saturating_sub(if includes_earlier { attempt.number } else { 1 });
+        }
+        counted.saturating_sub(1)
     }
 
     /// The workflow whose step it is, or whose step has called it.

@@ -6,10 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use escapement_actors::agent::USERS_FACT;
 use escapement_actors::projection::OUTPUT_BYTES_MAX;
 use escapement_client::connection::{ConnectionOptions, parse_address};
 use escapement_client::failure::Failure;
-use escapement_domain::limits::SLOTS_MAX;
+use escapement_domain::agent::{AgentReport, KUBERNETES_FACT};
+use escapement_domain::limits::{LABEL_BYTES_MAX, SLOTS_MAX};
 use escapement_executor::{
     Cidr, ContainerRules, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProgramUser, Route, Sandbox,
 };
@@ -150,6 +152,22 @@ impl AgentConfig {
             settings.programs.users.by_tenant.insert(tenant.to_owned(), self.users.clone());
         }
         settings
+    }
+
+    /// What the agent reports about itself.
+    pub(crate) fn report(&self) -> AgentReport {
+        let mut report = self.settings.report();
+        let users = self.users.iter().map(ProgramUser::name).collect::<Vec<_>>().join(" ");
+
+        if let Some(kubernetes) = &self.kubernetes {
+            let mut namespaces = kubernetes.namespaces.join(" ");
+            namespaces.truncate(LABEL_BYTES_MAX);
+            report.facts.insert(KUBERNETES_FACT.into(), namespaces.as_str().into());
+        } else if users.len() <= LABEL_BYTES_MAX {
+            // A longer list is left out, because a part of it would make the others look forbidden.
+            report.facts.insert(USERS_FACT.into(), if users.is_empty() { "-" } else { &users }.into());
+        }
+        report
     }
 }
 

@@ -52,13 +52,13 @@ impl Reloader {
         }
 
         let settings = config.settings_for(&self.key.tenant);
+        let report = config.report();
         let nodes = Nodes::new(config.addresses, config.ca_file.as_deref())?;
         if config.kubernetes.is_none() {
             self.prepare_host(&settings)?;
         }
 
         self.nodes.replace(nodes);
-        let report = AgentReport { facts: self.report.borrow().facts.clone(), ..settings.report() };
         self.settings.send_replace(settings);
         self.report.send_replace(report);
         Ok(())

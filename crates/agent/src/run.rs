@@ -9,9 +9,8 @@ use std::time::Duration;
 use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors};
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
-use escapement_domain::agent::{AgentReport, KUBERNETES_FACT};
+use escapement_domain::agent::AgentReport;
 use escapement_domain::identifier::NodeId;
-use escapement_domain::limits::LABEL_BYTES_MAX;
 use escapement_executor::{
     Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,
     take_all_descriptors,
@@ -154,7 +153,6 @@ async fn start(
     source: Option<ConfigSource>,
 ) -> Result<(HttpCluster, Arc<dyn Supervisors>, watch::Receiver<AgentReport>), Failure> {
     let hangups = source.as_ref().map(|_| install(SignalKind::hangup())).transpose()?;
-    let namespaces = config.kubernetes.as_ref().map(|it| it.namespaces.join(" "));
     let api = match config.kubernetes.clone() {
         Some(settings) => Some(Arc::new(Api::new(settings).await?)),
         None => None,
@@ -173,10 +171,7 @@ async fn start(
         settings.programs.containers.sweep();
     }
 
-    let mut report = settings.report();
-    report
-        .facts
-        .extend(namespaces.map(|it| (KUBERNETES_FACT.into(), it[..it.len().min(LABEL_BYTES_MAX)].into())));
+    let report = config.report();
     let reloader = Reloader {
         started_with: config,
         key: key.clone(),

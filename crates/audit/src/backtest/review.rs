@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::is_node_host;
+use escapement_actors::agent::USERS_FACT;
+use escapement_domain::agent::{AgentReport, is_node_host};
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::command::WorkerCapabilities;
 use escapement_domain::extension::RequirementExtension;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::timestamp::Span;
@@ -31,15 +33,35 @@ pub(super) struct Review {
 struct Part {
     step: Option<Arc<str>>,
     rules: Arc<Rules>,
+    user: Option<String>,
     is_on_each_host: bool,
 }
 
+/// What today's hosts and nodes would make of a part.
+#[derive(Default)]
+struct Findings {
+    /// Why it would fail, or wait forever.
+    obstacles: Vec<String>,
+    /// What cannot be checked.
+    unknown: Vec<String>,
+}
+
+fn user_of(action: &Action) -> Option<String> {
+    match action {
+        Action::Process(process) => process.user.clone(),
+        _ => None,
+    }
+}
+
 fn parts(definition: &Definition) -> Vec<Part> {
-    let mut parts = vec![Part { step: None, rules: Arc::new(Rules::of(definition)), is_on_each_host: false }];
+    let user = user_of(&definition.action).filter(|_| !definition.has_steps());
+    let mut parts =
+        vec![Part { step: None, rules: Arc::new(Rules::of(definition)), user, is_on_each_host: false }];
     for step in Plan::of(definition).steps {
         parts.push(Part {
             step: Some(step.name),
             rules: step.rules,
+            user: step.step.action().and_then(user_of),
             is_on_each_host: step.each_host.is_some(),
         });
     }
@@ -61,34 +83,60 @@ fn forbidden(work: &Requirement, offers: &WorkerCapabilities) -> Option<String> 
 }
 
 impl Part {
-    /// Why it would fail, or wait forever, on today's hosts and nodes.
-    fn obstacles(&self, state: &SchedulingState) -> Vec<String> {
+    fn check(&self, state: &SchedulingState) -> Findings {
         let requirement = &self.rules.requirement;
-        // A node becomes a host only when work needs it.
-        let on_nodes = || {
-            let offers = WorkerCapabilities { programs: state.node_programs.clone()?, ..any_work() };
-            Some(format!("no node allows {}", forbidden(requirement, &offers)?))
-        };
         let Some((needs, selector)) = requirement.host().and_then(|it| Some((it, it.selector.as_ref()?)))
         else {
-            return Vec::from_iter(on_nodes());
+            return self.check_nodes(state);
         };
 
+        let mut findings = Findings::default();
         let mut matching = 0;
         let mut refusals = Vec::new();
         for (name, _, report) in state.hosts.iter().filter(|(name, labels, _)| selector.matches(name, labels))
         {
             matching += 1;
-            // An agent without slots is stopped, so its allow list is not known.
-            if let Some(what) = forbidden(&needs.work, &report.offers).filter(|_| report.slots > 0) {
+            // A stopped agent has no slots either, but keeps the rest of its report.
+            if report.slots == 0 && report.facts.is_empty() {
+                findings.unknown.push(format!("what the host `{name}`, which has never reported, allows"));
+            } else if let Some(what) = forbidden(&needs.work, &report.offers) {
                 refusals.push(format!("the host `{name}` does not allow {what}"));
+            } else {
+                self.check_user(name, report, &mut findings);
             }
         }
+
         match matching {
-            0 if selector.names.iter().any(|name| is_node_host(name)) => Vec::from_iter(on_nodes()),
-            0 => vec!["no host matches its `hosts`".into()],
-            _ if self.is_on_each_host || refusals.len() == matching => refusals,
-            _ => Vec::new(),
+            // A node becomes a host only when work needs it.
+            0 if selector.names.iter().any(|name| is_node_host(name)) => return self.check_nodes(state),
+            0 => findings.obstacles.push("no host matches its `hosts`".into()),
+            _ if self.is_on_each_host || refusals.len() == matching => findings.obstacles.extend(refusals),
+            _ => {}
+        }
+        findings
+    }
+
+    /// Placement ignores users, so one host that forbids the user fails runs even if others allow it.
+    fn check_user(&self, host: &str, report: &AgentReport, findings: &mut Findings) {
+        let Some(user) = &self.user else { return };
+        match report.facts.get(USERS_FACT) {
+            Some(users) if users.split(' ').any(|allowed| allowed == user) => {}
+            Some(_) => findings.obstacles.push(format!("the host `{host}` does not allow the user {user}")),
+            None => findings.unknown.push(format!("whether the host `{host}` allows the user {user}")),
+        }
+    }
+
+    fn check_nodes(&self, state: &SchedulingState) -> Findings {
+        let offers =
+            state.node_programs.clone().map(|programs| WorkerCapabilities { programs, ..any_work() });
+        let refused = offers.and_then(|offers| forbidden(&self.rules.requirement, &offers));
+        Findings {
+            obstacles: Vec::from_iter(refused.map(|what| format!("no node allows {what}"))),
+            unknown: self
+                .user
+                .iter()
+                .map(|user| format!("whether the nodes allow the user {user}"))
+                .collect(),
         }
     }
 }
@@ -118,9 +166,12 @@ impl Review {
                 None => format!("`{}`", definition.name),
             };
             let today = current.iter().find(|it| it.step == part.step);
-            let known = today.map(|it| it.obstacles(state)).unwrap_or_default();
-            if let Some(obstacle) = part.obstacles(state).iter().find(|it| !known.contains(it)) {
+            let known = today.map(|it| it.check(state)).unwrap_or_default();
+            let found = part.check(state);
+            if let Some(obstacle) = found.obstacles.iter().find(|it| !known.obstacles.contains(it)) {
                 self.cannot_run.push(format!("{name} cannot run: {obstacle}"));
+            } else if let Some(unknown) = found.unknown.iter().find(|it| !known.unknown.contains(it)) {
+                self.unpredictable.push(format!("{unknown} for {name}"));
             }
 
             let Some(today) = today else { continue };

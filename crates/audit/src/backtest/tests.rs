@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_actors::agent::USERS_FACT;
 use escapement_actors::wheel::VirtualLeader;
 use escapement_documents::import::read_task;
 use escapement_documents::tasks::TaskNames;
@@ -439,5 +440,32 @@ fn work_that_no_host_or_node_would_run_is_reported_even_without_a_history() {
         let fields = json!({ "hosts": hosts, "action": { "type": "process", "program": program } });
         let review = Review::of(&recording, &proposing(task("patch", &fields)));
         assert_eq!(review.cannot_run.first().and_then(|it| it.split(": ").nth(1)), expected, "{fields}");
+    }
+}
+
+#[test]
+fn a_stopped_host_is_judged_by_the_programs_and_users_that_it_last_reported() {
+    let mut recording = record_with(task("build", &json!({})));
+    let (_, labels, report) = recording.state.hosts[0].clone();
+    recording.state.hosts.push(("old".into(), labels, report));
+    let stopped = &mut recording.state.hosts[0].2;
+    stopped.slots = 0;
+    stopped.offers.programs = Programs::Listed(vec!["/bin/job".into()]);
+    stopped.facts.insert(USERS_FACT.into(), "jobs deploy".into());
+
+    for (names, program, user, refused, unknown) in [
+        (json!(["web"]), "/bin/job", "deploy", None, 0),
+        (json!(["web"]), "/bin/rm", "deploy", Some("the program /bin/rm"), 0),
+        (json!(["web"]), "/bin/job", "job", Some("the user job"), 0),
+        (json!(["web", "old"]), "/bin/job", "root", Some("the user root"), 0),
+        (json!(["old"]), "/bin/job", "root", None, 1),
+    ] {
+        for mode in ["one", "each"] {
+            let action = json!({ "type": "process", "program": program, "user": user });
+            let fields = json!({ "hosts": { "names": names, "run": mode }, "action": action });
+            let review = Review::of(&recording, &proposing(task("patch", &fields)));
+            let found = review.cannot_run.first().and_then(|it| it.rsplit("allow ").next());
+            assert_eq!((found, review.unpredictable.len()), (refused, unknown), "{fields}");
+        }
     }
 }

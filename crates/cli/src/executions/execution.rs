@@ -14,7 +14,7 @@ use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
-use escapement_responses::executions::{self, Attempt, DeadLettersRetried, Execution, NotRetried};
+use escapement_responses::executions::{Attempt, DeadLettersRetried, Execution, NotRetried};
 use escapement_service::limits::gate_input::ExecutionChange;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -24,6 +24,7 @@ use super::changed_task::note_change;
 use super::clean_up::note_clean_up;
 use super::execution_ref::ExecutionRef;
 use super::holds::warn_of_older;
+use super::list_reason::reason;
 use super::logs::LogsOptions;
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
@@ -408,13 +409,15 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
         // A step's `scheduled_at` is that of its run.
         let reached_at =
             execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
+        // An older node reports only the lateness of the fire.
+        let late = execution.start_delay_ms.or(execution.started_at.as_ref().and(execution.lateness_ms));
         table.row([
             execution.id.clone(),
             shortened(&task_and_step(execution)),
             execution.trigger.to_string(),
             execution.status.to_string(),
             short_time(reached_at.unwrap_or(&execution.scheduled_at), zone),
-            or_dash(&execution.lateness_ms),
+            or_dash(&late),
             execution.attempt.to_string(),
             shortened(summary.as_deref().unwrap_or_else(|| reason(execution))),
         ]);
@@ -432,20 +435,6 @@ fn task_and_step(execution: &Execution) -> String {
         Some(_) => format!("{}/{}", execution.task_label(), super::step_logs::label(execution)),
         None => execution.run_label(),
     }
-}
-
-/// The reason for the status: the last attempt's error if it failed, else the recorded reason, else what it
-/// is waiting for, else its title.
-fn reason(execution: &Execution) -> &str {
-    let Execution { status, error, reason, waiting_for, .. } = execution;
-    let failed = *status == executions::Status::Failed || *status == executions::Status::TimedOut;
-    let candidates = if failed { [error, reason, waiting_for] } else { [reason, error, waiting_for] };
-    candidates
-        .into_iter()
-        .chain([&execution.title])
-        .flatten()
-        .find(|text| !text.is_empty())
-        .map_or("", String::as_str)
 }
 
 fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> String {
@@ -550,7 +539,7 @@ mod tests {
     fn execution() -> Execution {
         fixtures::execution(json!({
             "id": "e1", "task_id": "t1", "trigger": "schedule", "status": "failed", "scheduled_at": "2026-03-01T00:00:00.000Z",
-            "lateness_ms": 4, "attempt": 2, "reason": "no attempt is left", "error": "HTTP 500", "attempts": [
+            "lateness_ms": 4, "start_delay_ms": 10, "attempt": 2, "reason": "no attempt is left", "error": "HTTP 500", "attempts": [
                 {"number": 1, "worker": "node 1", "started_at": "2026-03-01T00:00:00.010Z", "finished_at": "2026-03-01T00:00:01.000Z",
                  "outcome": "failed", "error": "HTTP 500", "cpu_seconds": 0.25, "peak_memory_bytes": 1_048_577}]
         }))
@@ -560,7 +549,7 @@ mod tests {
     fn a_list_shows_how_late_and_why() {
         let expected = "\
 ID  TASK  TRIGGER   STATUS  SCHEDULED (UTC)      LATE MS  ATTEMPT  REASON
-e1  t1    schedule  failed  2026-03-01 00:00:00        4        2  HTTP 500
+e1  t1    schedule  failed  2026-03-01 00:00:00       10        2  HTTP 500
 ";
         assert_eq!(table(&[execution()], &[], Zone(Tz::UTC)), expected);
     }

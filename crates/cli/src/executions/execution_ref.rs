@@ -51,26 +51,57 @@ fn id_of(execution: &Execution) -> Result<ExecutionId, Failure> {
     execution.id.parse().map_err(Failure::stopped)
 }
 
+/// The executions that a reference selects.
+pub(crate) struct Selection {
+    /// The one that it names, or its task's latest run.
+    pub(crate) run: Option<ExecutionId>,
+    /// Its task's latest skip, unless a run was fired after it.
+    pub(crate) skip: Option<ExecutionId>,
+}
+
+impl Selection {
+    fn latest(recent: &[Execution]) -> Result<Self, Failure> {
+        // The list is ordered by scheduled time, which several runs can share.
+        let run = recent.iter().rev().filter(|it| it.status != Status::Skipped).max_by_key(|it| it.number);
+        let skip =
+            recent.iter().filter(|it| it.status == Status::Skipped && it.step.is_none()).find(|skip| {
+                run.is_none_or(|run| {
+                    (&skip.finished_at, &skip.scheduled_at) >= (&run.fired_at, &run.scheduled_at)
+                })
+            });
+        Ok(Self { run: run.map(id_of).transpose()?, skip: skip.map(id_of).transpose()? })
+    }
+}
+
 impl ExecutionRef {
     /// Resolves the reference. A whole id needs no request.
     pub(crate) async fn find(&self, client: &Client) -> Result<ExecutionId, Failure> {
+        self.select(client).await?.run.ok_or_else(|| {
+            let task = visible(&self.to_string());
+            Failure::stopped(format!("the recent occurrences of `{task}` were all skipped"))
+                .advise(format!("`escapement why {task}` gives the reason"))
+        })
+    }
+
+    /// Selects at least one execution.
+    pub(crate) async fn select(&self, client: &Client) -> Result<Selection, Failure> {
         let text = self.to_string();
         if let Ok(id) = text.parse() {
-            return Ok(id);
+            return Ok(Selection { run: Some(id), skip: None });
         }
         if let Some(id) = specific(&self.0, client).await? {
-            return Ok(id);
+            return Ok(Selection { run: Some(id), skip: None });
         }
         let task = self.0.try_find(client).await?.ok_or_else(|| {
             Failure::stopped(format!("`{}` is neither an execution nor a task", visible(&text)))
                 .advise("use an id from `escapement execution list`, TASK#NUMBER or a task's name")
         })?;
         let request = list().query("task_id", Some(task)).query("limit", Some(RECENT_EXECUTIONS));
-        let mut recent = client.fetch::<List<Execution>>(&request).await?.items;
-        recent.retain(|execution| execution.status != Status::Skipped);
-        // The list is ordered by scheduled time, which several runs can share.
-        let latest = recent.iter().rev().max_by_key(|execution| execution.number);
-        id_of(latest.ok_or_else(|| Failure::stopped(format!("`{}` has not run yet", visible(&text))))?)
+        let latest = Selection::latest(&client.fetch::<List<Execution>>(&request).await?.items)?;
+        if latest.run.or(latest.skip).is_none() {
+            return Err(Failure::stopped(format!("`{}` has not run yet", visible(&text))));
+        }
+        Ok(latest)
     }
 }
 
@@ -130,5 +161,29 @@ pub(crate) async fn execution_instead_of_task(
     match specific(named, client).await {
         Err(_) if named.find(client).await.is_ok() => Ok(None),
         found => found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_client::fixtures;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_skip_is_selected_until_a_run_follows_it() {
+        let at = |hour, status: &str| {
+            let time = format!("2026-03-01T0{hour}:00:00.000Z");
+            let id = ExecutionId(hour).to_string();
+            fixtures::execution(
+                json!({ "id": id, "status": status, "scheduled_at": time, "fired_at": time, "finished_at": time }),
+            )
+        };
+        let recent = [at(4, "failed"), at(3, "skipped"), at(2, "succeeded"), at(1, "skipped")];
+        for (from, run, skip) in [(0, Some(4), None), (1, Some(2), Some(3)), (3, None, Some(1))] {
+            let latest = Selection::latest(&recent[from..]).expect("valid ids");
+            assert_eq!((latest.run, latest.skip), (run.map(ExecutionId), skip.map(ExecutionId)));
+        }
     }
 }

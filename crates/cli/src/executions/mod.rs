@@ -7,6 +7,7 @@ pub(crate) mod clean_up;
 pub(crate) mod execution;
 pub(crate) mod execution_ref;
 pub(crate) mod holds;
+mod list_reason;
 pub(crate) mod log_renderer;
 pub(crate) mod logs;
 pub(crate) mod overview;

@@ -46,7 +46,7 @@ impl Cell {
     fn of(run: &WorkflowView, step: &WorkflowStep) -> Option<Self> {
         let status = step.status?;
         let (class, mark) = match status {
-            Status::Succeeded if step.rows().any(|row| row.attempt > 1) => (
+            Status::Succeeded if step.rows().any(|row| row.retries() > 0) => (
                 "m-flaky",
                 Some(StatusIcon { label: "Succeeded on retry", ..StatusIcon::of(Status::Retrying) }),
             ),

@@ -165,7 +165,7 @@ pub(super) fn explain(run: &Run<'_>, row: &ExecutionRow) -> String {
         }
         _ if !row.status.is_final() => waits().unwrap_or_default(),
         _ if row.status != Status::Succeeded => error_of(row),
-        _ if row.attempt > 1 => format!("Succeeded in attempt {}.", row.attempt),
+        _ if row.retries() > 0 => format!("Succeeded in attempt {}.", row.attempt),
         _ => waited
             .filter(|it| *it >= WAIT_MIN)
             .map(|it| format!("Waited {}.", format_duration(it)))

@@ -34,6 +34,10 @@ pub(super) enum Phase {
     Delayed,
     /// A worker has returned it without running it.
     HandedBack,
+    /// A step of a rollout waits for the host on whose behalf it would run.
+    AbsentHost(String),
+    /// The original of a restored host or tenant may still run it.
+    Fenced,
     Queued,
     /// It is granted to a worker that has not started it.
     Offered(String),
@@ -61,6 +65,15 @@ fn offered(worker: &dyn std::fmt::Display) -> Phase {
     Phase::Offered(format!("was offered to {worker}, which did not start it"))
 }
 
+/// A deferral records no cause, but each cause follows another kind of attempt.
+fn deferral(last_holder: Option<&Holder>, behalf: Option<&str>) -> Phase {
+    match (last_holder, behalf) {
+        (None, Some(host)) => Phase::AbsentHost(host.to_owned()),
+        (None | Some(Holder::Agent { .. }), _) => Phase::Fenced,
+        (Some(_), _) => Phase::HandedBack,
+    }
+}
+
 /// When it first left the queue, by the leader's clock. For an attempt that a host accepted, only that time is known.
 pub(super) fn first_grant(row: &ExecutionRow) -> Option<Timestamp> {
     let first = row.attempts.first().filter(|it| it.number == 1);
@@ -71,9 +84,11 @@ pub(super) fn first_grant(row: &ExecutionRow) -> Option<Timestamp> {
 }
 
 /// With `needs_acceptance`, the last attempt has not started unless its host accepted it.
-fn from_events(records: &[Record], needs_acceptance: bool) -> Vec<(Timestamp, Phase)> {
+/// `behalf` is the rollout's host, if the step runs elsewhere.
+fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>) -> Vec<(Timestamp, Phase)> {
     let mut phases: Vec<(Timestamp, Phase)> = Vec::new();
     let mut number = 1;
+    let mut returned = 0;
     // The position of the last attempt's phase, and its worker.
     let mut granted: Option<(usize, &Holder)> = None;
     let mut is_accepted = false;
@@ -99,6 +114,7 @@ fn from_events(records: &[Record], needs_acceptance: bool) -> Vec<(Timestamp, Ph
                 if let Some((_, holder)) = granted =>
             {
                 *last = offered(holder);
+                returned += 1;
             }
             _ => {}
         }
@@ -115,7 +131,8 @@ fn from_events(records: &[Record], needs_acceptance: bool) -> Vec<(Timestamp, Ph
             | Event::TaskRequeued { .. }
             | Event::TaskReopened { .. } => Phase::Queued,
             Event::TaskStarted { attempt, holder, .. } => {
-                number = *attempt;
+                // The first attempt that starts is no retry, whatever its number.
+                number = if *attempt == returned + 1 { 1 } else { *attempt };
                 granted = Some((phases.len(), holder));
                 is_accepted = false;
                 ran(number, holder)
@@ -125,7 +142,9 @@ fn from_events(records: &[Record], needs_acceptance: bool) -> Vec<(Timestamp, Ph
                 ran(number, &format_args!("host {name}"))
             }
             Event::TaskRetry { .. } => Phase::BackOff,
-            Event::Agent(AgentEvent::Deferred { .. }, _) => Phase::HandedBack,
+            Event::Agent(AgentEvent::Deferred { .. }, _) => {
+                deferral(granted.map(|(_, holder)| holder), behalf)
+            }
             Event::TaskCompleted { .. }
             | Event::TaskFailed { .. }
             | Event::TaskTimedOut { .. }
@@ -158,9 +177,10 @@ fn from_row(row: &ExecutionRow, fired_at: Timestamp) -> Vec<(Timestamp, Phase)> 
         }
         // Attempts have the times of their workers' clocks, and the row has those of the leader.
         let first = if attempt.number == 1 { first_grant(row) } else { row.started_at };
-        let is_first = attempt.number == 1 || position > 0 && row.was_returned(&row.attempts[position - 1]);
+        let is_first = attempt.number == 1
+            || position > 0 && row.attempts[..position].iter().all(|it| row.was_returned(it));
         let start = first.filter(|_| is_first).unwrap_or(attempt.started_at);
-        phases.push((start, ran(attempt.number, &attempt.worker)));
+        phases.push((start, ran(if row.retries() == 0 { 1 } else { attempt.number }, &attempt.worker)));
         let is_last = position + 1 == row.attempts.len() && row.status.is_final();
         phases.extend(attempt.finished_at.filter(|_| !is_last).map(|end| (end, Phase::Unknown)));
     }
@@ -203,7 +223,9 @@ impl Tracer<'_> {
             return Ok(Vec::new());
         };
         let options = BindingExtension::of(row.binding.as_deref());
+        let behalf = options.rollout_host.as_deref().filter(|_| row.bound_host().is_none());
         let may_be_held = row.bound_host().is_some()
+            || behalf.is_some()
             || options.key.is_some()
             || options.delay.is_some()
             || !row.id.is_step() && rules.is_none_or(|it| it.overlap != Overlap::Allow && !it.has_timers);
@@ -212,7 +234,9 @@ impl Tracer<'_> {
             !row.status.is_final() && row.attempts.last().is_some_and(|last| last.finished_at.is_some());
         let is_lent = row.binding.as_ref().is_some_and(|binding| binding.lent.is_some());
         let may_be_unaccepted = self.may_be_unaccepted(row);
-        let starts_after_grant = row.host().is_some() || row.workflow.is_some();
+        let starts_after_grant = row.host().is_some()
+            || row.workflow.is_some()
+            || rules.is_some_and(|it| it.requirement.host().is_some());
         let needs_events = !is_lent
             && ((may_be_held || starts_after_grant) && has_waited
                 || may_be_unaccepted
@@ -233,8 +257,8 @@ impl Tracer<'_> {
                 matches!(it.event, Event::TaskScheduled { .. }) || Some(it.header.at) == queued_until
             })
         });
-        let mut starts =
-            records.map_or_else(|| from_row(row, from), |records| from_events(&records, may_be_unaccepted));
+        let mut starts = records
+            .map_or_else(|| from_row(row, from), |records| from_events(&records, may_be_unaccepted, behalf));
         if queued_until.is_some() {
             starts.insert(0, (from, Phase::Queued));
         }
@@ -316,5 +340,20 @@ impl Tracer<'_> {
             after = next;
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::codec::Since;
+
+    use super::*;
+
+    #[test]
+    fn a_deferral_for_a_host_is_not_a_hand_back() {
+        let agent = Holder::Agent { name: "balancer".into(), lent: None, since: Since };
+        assert_eq!(deferral(None, Some("web")), Phase::AbsentHost("web".into()));
+        assert_eq!(deferral(Some(&agent), Some("web")), Phase::Fenced);
+        assert_eq!(deferral(None, None), Phase::Fenced);
     }
 }

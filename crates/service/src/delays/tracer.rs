@@ -85,7 +85,7 @@ impl<'a> Tracer<'a> {
         let Some(fired_at) = row.fired_at else {
             let reason = row.reason.as_ref().map(|reason| reason.explanation()).unwrap_or_default();
             return Ok(DelayExplanation {
-                summary: format!("{label} did not run: {reason}"),
+                summary: format!("{label} did not run at {}: {reason}", row.scheduled_at),
                 start_delay: None,
                 past_deadline: None,
                 periods: Vec::new(),
@@ -124,7 +124,13 @@ impl<'a> Tracer<'a> {
                 false => format!("is delayed for another {}", due.since(end).rough()),
             },
             None if row.status.is_final() => {
-                format!("ended as {} after {}, without an attempt", row.status.name(), end.since(due).rough())
+                let reason = row.reason.as_ref().filter(|_| row.status == Status::Cancelled);
+                let reason = reason.map(|it| format!(": {}", it.explanation())).unwrap_or_default();
+                format!(
+                    "ended as {} after {}, without an attempt{reason}",
+                    row.status.name(),
+                    end.since(due).rough()
+                )
             }
             None => format!("has not started, {} after its scheduled time", end.since(due).rough()),
         };
@@ -302,6 +308,14 @@ impl<'a> Tracer<'a> {
                 Phase::Delayed => period("delay", "waited for the delay with which it was started"),
                 Phase::Offered(detail) => period("offered", &detail),
                 Phase::HandedBack => period("back_off", "was handed back, and waited to be offered again"),
+                Phase::AbsentHost(host) => period(
+                    "no_host",
+                    &format!("waited for `{host}`, the host of its rollout, to be available"),
+                ),
+                Phase::Fenced => period(
+                    "fenced",
+                    "waited until no attempt from before a restore or copy could still be running",
+                ),
                 Phase::Running(_) if row.workflow.is_some() => match self.rows_of_run(row.id)? {
                     Some(mut rows) => {
                         rows.retain(

@@ -28,6 +28,8 @@ fn assert_start_delay(api: &Client, id: &str, expected: Option<u64>) {
     assert_eq!(why["start_delay_ms"].as_u64(), expected, "{why}");
     assert_eq!(execution(api, id)["start_delay_ms"].as_u64(), expected);
     assert_eq!(api.get("/api/statistics")["total"]["start_delay_ms"]["max"].as_u64(), expected);
+    assert_eq!(api.get("/api/statistics")["total"]["retries"], 0);
+    assert!(!why.to_string().contains("ran attempt"), "{why}");
 }
 
 #[test]
@@ -49,7 +51,7 @@ fn an_attempt_starts_when_its_host_accepts_it() {
             })
         };
         connect(1);
-        let hosts = json!({ "hosts": { "names": ["web"], "run": mode } });
+        let hosts = json!({ "hosts": { "names": ["web"], "run": mode }, "retry": 0 });
         let id = run(&api, &api.create_id(&with(script("patch", &manual(), "true"), hosts)));
 
         api.node().advance(30_000);
