@@ -243,6 +243,21 @@ class Checks:
         self.ended(bad, "failed", "exit code 5")
         assert "`side` was stopped" in self.output(good)
 
+    def check_an_exit_code_outlives_its_pod_and_the_agent(self):
+        self.rotate_token()
+        self.configure_outside("crashing", self.cluster.access({"tokenFile": "token"}))
+        self.start_outside("crashing")
+        sidecar = {"containers": [{}, {"name": "side", "image": BUSYBOX, "command": ["sleep", "1000"]}]}
+        script = "echo 7 >$ESCAPEMENT_RESULT_FILE"
+        execution = self.start(job("outlived", script, sidecar, timeout="20s", hosts={"names": ["crashing"]}))
+        until("its Pod is being deleted", lambda: "deletionTimestamp" in json.dumps(self.objects("pods", execution)))
+        self.cluster.kill("crashing")
+        until("its Pod is gone", lambda: not self.objects("pods", execution))
+        self.start_outside("crashing")
+        assert self.ended(execution, "succeeded")["result"] == 7
+        self.assert_nothing_is_left()
+        self.cluster.kill("crashing")
+
     def check_a_container_that_is_lost_as_in_a_reboot(self):
         retry = {"max_attempts": 2, "initial_delay": "1ms"}
         execution = self.start(job("rebooted", "echo started; sleep 60", retry=retry, delivery="at_most_once"))
@@ -429,7 +444,7 @@ class Checks:
         first = next(it["requestReceivedTimestamp"] for it in requests if it["verb"] == "delete")
         delay = datetime.fromisoformat(first).timestamp() - cancelled_at
         print(f"  requests to cancel them: {dict(verbs)}; the first delete after {delay:.1f} s")
-        assert verbs["list"] < MANY / 4, verbs
+        assert verbs["list"] < MANY / 4 and verbs["delete"] < MANY * 1.1, verbs
 
     def throttle(self, hosts):
         """The server's own flow control refuses every request of the agents."""

@@ -25,7 +25,7 @@ use super::job::{MASKED_KEY, NewJob, Terms, name_of, not_allowed};
 use super::logs::LogCopy;
 use super::outcome::{Stage, Verdict, outcome};
 use super::pod_reader::PodReader;
-use super::status::{Status, has_stopped, text};
+use super::status::{EXIT_ANNOTATION, Exit, Status, has_stopped, text};
 use crate::supervisor::end_of;
 
 /// How long the watches get to show that an attempt's objects are gone, before the API server is asked.
@@ -246,7 +246,12 @@ impl Attempt {
 
     /// Deletes the Job, and waits until the watches show neither it nor its Pod, or for some time.
     pub(super) async fn delete(&self) {
-        self.insist(Method::DELETE, &self.path("jobs"), &[("propagationPolicy", "Foreground")]).await;
+        // Repeating the request would only slow down a server that is behind with many deletions.
+        if !self.status.borrow().is_deleted {
+            let job =
+                self.insist(Method::DELETE, &self.path("jobs"), &[("propagationPolicy", "Foreground")]).await;
+            self.status.send_modify(|status| status.is_deleted = job.is_some());
+        }
         let _ = timeout(
             REMOVAL_CHECK_INTERVAL,
             self.status.subscribe().wait_for(|it| !it.has_job && (!it.has_pod || it.has_stopped())),
@@ -254,12 +259,51 @@ impl Attempt {
         .await;
     }
 
-    /// Returns once nothing of the attempt can run any more.
-    async fn stop(&self) {
+    /// Writes the exit to the Job and expires that, so that Kubernetes deletes only its Pod. Returns whether it could.
+    async fn record_and_expire(&self, exit: &Exit) -> bool {
+        let patch = json!({
+            "metadata": { "annotations": { EXIT_ANNOTATION: json!(exit).to_string() } },
+            "spec": { "activeDeadlineSeconds": 1 },
+        });
+        let mut backoff = Backoff::default();
+        loop {
+            let Err(error) = self.api.call(Method::PATCH, &self.path("jobs"), &[], Some(&patch)).await else {
+                return true;
+            };
+            // A role without `patch` must not keep the Pod running.
+            if error.status == Some(403) || !error.is_transient() {
+                tracing::warn!(execution = %self.id.0, %error, "cannot record the exit code in the Job; deleting the Job");
+                return false;
+            }
+            (self.report_wait)(Some(&error.message));
+            backoff.wait(&error).await;
+        }
+    }
+
+    /// Returns once nothing of the attempt can run any more. The Job of a finished program stays until the cluster has the
+    /// result, because another instance of the agent could learn it nowhere else.
+    async fn stop(&self, verdict: Option<Verdict>) {
+        if let Some(Verdict::Exited(exit)) = verdict
+            && self.record_and_expire(&exit).await
+        {
+            while !self.read_pods().await.iter().all(has_stopped) {
+                (self.report_wait)(Some("its Pod is being deleted"));
+                sleep(RECHECK_DELAY).await;
+                let mut status = self.status.subscribe();
+                let _ =
+                    timeout(REMOVAL_CHECK_INTERVAL, status.wait_for(|it| !it.has_pod || it.has_stopped()))
+                        .await;
+            }
+            return;
+        }
+
         loop {
             self.delete().await;
-            let has_job = self.insist(Method::GET, &self.path("jobs"), &[]).await.is_some();
-            if !has_job && self.read_pods().await.iter().all(has_stopped) {
+            if let Some(job) = self.insist(Method::GET, &self.path("jobs"), &[]).await {
+                // A delayed request may have created it again.
+                self.status
+                    .send_modify(|it| it.is_deleted = job["metadata"]["deletionTimestamp"].is_string());
+            } else if self.read_pods().await.iter().all(has_stopped) {
                 return;
             }
             (self.report_wait)(Some("its Pod is being deleted"));
@@ -291,9 +335,12 @@ impl Attempt {
             log.finish(self.await_log_deadline().boxed()).await;
         }
         if !(known.has_stopped() && matches!(ending, Ok(Verdict::Exited(_)))) {
-            log.beside(self.stop().boxed()).await;
+            let verdict = ending.clone().map_or_else(|reason| outcome(&known, Stage::Stopped(&reason)), Some);
+            log.beside(self.stop(verdict).boxed()).await;
             if self.status.borrow().has_started() {
                 log.finish(sleep(LAST_LINES_TIMEOUT).boxed()).await;
+            } else if known.recorded_exit.is_some() {
+                log.problem = Some("its Pod was deleted while the agent was away".into());
             }
         }
 

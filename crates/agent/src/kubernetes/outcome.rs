@@ -30,12 +30,17 @@ pub(super) enum Stage<'a> {
     Watching,
     /// A direct read has found no Pod.
     PodGone,
-    /// The agent has deleted the Job for this reason, and nothing of it runs any more.
+    /// The agent has stopped the Job for this reason, and nothing of it runs any more.
     Stopped(&'a Verdict),
 }
 
 /// Returns `None` while the attempt continues.
 pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
+    // The instance that has stopped the Pod has also seen its last states, so only a later one needs the record.
+    if let (Some(exit), Stage::Watching | Stage::PodGone) = (&status.recorded_exit, stage) {
+        return Some(Verdict::Exited(exit.clone()));
+    }
+
     let unknown = |error: &str| Verdict::Disrupted(error.into());
     let Some(pod) = &status.pod else {
         let refusal =

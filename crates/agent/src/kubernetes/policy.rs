@@ -1,6 +1,6 @@
 //! Decides whether the agent's configuration allows a Pod. Pure.
 //!
-//! The rules follow the baseline of the Pod Security Standards. Fields are allowed by name, so one that a later Kubernetes adds
+//! The rules follow the baseline of the Pod Security Standards 1.34. Fields are allowed by name, so one that a later Kubernetes adds
 //! needs `privileged`. Does not contain: the validation of types and spellings, which the API server does strictly.
 
 use std::path::{Component, Path};

@@ -1,10 +1,13 @@
 //! Folds the states of a Job and its Pod into the facts that decide its outcome, and the reason for which it waits. Pure.
 
 use escapement_domain::timestamp::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::outcome::Verdict;
 
+/// On a Job, the [`Exit`] of a program whose Pod the agent had to stop.
+pub(super) const EXIT_ANNOTATION: &str = "escapement/exit";
 /// The reasons of a waiting container that no later try changes.
 const HOPELESS_WAITS: [&str; 2] = ["InvalidImageName", "ErrImageNeverPull"];
 /// The reasons of `DisruptionTarget` that only announce a deletion, which may never follow.
@@ -37,7 +40,7 @@ fn explained(state: &Value) -> String {
         .to_owned()
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Exit {
     pub(super) code: i32,
     pub(super) description: String,
@@ -88,6 +91,9 @@ pub(super) struct Pod {
 pub(super) struct Status {
     pub(super) has_job: bool,
     pub(super) has_pod: bool,
+    /// Whether the API server has accepted the deletion of its Job.
+    pub(super) is_deleted: bool,
+    pub(super) recorded_exit: Option<Exit>,
     /// The last state of its Pod, also after that was deleted.
     pub(super) pod: Option<Pod>,
     /// How its Job has ended. Only its Pod tells the details.
@@ -287,6 +293,8 @@ impl Status {
         let unknown = "its Pod was deleted before the agent saw it end, so its work may be incomplete";
         let complete = condition(job, "Complete", "True").map(|_| Verdict::Disrupted(unknown.into()));
         (self.has_job, self.job_end) = (true, failed.or(complete));
+        self.recorded_exit =
+            serde_json::from_str(text(&job["metadata"]["annotations"][EXIT_ANNOTATION])).ok();
     }
 
     pub(super) fn lose_job(&mut self) {

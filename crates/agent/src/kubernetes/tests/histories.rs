@@ -4,7 +4,7 @@ use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::kubernetes::outcome::{Stage, Verdict, outcome};
-use crate::kubernetes::status::Status;
+use crate::kubernetes::status::{EXIT_ANNOTATION, Status};
 
 /// A row has what the agent sees or does, in order, and then the outcome. A state of the Pod is its phase and its fields.
 /// An exit is `CODE@SECOND` or `CODE@SECOND@REASON`. The Pod's deadline is second 100, and its grace is 30 s.
@@ -44,6 +44,11 @@ const HISTORIES: &str = "
     Failed main=0@10 side=137@130 reason=DeadlineExceeded -> exit 0
     Running main=0@10 side=runs; job DeadlineExceeded; gone -> exit 0
     Running main=0@10 side=runs; Failed main=0@10 side=137@50 reason=Evicted -> exit 0
+
+    # The agent restarts after it has recorded the exit in the Job
+    Running main=0@10 side=runs; timeout; restart; gone -> exit 0
+    Running main=5@10 side=runs; cancel; restart; gone -> exit 5
+    Running main=0@99 side=runs; timeout; restart; Failed main=0@99 side=137@130 deleted=100 -> exit 0
 
     # Timeouts and cancels
     timeout -> timed out
@@ -129,6 +134,13 @@ fn outcome_of(history: &str) -> Option<Verdict> {
             ("timeout", _) => stage = Stage::Stopped(&Verdict::TimedOut),
             ("cancel", _) => stage = Stage::Stopped(&Verdict::Cancelled),
             ("gone", _) => stage = Stage::PodGone,
+            ("restart", _) => {
+                let Some(Verdict::Exited(exit)) = outcome(&status, stage) else { panic!("{history}") };
+                let annotations = json!({ EXIT_ANNOTATION: json!(exit).to_string() });
+                status = Status::default();
+                status.take_job(&json!({ "metadata": { "annotations": annotations } }));
+                stage = Stage::Watching;
+            }
             (_, Some(reason)) => {
                 let kind = if reason == "Complete" { reason } else { "Failed" };
                 let condition = json!({ "type": kind, "status": "True", "reason": reason });
