@@ -111,6 +111,23 @@ fn a_job_keeps_its_outcome_when_the_data_directory_is_moved_or_restored() {
 }
 
 #[test]
+fn a_restore_keeps_the_outcome_of_a_job_that_ended_while_its_agent_was_stopped() {
+    let (cluster, api, mut agents) = fleet(1);
+    let job = CountingJob::new();
+    let id = start_counting(&api, &job);
+    agents[0].process.terminate(Duration::from_secs(60));
+    job.release();
+
+    let attempts = fs::read_dir(agents[0].data().join("attempts")).unwrap();
+    let attempt = attempts.flatten().map(|entry| entry.path()).find(|path| path.is_dir()).unwrap();
+    until("the end is stored", || attempt.join("artifacts.final").exists());
+    fs::remove_dir_all(attempt).unwrap();
+
+    agents[0].restart_as(&cluster, |command| command);
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
+
+#[test]
 fn a_step_that_reboots_succeeds_only_with_a_new_boot_id_and_is_not_repeated() {
     let (cluster, api, mut agents) = fleet(1);
     let boot = cluster.scratch_dir().join("boot_id");

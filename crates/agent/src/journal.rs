@@ -21,7 +21,7 @@ use escapement_security::write_secret;
 use serde::{Deserialize, Serialize};
 
 use super::process_identity::ProcessIdentity;
-use super::relocation::DirectoryHandle;
+use super::relocation::{DirectoryHandle, create_unnamed};
 
 /// The mode of a directory that only its owner may use.
 pub(crate) const PRIVATE: u32 = 0o700;
@@ -169,8 +169,16 @@ impl Journal {
             let is_full = space.f_blocks > 0 && blocks.saturating_mul(space.f_frsize) < FREE_BYTES_MIN;
             if is_full { Err(io::Error::other("the disk is full")) } else { Ok(()) }
         });
-        checked
-            .map_err(|error| io::Error::other(format!("cannot write to {}: {error}", self.root().display())))
+        checked.map_err(|error| {
+            let current = fs::canonicalize(self.handle.path()).ok().filter(|_| !self.attempts.exists());
+            let cause = match current.as_deref().and_then(Path::parent).filter(|root| *root != self.root()) {
+                Some(root) => {
+                    format!("it was renamed to {}; restart with that path, or rename it back", root.display())
+                }
+                None => error.to_string(),
+            };
+            io::Error::other(format!("cannot write to {}: {cause}", self.root().display()))
+        })
     }
 
     /// Lists the attempts with their supervisors, and removes directories without an entry.
@@ -236,9 +244,7 @@ impl AttemptFiles {
     /// Holds disk space for the end until the file is dropped, because the attempt's own output may fill the disk. Some file
     /// systems cannot reserve any.
     pub(crate) fn reserve_space(&self) -> Option<File> {
-        let path = self.directory.join("reserve");
-        let file = File::create(&path).ok()?;
-        fs::remove_file(path).ok()?;
+        let file = create_unnamed(&self.directory.join("reserve")).ok()?;
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, RESERVED_BYTES).ok()?;
         Some(file)
     }
@@ -358,6 +364,16 @@ pub(crate) mod tests {
         assert_eq!(fs::metadata(&started.directory).unwrap().permissions().mode() & 0o777, PRIVATE);
         started.remove();
         assert_eq!(journal.recover().unwrap(), []);
+    }
+
+    #[test]
+    fn the_check_names_the_new_path_of_a_renamed_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let [old, new] = ["old", "new"].map(|name| root.path().join(name));
+        fs::create_dir(&old).unwrap();
+        let journal = Journal::open(&old).unwrap();
+        fs::rename(old, &new).unwrap();
+        assert!(journal.check().unwrap_err().to_string().contains(new.to_str().unwrap()));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a copy at another path takes no attempt from a directory that still has it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
@@ -40,6 +40,10 @@ use super::supervisor::{RETRY_DELAY, report};
 /// How often, and how far apart, writing the end is tried. A full disk may get space again, and a removed directory be restored.
 const END_WRITES_MAX: u32 = 600;
 const END_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a supervisor keeps its end for an agent that is stopped.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(600);
+/// The extension of the copies of an ended attempt's output and artifacts.
+const FINAL: &str = "final";
 
 /// An open directory, with a path that stays valid in this process.
 #[derive(Debug)]
@@ -70,6 +74,13 @@ pub(crate) fn create_readable(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(true).open(path)
 }
 
+/// Creates a file on the file system of `path`, which only its descriptor reaches.
+pub(crate) fn create_unnamed(path: &Path) -> io::Result<File> {
+    let file = create_readable(path)?;
+    fs::remove_file(path)?;
+    Ok(file)
+}
+
 /// Replaces an open file with a durable copy at a path, unless it is already there.
 pub(crate) fn move_file(file: &mut File, path: &Path) -> io::Result<()> {
     let own = file.metadata()?;
@@ -80,7 +91,7 @@ pub(crate) fn move_file(file: &mut File, path: &Path) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let mut copy = create_readable(&temporary)?;
     file.rewind()?;
-    io::copy(file, &mut copy)?;
+    io::copy(file, &mut copy).inspect_err(|_| _ = fs::remove_file(&temporary))?;
     copy.sync_data()?;
     fs::rename(temporary, path)?;
     *file = copy;
@@ -136,6 +147,19 @@ pub(crate) fn request_move(prefix: &str, id: AttemptId, files: &AttemptFiles) ->
     rustix::net::send(&connect(prefix, id)?.0, directory.as_os_str().as_bytes(), SendFlags::NOSIGNAL).ok()
 }
 
+/// Replaces the files that a restore has truncated since their supervisor exited.
+pub(crate) fn recover_truncated(files: &AttemptFiles) {
+    let bytes = |path: &Path| path.metadata().map_or(0, |found| found.len());
+    for path in [files.output(), files.artifacts()] {
+        let copy = path.with_extension(FINAL);
+        if bytes(&copy) > bytes(&path)
+            && let Err(error) = fs::rename(copy, &path)
+        {
+            tracing::error!(%error, "cannot recover a truncated file of an attempt");
+        }
+    }
+}
+
 /// A supervisor's files, which it can write again in another directory.
 pub(crate) struct MovableFiles {
     pub(crate) files: AttemptFiles,
@@ -143,6 +167,8 @@ pub(crate) struct MovableFiles {
     pub(crate) artifacts: File,
     /// When the attempt started, if it reboots the host.
     pub(crate) reboot: Option<Timestamp>,
+    /// Whether the agent has closed its connection.
+    pub(crate) is_detached: Cell<bool>,
     handle: DirectoryHandle,
     /// The directory that the agent has named last.
     path: RefCell<PathBuf>,
@@ -162,9 +188,10 @@ impl MovableFiles {
         let requests = UnixListener::bind(format!("\0{prefix}{execution}.{token}"))
             .inspect_err(|error| report(format_args!("cannot listen on an abstract socket: {error}")));
         Ok(Self {
-            spool: Arc::new(SpoolWriter::create(&files.output())?),
+            spool: Arc::new(SpoolWriter::with_spare(&files.output())?),
             artifacts: create_readable(&files.artifacts())?,
             reboot: None,
+            is_detached: Cell::new(false),
             files,
             handle,
             path: RefCell::new(given.directory.clone()),
@@ -175,6 +202,15 @@ impl MovableFiles {
 
     /// Resolves with the new socket once the attempt has moved at the agent's request.
     pub(crate) async fn moved(&self) -> UnixListener {
+        loop {
+            // The agent repeats its request after a failure.
+            if let Ok(listener) = self.move_to(&self.requested_directory().await) {
+                return listener;
+            }
+        }
+    }
+
+    async fn requested_directory(&self) -> PathBuf {
         let Some(requests) = &self.requests else { return std::future::pending().await };
         loop {
             let Ok((mut agent, _)) = requests.accept().await else {
@@ -182,13 +218,10 @@ impl MovableFiles {
                 continue;
             };
             let mut path = Vec::new();
-            if trusted_peer(&agent).is_none() || agent.read_to_end(&mut path).await.is_err() {
-                continue;
-            }
-
-            // The agent repeats its request after a failure.
-            if let Ok(listener) = self.move_to(Path::new(OsStr::from_bytes(&path))) {
-                return listener;
+            if trusted_peer(&agent).is_some()
+                && agent.read_to_end(&mut path).await.is_ok_and(|bytes| bytes > 0)
+            {
+                return OsStr::from_bytes(&path).into();
             }
         }
     }
@@ -208,7 +241,10 @@ impl MovableFiles {
         self.spool.move_to(&target.output())?;
         self.handle.point_to(directory)?;
         self.path.replace(target.directory);
+        self.listen()
+    }
 
+    fn listen(&self) -> io::Result<UnixListener> {
         let listener = self.files.listen()?;
         listener.set_nonblocking(true)?;
         UnixListener::from_std(listener)
@@ -220,6 +256,36 @@ impl MovableFiles {
             report(format_args!("cannot sync the output: {error}"));
         }
 
+        self.store(end).await?;
+        if self.is_detached.get() && self.reboot.is_none() && *end != AgentEnd::Lost {
+            self.hand_over(end).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the agent and stores the end again, because a directory is usually restored while its agent is stopped.
+    async fn hand_over(&mut self, end: &AgentEnd) -> io::Result<()> {
+        let listener = self.listen()?;
+        if let Err(error) = self.keep_final_copies() {
+            report(format_args!("cannot copy the output and the artifacts: {error}"));
+        }
+
+        tokio::select! {
+            _ = listener.accept() => {}
+            // A copy is refused, but may have the end, which it reads once this process has exited.
+            directory = self.requested_directory() => drop(self.move_to(&directory)),
+            () = tokio::time::sleep(HANDOVER_TIMEOUT) => {}
+        }
+        self.store(end).await
+    }
+
+    /// A backup from before the end lacks these names, so copying it over the directory leaves them intact.
+    fn keep_final_copies(&mut self) -> io::Result<()> {
+        self.spool.move_to(&self.files.output().with_extension(FINAL))?;
+        move_file(&mut self.artifacts, &self.files.artifacts().with_extension(FINAL))
+    }
+
+    async fn store(&mut self, end: &AgentEnd) -> io::Result<()> {
         for _ in 1..END_WRITES_MAX {
             let mut written = self.write_end(end);
             let path = self.path.borrow().clone();

@@ -8,17 +8,19 @@ use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use escapement_actors::ports::{ArtifactWriter, OutputChunk, OutputSink, OutputStream};
+use escapement_actors::ports::{ArtifactWriter, Clock as _, OutputChunk, OutputSink, OutputStream};
 use escapement_domain::agent::protocol::{Chunk, Stream, UPLOAD_BYTES_MAX};
 use escapement_domain::codec;
 use escapement_domain::timestamp::Timestamp;
+use escapement_node::clock::SystemClock;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::relocation::{create_readable, move_file};
+use super::relocation::{create_readable, create_unnamed, move_file};
 
 const HEADER_BYTES: usize = 8;
+const REPAIR_BLOCK_BYTES: usize = 64 * 1024;
 /// The largest encoded chunk. The executors split lines far below it.
 const FRAME_BYTES_MAX: usize = UPLOAD_BYTES_MAX;
 /// Bytes that a chunk takes in a request in addition to its text.
@@ -33,6 +35,8 @@ pub(crate) struct SpoolWriter {
 
 struct Tail {
     file: File,
+    /// The same frames in a file without a name. Copying a backup over `file` truncates it, but cannot reach this one.
+    spare: Option<File>,
     /// The end of the last whole frame. The next one overwrites what a failed write has left.
     offset: u64,
     /// The chunks that could not be written since the last one that could, and the reason.
@@ -45,8 +49,33 @@ impl Tail {
         let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= FRAME_BYTES_MAX);
         let length = length.ok_or_else(|| io::Error::other("a line is too long"))?;
         let frame = [&length.to_le_bytes()[..], &crc32c::crc32c(&body).to_le_bytes(), &body].concat();
-        self.file.write_all_at(&frame, self.offset)?;
+
+        if self.spare.is_some() && self.file.metadata()?.len() < self.offset {
+            self.repair()?;
+        }
+        let written =
+            self.spare.iter().chain([&self.file]).try_for_each(|file| file.write_all_at(&frame, self.offset));
+        if written.is_err() {
+            // On a full disk, the output itself needs the space.
+            self.spare = None;
+            self.file.write_all_at(&frame, self.offset)?;
+        }
         self.offset += frame.len() as u64;
+        Ok(())
+    }
+
+    /// Rewrites the blocks that differ from the spare. A backup is a prefix of it, so a restore may still be writing.
+    fn repair(&self) -> io::Result<()> {
+        let Some(spare) = &self.spare else { return Ok(()) };
+        for offset in (0..self.offset).step_by(REPAIR_BLOCK_BYTES) {
+            let left = usize::try_from(self.offset - offset).unwrap_or(usize::MAX);
+            let mut expected = vec![0; left.min(REPAIR_BLOCK_BYTES)];
+            let mut found = expected.clone();
+            spare.read_exact_at(&mut expected, offset)?;
+            if self.file.read_exact_at(&mut found, offset).is_err() || found != expected {
+                self.file.write_all_at(&expected, offset)?;
+            }
+        }
         Ok(())
     }
 
@@ -61,19 +90,29 @@ impl Tail {
 
 impl SpoolWriter {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        let tail = Tail { file: create_readable(path)?, offset: 0, dropped: None };
+        let tail = Tail { file: create_readable(path)?, spare: None, offset: 0, dropped: None };
         Ok(Self { tail: Mutex::new(tail), written: Notify::new() })
+    }
+
+    /// Creates a spool that survives being overwritten, at twice the disk space.
+    pub(crate) fn with_spare(path: &Path) -> io::Result<Self> {
+        let writer = Self::create(path)?;
+        writer.tail.lock().spare = Some(create_unnamed(&path.with_extension("spare"))?);
+        Ok(writer)
     }
 
     /// Continues at a path, with all output so far.
     pub(crate) fn move_to(&self, path: &Path) -> io::Result<()> {
-        move_file(&mut self.tail.lock().file, path)
+        let mut tail = self.tail.lock();
+        tail.repair()?;
+        move_file(&mut tail.file, path)
     }
 
     /// Makes the output durable.
     pub(crate) fn finish(&self, at: Timestamp) -> io::Result<()> {
         let mut tail = self.tail.lock();
         tail.note_dropped(at)?;
+        tail.repair()?;
         tail.file.sync_data()
     }
 }
@@ -158,6 +197,13 @@ impl SpoolReader {
         Ok(())
     }
 
+    /// Call it while the supervisor runs, which rewrites a file that a restore has removed or truncated.
+    pub(crate) fn forget_if_truncated(&mut self) {
+        if self.path.metadata().map_or(0, |found| found.len()) < self.end.offset {
+            self.end = Cursor::default();
+        }
+    }
+
     /// Call it after the supervisor has exited. Replaces a damaged rest of the output, and adds notes of other damage.
     pub(crate) fn note_damage(&mut self, at: Timestamp, mut notes: Vec<&str>) -> io::Result<()> {
         self.refresh()?;
@@ -169,7 +215,7 @@ impl SpoolReader {
         }
         let file = File::options().write(true).create(true).truncate(false).open(&self.path)?;
         file.set_len(self.end.offset)?;
-        let mut tail = Tail { file, offset: self.end.offset, dropped: None };
+        let mut tail = Tail { file, spare: None, offset: self.end.offset, dropped: None };
         notes
             .into_iter()
             .try_for_each(|text| tail.append(&Chunk { at, stream: Stream::System, text: text.into() }))
@@ -182,13 +228,27 @@ impl SpoolReader {
             return Ok(chunks);
         }
         let mut cursor = if self.last_read.chunks <= from { self.last_read } else { Cursor::default() };
-        let mut file = self.open_at(cursor)?;
+        let mut file = match self.open_at(cursor) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            file => Some(file?),
+        };
         while cursor.chunks < self.end.chunks && (*room > 0 || chunks.is_empty()) {
             if cursor.chunks == from {
                 self.last_read = cursor;
             }
-            let body = next_frame(&mut file, &mut cursor)?;
-            let body = body.ok_or_else(|| io::Error::other("the spooled output is damaged"))?;
+            let Some(body) = file.as_mut().map_or(Ok(None), |file| next_frame(file, &mut cursor))? else {
+                // These chunks were counted, so a note takes the number of each.
+                let text = "a line is lost: its file on the host was damaged or overwritten";
+                let note = Chunk { at: SystemClock.now(), stream: Stream::System, text: text.into() };
+                for _ in cursor.chunks.max(from)..self.end.chunks {
+                    chunks.push(note.clone());
+                    *room = room.saturating_sub(text.len() + CHUNK_OVERHEAD_BYTES);
+                    if *room == 0 {
+                        break;
+                    }
+                }
+                break;
+            };
             if cursor.chunks > from {
                 let chunk = codec::decode::<Chunk, FRAME_BYTES_MAX>("a chunk of output", &body);
                 let chunk = chunk.map_err(|error| io::Error::other(error.to_string()))?;
@@ -228,7 +288,7 @@ mod tests {
 
     fn spool(directory: &Path, lines: &[&str]) -> (SpoolWriter, SpoolReader) {
         let path = directory.join("output");
-        let writer = SpoolWriter::create(&path).unwrap();
+        let writer = SpoolWriter::with_spare(&path).unwrap();
         lines.iter().for_each(|line| write(&writer, line));
         let mut reader = SpoolReader::new(path);
         reader.refresh().unwrap();
@@ -254,6 +314,37 @@ mod tests {
         write(&writer, "d");
         reader.refresh().unwrap();
         assert_eq!(texts(&mut reader, 3, 1_000), ["d"]);
+    }
+
+    #[test]
+    fn output_survives_a_backup_that_is_copied_over_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let (writer, mut reader) = spool(directory.path(), &["a"]);
+        let backup = std::fs::read(&reader.path).unwrap();
+        write(&writer, "b");
+
+        std::fs::write(&reader.path, &backup).unwrap();
+        write(&writer, "c");
+        reader.refresh().unwrap();
+        assert_eq!(texts(&mut reader, 0, 1_000), ["a", "b", "c"]);
+
+        std::fs::write(&reader.path, &backup).unwrap();
+        assert!(matches!(&texts(&mut reader, 2, 1_000)[..], [note] if note.contains("lost")));
+        writer.finish(Timestamp(2)).unwrap();
+        assert_eq!(texts(&mut reader, 0, 1_000), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn output_is_awaited_while_its_file_is_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let (writer, mut reader) = spool(directory.path(), &["a"]);
+        std::fs::remove_file(&reader.path).unwrap();
+        reader.forget_if_truncated();
+        assert!(texts(&mut reader, 0, 1_000).is_empty());
+
+        writer.move_to(&reader.path).unwrap();
+        reader.refresh().unwrap();
+        assert_eq!(texts(&mut reader, 0, 1_000), ["a"]);
     }
 
     #[test]

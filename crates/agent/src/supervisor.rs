@@ -351,22 +351,24 @@ impl Link<'_> {
     async fn serve_across_moves(&self, mut listener: UnixListener, stored: &MovableFiles) {
         loop {
             listener = tokio::select! {
-                () = self.serve_until_killed(listener) => return,
+                () = self.serve_until_killed(listener, stored) => return,
                 moved = stored.moved() => moved,
             };
         }
     }
 
-    async fn serve_until_killed(&self, listener: UnixListener) {
+    async fn serve_until_killed(&self, listener: UnixListener, stored: &MovableFiles) {
         loop {
             let Ok((mut agent, _)) = listener.accept().await else {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             };
+            stored.is_detached.set(false);
             // An error means that the agent has stopped.
             if self.serve(&mut agent).await.is_ok() {
                 return;
             }
+            stored.is_detached.set(true);
         }
     }
 

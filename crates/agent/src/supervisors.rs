@@ -32,7 +32,7 @@ use super::journal::{AttemptFiles, Journal, Supervision};
 use super::origin::{origin_of, short_hash};
 use super::process_identity::ProcessIdentity;
 use super::reboot::Reboot;
-use super::relocation::{find_supervisors, inode_of, request_move, socket_prefix};
+use super::relocation::{find_supervisors, inode_of, recover_truncated, request_move, socket_prefix};
 use super::settings::{HostSettings, host_name};
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
 use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
@@ -132,6 +132,7 @@ impl DiskSupervisors {
             }
             let status = child.and_then(|mut child| child.wait().ok());
             inner.journal.reopen();
+            recover_truncated(&files);
             let end = files.end().unwrap_or_else(|error| {
                 tracing::error!(execution = %id.0, %error, "cannot read the end of an attempt");
                 Some((AgentEnd::Lost, true))
@@ -146,7 +147,7 @@ impl DiskSupervisors {
             let end = inner.await_reboot(id, &files, end.map(|(end, _)| end), &mut outbox).await;
             let end = end.unwrap_or_else(|| {
                 let errors = std::fs::read_to_string(files.errors()).unwrap_or_default();
-                tracing::warn!(execution = %id.0, ?status, errors, "attempt lost: the host rebooted, or its supervisor died");
+                tracing::warn!(execution = %id.0, ?status, errors, "attempt lost: the host rebooted, its supervisor died, or the data directory was restored");
                 AgentEnd::Lost
             });
             if let (AgentEnd::Lost, Supervision::By(supervisor)) = (&end, &supervision) {
@@ -412,6 +413,10 @@ impl Supervisors for DiskSupervisors {
     fn read(&self, id: AttemptId, from: Position, bytes_max: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)> {
         let mut attempts = self.0.attempts.lock();
         let followed = attempts.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
+        if followed.end.is_none() {
+            followed.output.forget_if_truncated();
+        }
+
         let mut room = bytes_max;
         let output = followed.output.read(from.chunks, &mut room)?;
         let (path, total) = (self.0.journal.locate(id).artifacts(), followed.spooled().artifact_bytes);

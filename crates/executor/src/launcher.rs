@@ -27,6 +27,7 @@ mod links;
 mod memory;
 mod sandbox;
 mod server;
+mod stable_path;
 mod starter;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ use super::user::RunAs;
 pub(crate) use collect::{Collected, Wanted};
 pub(crate) use sandbox::check_sandbox_support;
 pub(crate) use server::ForkRequest;
+pub(crate) use stable_path::StablePath;
 
 /// The hidden subcommand.
 pub const LAUNCH_PROCESS: &str = "launch-process";
@@ -73,6 +75,8 @@ pub(crate) struct Launch {
     pub(crate) memory_group: Option<PathBuf>,
     /// Removed with all its contents at the end; the program works in [`Launch::working_directory`].
     pub(crate) directory: PathBuf,
+    /// The link through which the program sees `directory`. The guardian removes it.
+    pub(crate) stable_path: Option<StablePath>,
     /// Replaces [`Launch::working_directory`], and is never removed.
     pub(crate) chosen_directory: Option<PathBuf>,
     /// As `chosen_directory`, which takes precedence, but the program owns everything in it.

@@ -43,7 +43,7 @@ use super::cgroups::Cgroups;
 use super::container::ContainerHandle;
 use super::files::AttemptFiles;
 use super::junit::{Engine, RetryItems};
-use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
+use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, StablePath, Stop};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
@@ -269,7 +269,10 @@ impl Context<'_> {
         drop(prepared);
         // The guardian has removed it, unless it was killed or never started.
         if directory.exists() {
+            StablePath::of(&attempt).remove();
             remove_in_background(directory.clone(), program.container()).await;
+        } else if matches!(end.end, AttemptEnd::Failed(_)) && !self.inner.work.exists() {
+            transcript.system("the host's data directory was moved or restored while the program ran");
         }
         end
     }

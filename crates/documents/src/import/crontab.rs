@@ -15,8 +15,8 @@ use serde_json::json;
 
 use super::crontab_environment::{Comment, Environment, Job, add_jobs};
 use super::crontab_syntax::{
-    BLANKS, DecodedLine, Line, UserFields, decode_lines, field_unknown_to_cron, is_time_field, limit_steps,
-    possible_user, split_input, split_schedule, split_words, suspected_user, user_fields,
+    BLANKS, DecodedLine, Line, UserFields, decode_lines, field_unknown_to_cron, is_program, is_time_field,
+    limit_steps, possible_user, split_input, split_schedule, split_words, suspected_user, user_fields,
 };
 use super::{Conversion, Imported, Location, put};
 
@@ -97,6 +97,12 @@ pub(super) fn read_crontab(
     } else if is_system && has_users.is_none() && !table.has_system_name {
         let text = "read as a system crontab: each line names a user before its command";
         conversion.advise(&Location::file(table.source), text);
+    } else if detected == Some(UserFields::No)
+        && let Some(word) = ambiguous_word(table)
+    {
+        let text =
+            format!("read as a user's crontab, with `{word}` as a program; if it is a user, add --system");
+        conversion.advise(&Location::file(table.source), text);
     }
     report_carriage_returns(table, conversion);
 
@@ -123,6 +129,12 @@ pub(super) fn read_crontab(
                         above.describe(&mut job);
                         jobs.push(job);
                     }
+                    // The fields have shifted, so the parser blames a valid one. The character is named below.
+                    Err(_)
+                        if Entry::parse(&text.replace(char::is_whitespace, " "), is_system, zone).is_ok() =>
+                    {
+                        conversion.not_converted(&at, "not imported: only spaces and tabs separate fields");
+                    }
                     Err(reason) => conversion.not_converted(&at, format!("not imported: {reason}")),
                 }
                 if !is_system
@@ -137,6 +149,17 @@ pub(super) fn read_crontab(
         report_encoding(line, &at, conversion);
     }
     jobs
+}
+
+/// A first word that is no known program, if every entry could have a user field and none gets a warning for it.
+fn ambiguous_word(table: &Table<'_>) -> Option<String> {
+    let mut words = Vec::new();
+    for line in &table.lines {
+        if let Line::Entry(entry) = Line::parse(&line.text) {
+            words.push(possible_user(entry).filter(|_| suspected_user(entry).is_none())?.0);
+        }
+    }
+    words.into_iter().find(|word| !is_program(word))
 }
 
 /// An editor may show the rest of such a line as another line. Splitting there could start a job that cron reads as a comment.

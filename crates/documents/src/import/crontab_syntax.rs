@@ -42,6 +42,9 @@ const COMMAND_STARTS: [&str; 28] = [
     "tar",
     "wget",
 ];
+/// Programs whose names are also common subcommands.
+const SUBCOMMANDS: [&str; 12] =
+    ["clear", "dump", "exec", "export", "import", "install", "ping", "prune", "rm", "set", "sync", "test"];
 /// Directories searched for programs that a crontab names without a path.
 const PROGRAMS: [&str; 6] = ["/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -187,18 +190,19 @@ pub(super) fn possible_user(entry: &str) -> Option<(String, &str)> {
     (is_name && !command.starts_with(['-', '>', '|', '&'])).then_some((word, command))
 }
 
-fn is_program(word: &str) -> bool {
+pub(super) fn is_program(word: &str) -> bool {
     SHELL_WORDS.contains(&word) || PROGRAMS.iter().any(|directory| Path::new(directory).join(word).exists())
 }
 
 /// The word after an entry's schedule, if it is more likely a user than a program.
 pub(super) fn suspected_user(entry: &str) -> Option<String> {
     let (word, command) = possible_user(entry)?;
-    let next = command.split(BLANKS).next().unwrap_or_default();
+    let next = command.split([' ', '\t', ';', '&', '|', '>']).next().unwrap_or_default();
     let is_command = next.starts_with(['/', '(', '$', '~'])
         || next.starts_with("./")
         || next.contains('=')
         || COMMAND_STARTS.contains(&next)
+        || !next.is_empty() && is_program(next) && !SUBCOMMANDS.contains(&next)
         || next == "test" && command.contains(" -");
     // `backup` and `mail` are users as well as programs, but no program takes a shell's `if` or `[`.
     let is_shell_syntax = matches!(next, "[" | "if" | "cd") && !SHELL_WORDS.contains(&word.as_str());

@@ -140,6 +140,18 @@ fn a_probable_user_name_gets_a_warning_and_a_program_does_not() {
 }
 
 #[test]
+fn an_unknown_first_word_is_reported() {
+    assert_eq!(unconverted(&read("0 2 * * * deploy id; sudo -u\n", None)), [1]);
+    assert!(read("0 2 * * * deploy pearctl\n", None).notes[0].text.contains("--system"));
+}
+
+#[test]
+fn a_no_break_space_is_not_blamed_on_a_field() {
+    let text = &read("0\u{a0}2 * * * /bin/echo a\n", None).notes[0].text;
+    assert!(text.contains("U+00A0") && !text.contains("day of week"), "{text}");
+}
+
+#[test]
 fn a_header_or_a_path_alone_does_not_prove_that_there_are_users() {
     let header = "# *  *  *  *  * user-name command to be executed\n";
     let is_ambiguous = |found: Conversion| {

@@ -22,7 +22,7 @@ use super::descendants::{ProcessTree, has_exited, has_running_members, running};
 use super::events::{Events, GuardianEvent};
 use super::group::Group;
 use super::starter::{self, StartedProgram};
-use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, send_message};
+use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, StablePath, send_message};
 use crate::removal::remove;
 use crate::{descriptors, umask};
 
@@ -49,6 +49,7 @@ pub(super) fn guard(mut node: &UnixStream) {
             .unwrap_or_else(|error| GuardianMessage::Missed(error.to_string())),
         Err(error) => GuardianMessage::Refused(error.to_string()),
     };
+    launch.stable_path.iter().for_each(StablePath::remove);
     if let Some(container) = &launch.container {
         container.remove(|problem| drop(send_message(node, &GuardianMessage::ContainerLeft(problem))));
     }
@@ -109,7 +110,15 @@ fn supervise(
             std::thread::Builder::new().spawn(move || drop(stdin.write_all(text.as_bytes())))?;
         }
         events.set_timeout(Duration::from_millis(launch.last_resort_ms));
-        await_end(program.pid, &mut family, &mut events, node)
+
+        // Only a thread that starts after `Events` inherits its signal mask.
+        let follower = launch.stable_path.clone().and_then(|link| link.follow().ok());
+        let interruption = await_end(program.pid, &mut family, &mut events, node);
+        if let Some((stop, thread)) = follower {
+            drop(stop);
+            let _ = thread.join();
+        }
+        interruption
     });
     family.kill()?;
     let interruption = interruption?;
@@ -118,6 +127,8 @@ fn supervise(
     if let Some(used) = used().filter(|_| launch.container.is_none()) {
         let _ = send_message(node, &GuardianMessage::Used(used));
     }
+    // If it was removed and restored, the program has written to the copy.
+    let directory = directory.ok().filter(|open| open.metadata().is_ok_and(|found| found.nlink() > 0));
     let path = directory.as_ref().map(|open| PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd())));
     for message in file_messages(launch, path.as_ref().unwrap_or(&launch.directory)) {
         let _ = send_message(node, &message);

@@ -14,7 +14,7 @@ use super::environment::{PATH, chosen_directory, environment, own_variables};
 use super::workspace::{add_variables, is_set_up};
 use super::{Inner, ResolvedRules, millis};
 use crate::container::{ATTEMPT_FILES, Container, ContainerHandle, WORKSPACE};
-use crate::launcher::{Launch, Limits, Wanted};
+use crate::launcher::{Launch, Limits, StablePath, Wanted};
 use crate::users::Identity;
 use crate::{descriptors, script, umask};
 
@@ -103,6 +103,7 @@ impl<'a> Program<'a> {
             allows_setuid: self.identity.allows_setuid,
             memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
             directory: self.directory.to_path_buf(),
+            stable_path: None,
             chosen_directory: None,
             subdirectory: String::new(),
             workspace: self.workspace.map(Path::to_path_buf),
@@ -113,11 +114,17 @@ impl<'a> Program<'a> {
         };
         match &self.work {
             Work::Process(action, program) => {
+                // The programs of a node, which has no workspaces, do not outlive a restart with another directory.
+                let link = name.filter(|_| launch.files.workspaces.is_some()).map(StablePath::of);
+                let linked = link.as_ref().and_then(|link| link.create(self.directory));
+                launch.stable_path = link.filter(|_| linked.is_some());
+                let seen_as = linked.as_deref().unwrap_or(self.directory);
+
                 launch.env = environment(
                     self.order,
                     action,
                     &self.identity.account,
-                    self.directory,
+                    seen_as,
                     launch.files.sandbox.as_ref(),
                 );
                 self.workspace
@@ -133,8 +140,8 @@ impl<'a> Program<'a> {
                     if script.interpreter == InterpreterSource::Default {
                         launch.args.extend(script::BASH_OPTIONS.map(String::from));
                     }
-                    let file = script::write(script, self.directory, self.directory)?;
-                    launch.args.push(file.to_string_lossy().into_owned());
+                    script::write(script, self.directory, seen_as)?;
+                    launch.args.push(Launch::script(seen_as).to_string_lossy().into_owned());
                 }
                 launch.stdin.clone_from(&action.stdin);
                 launch.limits = Limits {
