@@ -67,10 +67,10 @@ fn own_clean_up(plan: &Plan, run: &WorkflowView) -> Option<CleanUp> {
 
     let repeated: Vec<_> =
         unfinished_steps(plan, run).map(|it| &plan.steps[usize::from(it.position)]).collect();
-    // An approval prepares nothing.
+    // An approval prepares nothing, and a rollout's failed host starts over by itself.
     let (_, first) = steps().find(|(planned, step)| {
-        (step.status == Some(Status::Succeeded)
-            || planned.is_by_host() && step.rows().any(|row| row.status == Status::Succeeded))
+        step.status == Some(Status::Succeeded)
+            && !planned.is_by_host()
             && planned.step.approval().is_none()
             && !planned.is_set_up()
             && repeated.iter().any(|later| later.ancestors.contains(&usize::from(step.position)))
