@@ -65,7 +65,7 @@ pub(crate) fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Ho
 
 /// The tasks that short simulations rely on: long jobs that outlast a partition, bound and unbound, a rollout
 /// that often reaches its failure limit, a frequent job on each host, a rollout that stalls, a job that always outlasts its timeout,
-/// a reboot, and, as the last two, a rollout by host and steps in a workspace.
+/// a job that skips an offline host, a reboot, and, as the last two, a rollout by host and steps in a workspace.
 pub(crate) fn fixed() -> Vec<Definition> {
     let each = Hosts { run: RunOn::Each, wait: Some(Span::seconds(10)), ..Hosts::default() };
     let rollout = Hosts {
@@ -89,6 +89,7 @@ pub(crate) fn fixed() -> Vec<Definition> {
             Hosts { batch: vec![BatchSize::Hosts(2)], wait: Some(Span::seconds(30)), ..each },
         ),
         Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, Hosts::default()) },
+        task(2_000, 50, 0, Hosts { selector: named([0]), if_offline: IfOffline::Skip, ..Hosts::default() }),
         rebooting(),
         by_host(),
         in_workspace(),
@@ -121,8 +122,6 @@ fn by_host() -> Definition {
     };
     let mut definition =
         Definition { action: Action::Workflow { steps, since: Since }, ..task(12_000, 0, 0, hosts) };
-    // With it, the calls would need a node as their host, and simulated nodes are none.
-    definition.lost_after = None;
     definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
     definition
 }

@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 80] = [
+    pub const ALL: [(&str, Self); 82] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -82,6 +82,8 @@ impl Plant {
         ("served-clone", Self::Program(Bug::ServedClone)),
         ("resent-attempt", Self::Program(Bug::ResentAttempt)),
         ("skipped-restart", Self::Defect(Defect::SkippedRestart)),
+        ("shortened-drain", Self::Defect(Defect::ShortenedDrain)),
+        ("early-node-incident", Self::Defect(Defect::EarlyNodeIncident)),
         ("ignored-obstacle", Self::Program(Bug::IgnoredObstacle)),
         ("host-blocks-others", Self::Program(Bug::HostBlocksOthers)),
         ("unenforced-timeout", Self::Program(Bug::UnenforcedTimeout)),

@@ -20,6 +20,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let planted = Planted::with(plant).expect("the tests are built with the feature");
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
+        Profile::Notifications if matches!(plant, Plant::Defect(Defect::EarlyNodeIncident)) => 40_000,
         Profile::Notifications | Profile::Shards | Profile::Starts => 10_000,
         Profile::Workflows | Profile::Timers | Profile::Upgrade => 20_000,
         Profile::Offline => 40_000,
@@ -337,21 +338,21 @@ fn a_retry_that_repeats_a_successful_item_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_bound_attempt_that_silence_revokes_is_found() {
-    check_found(Plant::Program(Bug::ReplacedBoundAttempt), Profile::Agents, 1, &["bound-kept"]);
+    check_found(Plant::Program(Bug::ReplacedBoundAttempt), Profile::Agents, 3, &["bound-kept"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_rollout_that_takes_hosts_too_early_is_found() {
-    check_found(Plant::Defect(Defect::BatchesByStep), Profile::Agents, 1, &["one-batch"]);
-    check_found(Plant::Defect(Defect::PostponedFailedHost), Profile::Agents, 1, &["failed-first"]);
+    check_found(Plant::Defect(Defect::BatchesByStep), Profile::Agents, 3, &["one-batch"]);
+    check_found(Plant::Defect(Defect::PostponedFailedHost), Profile::Agents, 3, &["failed-first"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_step_without_the_directory_or_the_commit_of_its_run_is_found() {
-    check_found(Plant::Defect(Defect::ScatteredWorkspace), Profile::Agents, 1, &["one-directory"]);
-    check_found(Plant::Defect(Defect::ForgottenCommit), Profile::Agents, 1, &["one-commit"]);
+    check_found(Plant::Defect(Defect::ScatteredWorkspace), Profile::Agents, 3, &["one-directory"]);
+    check_found(Plant::Defect(Defect::ForgottenCommit), Profile::Agents, 3, &["one-commit"]);
 }
 
 #[test]
@@ -369,7 +370,7 @@ fn an_ignored_failure_limit_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_attempt_that_outlives_its_deadline_is_found() {
-    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 7, &["overlap"]);
+    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 3, &["overlap"]);
 }
 
 #[test]
@@ -459,13 +460,13 @@ fn work_for_a_blocked_host_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_host_that_holds_up_the_others_is_found() {
-    check_found(Plant::Program(Bug::HostBlocksOthers), Profile::Agents, 1, &["independent"]);
+    check_found(Plant::Program(Bug::HostBlocksOthers), Profile::Agents, 3, &["independent"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_repeated_reboot_is_found() {
-    check_found(Plant::Defect(Defect::RepeatedReboot), Profile::Agents, 1, &["retried"]);
+    check_found(Plant::Defect(Defect::RepeatedReboot), Profile::Agents, 3, &["retried"]);
 }
 
 #[test]
@@ -579,5 +580,17 @@ fn an_excluded_combination_that_runs_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_job_that_is_skipped_for_a_restart_is_found() {
-    check_found(Plant::Defect(Defect::SkippedRestart), Profile::Agents, 1, &["restart"]);
+    check_found(Plant::Defect(Defect::SkippedRestart), Profile::Agents, 3, &["restart"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_drain_that_ends_early_is_found() {
+    check_found(Plant::Defect(Defect::ShortenedDrain), Profile::Agents, 3, &["timed-drain"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn an_incident_of_a_restarting_node_is_found() {
+    check_found(Plant::Defect(Defect::EarlyNodeIncident), Profile::Notifications, 1, &["dead-node"]);
 }

@@ -4,6 +4,7 @@
 //! occurrence is skipped or held for a host only because of that host's own executions. *accepted*: an attempt starts
 //! once, after its acceptance was committed. *blocked*: a host that cannot start work is granted none.
 //! *restart*: `if_offline: skip` drops no job while a matching agent is only stopped or unresponsive.
+//! *timed-drain*: a drain with an end stops by itself, neither early nor late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::agent::{AgentEvent, Hosts, IfOffline, Labels};
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::definition::{Definition, Overlap};
 
@@ -146,11 +148,39 @@ fn skipped_restarts(evidence: &Evidence) -> Vec<Violation> {
     found
 }
 
+fn mistimed_drains(evidence: &Evidence) -> Vec<Violation> {
+    let mut ends = BTreeMap::new();
+    let mut found = Vec::new();
+    for record in &evidence.records {
+        match &record.event {
+            Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
+                ends.remove(name);
+                ends.extend(terms.until.map(|until| (name, (until, evidence.committed_at(record)))));
+            }
+            Event::Agent(AgentEvent::Drained { name, drained: false }, _) => {
+                let end = ends.remove(name);
+                let is_on_time = end.is_some_and(|(until, set_at)| {
+                    let due = evidence.world_time(until).max(set_at.cast_signed());
+                    record.header.at >= until && !evidence.is_late(record, due)
+                });
+                if record.header.actor.is_empty() && !is_on_time {
+                    found.push(format!("the drain of {name} ends at {:?}, not at {end:?}", record.header.at));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    found.extend(ends.keys().map(|name| format!("the drain of {name} never ends")));
+    found.into_iter().map(|detail| Violation { invariant: "timed-drain", detail }).collect()
+}
+
 /// Checks every task with independent hosts, and every attempt on a host.
 pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut tasks: BTreeMap<TaskId, HostTask> = BTreeMap::new();
     let (mut agents, mut blocked, mut accepted) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
     let mut found = skipped_restarts(evidence);
+    found.extend(mistimed_drains(evidence));
     let mut violate = |invariant, detail| found.push(Violation { invariant, detail });
     for record in &evidence.records {
         match &record.event {

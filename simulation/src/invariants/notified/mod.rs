@@ -1,4 +1,4 @@
-//! The five invariants of notifications. They compare what the receivers saw with the events of the tasks.
+//! The invariants of notifications. They compare what the receivers saw with the events of the tasks.
 //!
 //! A newer start of a task's problem may replace an unsent one. A pager keeps one state for each incident key,
 //! and any other destination one for each task. A failing destination is an incident without a task.
@@ -9,6 +9,8 @@ mod timeliness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::agent::{is_node_host, node_host};
+use escapement_domain::event::Event;
 use escapement_service::notifications::{Phase, Subject};
 
 pub(crate) use self::coverage::shortfalls;
@@ -18,15 +20,18 @@ use crate::notifications::{DESTINATIONS, Destination, Medium, NotificationEviden
 
 /// How long a message may still be sent under a calendar that was replaced, in ms.
 const CALENDAR_LAG_MS: u64 = 1_000;
+/// How long a node is without a lease before it may be reported, in ms.
+const NODE_SILENCE_MS: u64 = 60_000;
 
 type Check = fn(&Model<'_>, &Destination) -> Vec<String>;
 
-const CHECKS: [(&str, Check); 5] = [
+const CHECKS: [(&str, Check); 6] = [
     ("up-to-date", up_to_date),
     ("closed", closed),
     ("escalated", escalated),
     ("quiet", quiet),
     ("same-id", same_id),
+    ("dead-node", dead_node),
 ];
 
 /// Checks every destination.
@@ -171,6 +176,45 @@ fn same_id(model: &Model<'_>, destination: &Destination) -> Vec<String> {
         }
     }
     found
+}
+
+/// A node is reported only after a minute without a lease. [`closed`] checks that its incident ends.
+fn dead_node(model: &Model<'_>, destination: &Destination) -> Vec<String> {
+    let mut found = Vec::new();
+    for receipt in model.attempts(destination) {
+        for Subject { name, .. } in
+            receipt.subjects().filter(|it| it.task.is_none() && is_node_host(&it.name))
+        {
+            let silence = longest_silence(model.evidence, name, receipt.at);
+            if silence < NODE_SILENCE_MS {
+                found.push(format!("{} reports {name} after {silence} ms", describe(receipt)));
+            }
+        }
+    }
+    found
+}
+
+/// The longest time that a node was without a lease before an instant, in ms.
+fn longest_silence(evidence: &Evidence, name: &str, until: u64) -> u64 {
+    let mut lease = None;
+    let mut lost_at = 0;
+    let mut longest = 0;
+    for record in evidence.records.iter().filter(|record| evidence.committed_at(record) <= until) {
+        match record.event {
+            Event::WorkerJoined { node, incarnation, .. } if *node_host(node) == *name => {
+                if lease.is_none() {
+                    longest = longest.max(evidence.committed_at(record).saturating_sub(lost_at));
+                }
+                lease = Some((node, incarnation));
+            }
+            Event::WorkerLost { node, incarnation } if lease == Some((node, incarnation)) => {
+                lease = None;
+                lost_at = evidence.committed_at(record);
+            }
+            _ => {}
+        }
+    }
+    if lease.is_some() { longest } else { longest.max(until - lost_at) }
 }
 
 fn describe(receipt: &Receipt) -> String {

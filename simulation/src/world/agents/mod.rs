@@ -1,6 +1,7 @@
 //! The hosts of the profiles `agents` and `offline`. Each runs the real agent loop in a simulated environment.
 //!
-//! A host has one fault at a time, independently of the other hosts and of the nodes. In `offline` it is also
+//! A host has one fault at a time, independently of the nodes and, except for timed drains, of the other hosts.
+//! In `offline` it is also
 //! partitioned meanwhile, so that its agent restarts with outcomes that it has not reported. Invariant: every fault
 //! ends when the world heals. Does not contain: HTTP, keys, or nodes as hosts.
 
@@ -10,6 +11,7 @@ mod link;
 mod output;
 mod supervisors;
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -17,6 +19,7 @@ use escapement_actors::agent::{self, AgentDependencies, Ledger as _, Supervisors
 use escapement_domain::agent::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;
+use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::Span;
 use escapement_service::agents::gateway::JoinRequest;
 use escapement_service::agents::input::JoinTokenInput;
@@ -144,7 +147,7 @@ async fn run_host(world: Rc<World>, number: u64) {
         entropy: Arc::new(world.context.clone()),
         report,
     };
-    let host = AgentHost { world, number, supervisors, link, dependencies };
+    let host = AgentHost { world, number, supervisors, link, dependencies, has_had_fault: Cell::new(false) };
     if is_offline {
         futures::future::join(host.run_agents(&AGENT_FAULTS), host.run_partitions()).await;
     } else {
@@ -159,6 +162,7 @@ struct AgentHost {
     supervisors: HostSupervisors,
     link: Rc<Link>,
     dependencies: AgentDependencies,
+    has_had_fault: Cell<bool>,
 }
 
 /// A fault of a host.
@@ -206,6 +210,11 @@ const FAULTS: [HostFault; 17] = [
     HostFault::ClockJump(365 * 24 * HOUR_MS),
 ];
 
+/// The first faults of two hosts in `agents`. Left to chance, few runs would have them.
+const FIRST_FAULTS: [(u64, HostFault); 2] = [(0, HostFault::Stop), (3, HostFault::Drain)];
+/// The time before those, and their duration, in ms.
+const FIRST_FAULT_MS: u64 = 4_000;
+
 /// A series of faults of one host.
 struct FaultMix {
     faults: &'static [HostFault],
@@ -215,11 +224,18 @@ struct FaultMix {
     longest_ms: u64,
     /// How many of a thousand faults last for [`OUTAGE_MS`].
     outages_per_mille: u64,
+    /// Whether half of the drains have an end.
+    has_timed_drains: bool,
 }
 
 /// The faults of the profile `agents`. The longest outlast most values of `lost_after`.
-const ALL_FAULTS: FaultMix =
-    FaultMix { faults: &FAULTS, gap_ms: (3_000, 25_000), longest_ms: 20_000, outages_per_mille: 80 };
+const ALL_FAULTS: FaultMix = FaultMix {
+    faults: &FAULTS,
+    gap_ms: (3_000, 25_000),
+    longest_ms: 20_000,
+    outages_per_mille: 80,
+    has_timed_drains: true,
+};
 /// The two series of the profile `offline`. Faults of the agent are short, so that several fit into a partition.
 const PARTITIONS: FaultMix = FaultMix { faults: FAULTS.split_at(PARTITION_KINDS).0, ..ALL_FAULTS };
 const AGENT_FAULTS: FaultMix = FaultMix {
@@ -227,6 +243,7 @@ const AGENT_FAULTS: FaultMix = FaultMix {
     gap_ms: (3_000, 15_000),
     longest_ms: 8_000,
     outages_per_mille: 0,
+    has_timed_drains: false,
 };
 
 impl AgentHost {
@@ -270,6 +287,12 @@ impl AgentHost {
                     process.freeze();
                     self.endure(span_ms).await;
                     process.thaw();
+                }
+                // Two drains overlap, so that the end of one must leave the other.
+                HostFault::Drain if mix.has_timed_drains && span_ms % 2 == 0 => {
+                    self.drain_for(self.number, span_ms).await;
+                    self.drain_for((self.number + 1) % HOSTS, span_ms / 2).await;
+                    self.endure(span_ms).await;
                 }
                 HostFault::Drain => {
                     self.drain(true).await;
@@ -351,7 +374,10 @@ impl AgentHost {
     /// Waits for the next fault, and returns it with its duration in ms. None comes after the world has healed.
     async fn next_fault(&self, mix: &FaultMix) -> (HostFault, u64) {
         let (context, number) = (&self.world.context, self.number);
-        self.world.pause(context.draw(|rng| rng.between(mix.gap_ms.0, mix.gap_ms.1))).await;
+        let is_first = !self.has_had_fault.replace(true) && self.world.settings.profile != Profile::Offline;
+        let fixed = FIRST_FAULTS.iter().find(|(host, _)| is_first && *host == number);
+        let gap_ms = context.draw(|rng| rng.between(mix.gap_ms.0, mix.gap_ms.1));
+        self.world.pause(fixed.map_or(gap_ms, |_| FIRST_FAULT_MS)).await;
         if self.world.healed().is_some() {
             return std::future::pending().await;
         }
@@ -360,7 +386,8 @@ impl AgentHost {
                 if rng.per_mille(mix.outages_per_mille) { OUTAGE_MS } else { rng.between(1, mix.longest_ms) };
             (rng.index(mix.faults.len()), span_ms)
         });
-        let fault = mix.faults[index];
+        let (fault, span_ms) =
+            fixed.map_or((mix.faults[index], span_ms), |(_, fault)| (*fault, FIRST_FAULT_MS));
         context.note(&[70, number, index as u64, span_ms], || {
             format!("host {number}: {fault:?} for {span_ms} ms")
         });
@@ -378,6 +405,16 @@ impl AgentHost {
     async fn endure(&self, span_ms: u64) {
         let until_healed = self.world.settings.active_ms.saturating_sub(self.world.context.now());
         self.world.pause(span_ms.min(until_healed)).await;
+    }
+
+    async fn drain_for(&self, host: u64, span_ms: u64) {
+        let until_healed = self.world.settings.active_ms.saturating_sub(self.world.context.now());
+        let until = Some(self.world.context.wall().plus(Span(span_ms.min(until_healed))));
+        insist(&self.world, move |service| async move {
+            let terms = PauseTerms { until, reason: None };
+            service.agent_service().drain_with_terms(&administrator(), &host_name(host), terms).await
+        })
+        .await;
     }
 
     async fn drain(&self, is_drained: bool) {
