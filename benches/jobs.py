@@ -24,12 +24,12 @@ from typing import NamedTuple
 from floors import measure, request, wait
 
 ROOT = Path(__file__).resolve().parent.parent
+PYTHON_MODES = ["threads", *["processes", "prefetch"] * 3]
 # The worker's language, the system and the number of jobs. The short runs alternate, as the machine's speed drifts.
 RUNS = [
     *[("typescript", system, 30_000) for system in ("escapement", "bullmq", "graphile")] * 3,
     ("typescript", "escapement", 1_000_000),
-    ("python", "escapement", 10_000),
-    ("python", "celery", 10_000),
+    *[(f"python {mode}", system, 10_000) for mode in PYTHON_MODES for system in ("escapement", "celery")],
 ]
 # PostgreSQL refuses to run as root.
 POSTGRES_USER = "nobody" if os.geteuid() == 0 else None
@@ -98,7 +98,8 @@ def peak_mib(pid: int) -> int:
 def run_jobs(language: str, system: str, count: int, running: Server, scratch: Path) -> dict[str, float]:
     """Measures from the start of the first job to that of the last, and then the delays of single jobs."""
     program = ["node", "worker.mjs"] if language == "typescript" else [str(scratch / "python/bin/python"), "worker.py"]
-    command, variables = [*program, system, running.address, str(count)], {"ESCAPEMENT_TOKEN": running.token}
+    command = [*program, system, running.address, str(count), *language.split()[1:]]
+    variables = {"ESCAPEMENT_TOKEN": running.token}
     with subprocess.Popen(command, cwd=scratch, env=os.environ | variables, stdout=subprocess.PIPE) as worker:
         assert worker.stdout
         lines = worker.stdout

@@ -22,4 +22,4 @@ def remind(ctx: escapement.Context, order: int) -> None:
 
 if __name__ == "__main__":
     app.sync()
-    app.work()
+    app.work(pool="processes")

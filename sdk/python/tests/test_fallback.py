@@ -32,13 +32,18 @@ class Worker:
     def __init__(self, server, *, is_draining=False):
         self.server = server
         connection = {"address": server.url, "token": "t"}
-        self.sidecar = Sidecar({"queue": "q", "name": "w", "connection": connection, "concurrency": 1, "lease": 30})
+        limits = {"concurrency": 1, "prefetch": 2, "lease": 30}
+        self.sidecar = Sidecar({"queue": "q", "name": "w", "connection": connection} | limits)
+        self.sidecar.slots = 1
         self.channel = Channel(self.sidecar.client, "q", 1)
         if is_draining:
             self.sidecar.draining.set()
+        self.lease = self.accept("e")
+
+    def accept(self, execution_id):
         with self.sidecar.lock:
-            self.sidecar.accept([{"id": "e", "lease_token": "1", "lease_ms": 30_000}], 0)
-        self.lease = self.sidecar.leases[1]
+            self.sidecar.accept([{"id": execution_id, "lease_token": "1", "lease_ms": 30_000}], 0)
+        return self.sidecar.leases[max(self.sidecar.leases)]
 
     def report(self, *responses):
         self.server.responses += responses
@@ -92,6 +97,36 @@ def test_a_job_that_an_older_node_cannot_take_back_runs_or_is_left_to_expire(ser
     worker.lease.finish({"outcome": "interrupted"})
     worker.report(INVALID)
     assert worker.lease.is_released
+
+
+def test_an_older_node_takes_a_job_back_without_the_reason(server):
+    worker = Worker(server)
+    worker.lease.finish({"outcome": "not_started", "error": "no parameter `cents`"})
+    worker.report(NOT_FOUND, INVALID)
+    [(_, completion)] = worker.report((200, {}))
+    assert completion == {"outcome": "not_started", "lease_token": "1"} and worker.lease.is_released
+
+
+def test_a_retry_that_an_older_node_leases_too_early_is_handed_back(server):
+    worker = Worker(server)
+    worker.sidecar.slots = 2
+    retry = worker.accept("e")
+    assert (retry.has_started, retry.completion["outcome"]) == (False, "not_started")
+    worker.lease = retry
+    worker.report(NOT_FOUND, INVALID)
+    assert not retry.has_started
+
+
+def test_a_prefetched_job_takes_the_next_free_slot_or_is_handed_back(server, monkeypatch):
+    monkeypatch.setattr("escapement._worker.sidecar.WAIT_SECONDS_MAX", 600)
+    worker = Worker(server)
+    second, third = map(worker.accept, "fg")
+    third.leased_at -= 600
+    assert not second.has_started
+    with worker.sidecar.lock:
+        worker.sidecar.receive("finish", worker.lease, SUCCEEDED)
+    assert (second.has_started, third.has_started, third.completion) == (True, False, {"outcome": "not_started"})
+    assert worker.sidecar.prefetch() == 0
 
 
 def test_an_upload_is_repeated_unchanged(server):

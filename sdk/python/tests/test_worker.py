@@ -25,10 +25,11 @@ def blocked(python):
     return declare("blocked").hold_gil.run(10)
 
 
-@pytest.fixture(scope="module")
-def tasks(python, blocked):
-    python("import jobs, opentelemetry.trace; jobs.declare('worker').app.work(concurrency=8)")
-    tasks = declare("worker")
+@pytest.fixture(scope="module", params=["threads", "processes"])
+def tasks(request, python, blocked):
+    pool = request.param
+    python(f"import jobs, opentelemetry.trace; jobs.declare({pool!r}).app.work(pool={pool!r}, concurrency=8)")
+    tasks = declare(pool)
     tasks.app.sync()
     return tasks
 
@@ -94,7 +95,7 @@ def test_permanent_failures_and_unusable_results_are_not_retried(tasks):
 
 
 def test_a_job_without_a_handler_is_handed_back(client, tasks):
-    newer = App("worker").task(name="newer", delivery="at_most_once")(lambda ctx: None)
+    newer = App(tasks.app.name).task(name="newer", delivery="at_most_once")(lambda ctx: None)
     started = newer.run()
 
     def handed_back():
@@ -122,9 +123,10 @@ def test_cancellations_and_timeouts_stop_jobs(client, tasks, tmp_path):
     assert ended(client, limited["id"])["status"] == "timed_out"
 
 
-def test_sigterm_hands_a_job_back_after_the_grace_period(client, python, tmp_path):
-    worker = python("import jobs; jobs.declare('stopping').app.work(concurrency=1, grace=0.2)")
-    started = declare("stopping").endless.run("cooperates", str(tmp_path / "job"))
+@pytest.mark.parametrize("pool", ["threads", "processes"])
+def test_sigterm_hands_a_job_back_after_the_grace_period(client, python, tmp_path, pool):
+    worker = python(f"import jobs; jobs.declare('stopping-{pool}').app.work(pool={pool!r}, concurrency=1, grace=0.2)")
+    started = declare(f"stopping-{pool}").endless.run("cooperates", str(tmp_path / "job"))
     until((tmp_path / "job").exists)
     worker.terminate()
     assert worker.wait(SECONDS_MAX) == 0

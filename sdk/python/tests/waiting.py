@@ -23,5 +23,5 @@ def ended(client, execution_id):
     return until(finished)
 
 
-def logs(client, execution_id):
-    return [line["text"] for line in paginate(client.list_execution_logs, execution_id, limit=1000)]
+def logs(client, execution_id, **query):
+    return [line["text"] for line in paginate(client.list_execution_logs, execution_id, limit=1000, **query)]

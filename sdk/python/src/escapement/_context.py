@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from contextvars import ContextVar
 from datetime import datetime
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, TypeAlias, cast
 
 from ._encoding import truncate
 from ._errors import Cancelled
@@ -26,6 +26,8 @@ class Context:
     def __init__(self, execution: Leased, report_progress: Callable[[dict[str, Any]], None]) -> None:
         self.execution = execution
         self.execution_id = execution["id"]
+        self.task_name = execution["task_name"] or ""
+        self.headers = dict(cast("dict[str, str]", execution.get("headers") or {}))
         self.attempt = execution["attempt"]
         self.fencing_token = int(execution["lease_token"])
         self.scheduled_at = datetime.fromisoformat(execution["scheduled_at"])
@@ -39,13 +41,19 @@ class Context:
         self._files = Files()
 
     @property
+    def parameters(self) -> dict[str, Any]:
+        """The job's values as JSON, for middleware."""
+        return self.execution["parameters"] or {}
+
+    @property
     def cancelled(self) -> bool:
         """Whether the job must stop. `cancel_reason` says why."""
         return self._cancelled.is_set()
 
     def raise_if_cancelled(self) -> None:
         """Raises `Cancelled` if the job must stop."""
-        self.sleep(0)
+        if self.cancelled:
+            raise Cancelled(self.cancel_reason)
 
     def sleep(self, seconds: float) -> None:
         """Blocks like `time.sleep`, but raises `Cancelled` as soon as the job must stop."""

@@ -84,6 +84,10 @@ def _install(undo: ExitStack) -> None:
         handlers.append(logging.StreamHandler())
         undo.callback(root.setLevel, root.level)
         root.setLevel(min(root.level, logging.INFO))
+        # At INFO, it logs every request of the SDK.
+        if (httpx := logging.getLogger("httpx")).level == logging.NOTSET:
+            httpx.setLevel(logging.WARNING)
+            undo.callback(httpx.setLevel, logging.NOTSET)
     for handler in handlers:
         handler.setFormatter(logging.Formatter("%(levelname)s %(name)s: %(message)s"))
         root.addHandler(handler)

@@ -9,6 +9,7 @@ from .._client import Client
 from .._encoding import encode
 from .._errors import ApiError, EscapementError
 from ..models import Leased
+from .direct import DirectExchange
 from .upload import Upload
 
 REPORTS_MAX = 1000
@@ -33,7 +34,7 @@ def is_refusal(error: EscapementError) -> bool:
 class Channel:
     def __init__(self, client: Client, queue: str, concurrency: int) -> None:
         self.client = client
-        self.queue = queue
+        self.direct = DirectExchange(client, queue)
         self.threads = ThreadPoolExecutor(concurrency)
         self.fallback_until = 0.0
 
@@ -43,7 +44,7 @@ class Channel:
             try:
                 # `Context.execution` has all fields of a lease.
                 body = request | {"with_execution": True}
-                response = self.client.exchange_work(self.queue, body, idempotency_key=key)
+                response = self.direct.call(body, key)
                 jobs: list[Any] = response["items"]
                 leased = [job.pop("execution") | job for job in jobs]
                 return list(map(self.receipt, request["reports"], response["reports"])), leased

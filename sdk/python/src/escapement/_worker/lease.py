@@ -29,6 +29,8 @@ UPLOAD_SECONDS_MAX = 300
 # A load balancer that alternates between nodes could rewind an upload forever.
 REWINDS_MAX = 10
 ERROR_BYTES_MAX = 4096
+# Tells the cluster that the attempt has stopped, so that its retry can start.
+TIMED_OUT = {"outcome": "failed", "error": "the job timed out", "failure": {"class": "timeout"}}
 
 
 def heartbeat_interval(lease_seconds: float) -> float:
@@ -60,7 +62,10 @@ class Lease:
         self.heartbeat_due = now + heartbeat_interval(seconds)
         self.report_due = now + REPORT_SECONDS
         self.has_started = False
+        self.leased_at = now
         self.is_lost = False
+        self.is_cancelled = False
+        self.is_timed_out = False
         self.is_released = False
         self.warnings: set[str] = set()
         self.extend(now, execution["lease_ms"])
@@ -73,6 +78,11 @@ class Lease:
         """Without a completion the lease expires, which requeues the execution and uses up no retry."""
         self.completion = completion
         self.finished_at = self.report_due = time.monotonic()
+
+    def on_job_ended(self, completion: Any) -> None:
+        if self.is_timed_out:
+            self.files = None
+        self.finish(TIMED_OUT if self.is_timed_out else completion)
 
     def finished_for(self, seconds: float) -> bool:
         return self.finished_at is not None and time.monotonic() - self.finished_at >= seconds
@@ -90,14 +100,18 @@ class Lease:
     def lose(self) -> None:
         if self.finished_at is None and not self.is_lost:
             self.is_lost = True
-            is_timeout = self.ends_at_timeout and time.monotonic() > self.expires - HEARTBEAT_SECONDS_MAX
-            self.send("cancel", "timeout" if is_timeout else "lease_lost")
+            self.is_timed_out = self.ends_at_timeout and time.monotonic() > self.expires - HEARTBEAT_SECONDS_MAX
+            self.send("cancel", "timeout" if self.is_timed_out else "lease_lost")
 
     def on_heartbeat(self, sent: float, receipt: Receipt) -> None:
         delay = heartbeat_interval(self.seconds)
         if receipt.error is None:
+            # After the timeout, heartbeats hold back the retry, and their `cancel` is not a user's.
+            if self.ends_at_timeout and time.monotonic() >= self.expires:
+                self.lose()
             self.extend(sent, receipt.heartbeat["lease_ms"])
             if receipt.heartbeat["cancel"]:
+                self.is_cancelled = True
                 self.send("cancel", "cancelled")
         elif _is_stale(receipt.error):
             self.lose()
@@ -205,7 +219,10 @@ class Lease:
         is_invalid = isinstance(error, ApiError) and error.status in (400, 413, 422)
         outcome = self.completion["outcome"]
         fields = {name for name, value in self.completion.items() if value is not None}
-        if is_invalid and not self.has_started:
+        if is_invalid and outcome == "not_started" and "error" in fields:
+            # An older node takes the job back only without a reason.
+            self.finish({"outcome": "not_started"})
+        elif is_invalid and not self.has_started:
             # An older node cannot take the job back, and an expired lease would lose one that runs at most once.
             self.start()
         elif is_invalid and outcome in ("interrupted", "not_started"):
@@ -221,7 +238,7 @@ class Lease:
             self.warn("this cluster knows no permanent failures, so the job may be retried")
             self.finish({**self.completion, "failure": None})
         else:
-            # A repeated completion is stale if the first one arrived.
-            if not (_is_stale(error) and (is_repeated or self.completions_sent > 1)):
+            # A repeated completion is stale if the first one arrived. The cluster may have recorded a timeout itself.
+            if not (_is_stale(error) and (is_repeated or self.completions_sent > 1 or self.is_timed_out)):
                 self.warn(f"cannot report the outcome: {error}")
             self.is_released = is_refusal(error)

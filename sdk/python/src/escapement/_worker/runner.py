@@ -1,7 +1,8 @@
-"""The worker's side in the application's process: starts the sidecar and the jobs, and shuts them down."""
+"""The worker's side in the application's process: starts the sidecar and the pool, and shuts them down."""
+
+from __future__ import annotations
 
 import asyncio
-import functools
 import json
 import math
 import os
@@ -11,17 +12,23 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
-from typing import Any, TypedDict
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal, TypedDict
 
-from .._connection import ConnectionOptions
+from .._connection import Connection
 from .._errors import ApiError, EscapementError
-from .._task import Task
 from .capture import capturing
-from .job import INTERRUPT_SECONDS, Job, log
+from .job import INTERRUPT_SECONDS, log
+from .messages import Sender
+from .threads import ThreadPool
 
+if TYPE_CHECKING:
+    from .._app import App
+    from .processes import ProcessPool
+
+SLOW_START_SECONDS = 60
 TICK_SECONDS = 0.1
 # How long jobs and their last reports get after the grace period.
 EXIT_SECONDS = INTERRUPT_SECONDS + 2
@@ -30,52 +37,105 @@ SIDECAR = f"import sys; sys.path[:] = sys.argv[1:]; from {__package__}.sidecar i
 
 
 class WorkOptions(TypedDict, total=False):
+    pool: Literal["processes", "threads"]
     concurrency: int
+    max_jobs_per_process: int | None
+    max_memory_mib: int | None
+    prefetch: int
     lease: float
     grace: float
     name: str
     stop: threading.Event | asyncio.Event
 
 
-class Runner:
-    def __init__(
-        self,
-        queue: str,
-        tasks: Mapping[str, Task[..., Any]],
-        connection: ConnectionOptions,
-        *,
-        concurrency: int = 4,
-        lease: float = 30,
-        grace: float = 20,
-        name: str | None = None,
-        stop: threading.Event | asyncio.Event | None = None,
-    ) -> None:
-        if not isinstance(concurrency, int) or concurrency < 1:
-            raise ValueError(f"concurrency must be an integer of at least 1, not {concurrency!r}")
-        if not isinstance(lease, int | float) or not 1 <= lease <= 3600:
-            raise ValueError(f"lease must be a number of seconds from 1 to 3600, not {lease!r}")
-        if not isinstance(grace, int | float) or not grace >= 0:
-            raise ValueError(f"grace must be a number of seconds, not {grace!r}")
-        self.pid = os.getpid()
-        name = name or f"{socket.gethostname()}-{self.pid}"
-        self.config = {
-            "queue": queue,
-            "name": name,
-            "connection": connection,
-            "concurrency": concurrency,
-            "lease": lease,
-        }
-        self.tasks = tasks
-        self.grace = grace
-        self.stop = stop
-        self.stop_requests = 0
-        self.loop = asyncio.get_running_loop()
-        self.jobs: dict[int, Job] = {}
-        self.error: Exception | None = None
-        self.send_lock = threading.RLock()
+@dataclass
+class Settings:
+    """`WorkOptions`, validated and with their defaults."""
 
-    async def run(self, handle_signals: bool) -> None:
-        with capturing(), ExitStack() as stack:
+    pool: str = "threads"
+    concurrency: int = 4
+    max_jobs_per_process: int | None = None
+    max_memory_mib: int | None = None
+    prefetch: int = 0
+    lease: float = 30
+    grace: float = 20
+    name: str | None = None
+    stop: threading.Event | asyncio.Event | None = None
+
+    @classmethod
+    def of(cls, options: WorkOptions) -> Settings:
+        if unknown := options.keys() - WorkOptions.__optional_keys__:
+            raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
+        return cls(**options)
+
+    def __post_init__(self) -> None:
+        if self.pool not in ("processes", "threads"):
+            raise ValueError(f'pool must be "processes" or "threads", not {self.pool!r}')
+        if self.pool == "processes" and not hasattr(os, "fork"):
+            raise ValueError('pool="processes" needs fork, which this system lacks: use pool="threads"')
+        _check_integer("concurrency", self.concurrency, 1)
+        _check_integer("prefetch", self.prefetch, 0)
+        for name in ("max_jobs_per_process", "max_memory_mib"):
+            if (limit := getattr(self, name)) is not None:
+                _check_integer(name, limit, 1)
+                if self.pool != "processes":
+                    raise ValueError(f'{name} needs pool="processes"')
+        if not isinstance(self.lease, int | float) or not 1 <= self.lease <= 3600:
+            raise ValueError(f"lease must be a number of seconds from 1 to 3600, not {self.lease!r}")
+        if not isinstance(self.grace, int | float) or not self.grace >= 0:
+            raise ValueError(f"grace must be a number of seconds, not {self.grace!r}")
+
+
+def _check_integer(name: str, value: object, minimum: int) -> None:
+    if not isinstance(value, int) or value < minimum:
+        raise ValueError(f"{name} must be an integer of at least {minimum}, not {value!r}")
+
+
+def work(app: App, options: WorkOptions) -> None:
+    settings = Settings.of(options)
+    with capturing(), ExitStack() as stack:
+        pool: ThreadPool | ProcessPool
+        if settings.pool == "threads":
+            pool = ThreadPool(app, settings.concurrency)
+        else:
+            # Windows lacks some of its imports.
+            from . import processes
+
+            server = processes.start_fork_server(app, settings.max_jobs_per_process, settings.max_memory_mib)
+            pool = processes.ProcessPool(stack.enter_context(closing(server)), settings.concurrency)
+        asyncio.run(Runner(app, settings, pool).run(handle_signals=True))
+
+
+async def work_async(app: App, options: WorkOptions) -> None:
+    settings = Settings.of(options)
+    if settings.pool == "processes":
+        raise ValueError('pool="processes" cannot fork a running event loop: call work() in a program of its own')
+    with capturing():
+        runner = Runner(app, settings, ThreadPool(app, settings.concurrency))
+        await runner.run(handle_signals=signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
+
+
+class Runner:
+    def __init__(self, app: App, settings: Settings, pool: ThreadPool | ProcessPool) -> None:
+        self.pid = os.getpid()
+        self.config = {
+            "queue": app.name,
+            # The cluster tells workers apart by name, and a restarted container has the same host and process id.
+            "name": settings.name or f"{socket.gethostname()}-{self.pid}-{os.urandom(2).hex()}",
+            "connection": Connection(app._options).options,
+            "concurrency": settings.concurrency,
+            "prefetch": settings.prefetch,
+            "lease": settings.lease,
+        }
+        self.pool = pool
+        self.grace = settings.grace
+        self.stop = settings.stop
+        self.stop_requests = 0
+        self.error: Exception | None = None
+
+    async def run(self, *, handle_signals: bool) -> None:
+        self.loop = asyncio.get_running_loop()
+        with ExitStack() as stack:
             if handle_signals and threading.current_thread() is threading.main_thread():
                 for number in (signal.SIGINT, signal.SIGTERM):
                     stack.callback(signal.signal, number, signal.signal(number, self.on_signal))
@@ -108,72 +168,65 @@ class Runner:
             stdout=subprocess.PIPE,
             start_new_session=True,
         )
+        assert self.sidecar.stdin
+        self.sender = Sender(self.sidecar.stdin)
         reader = threading.Thread(target=self.read_messages, daemon=True)
         with suppress(BrokenPipeError), self.sidecar:
             try:
                 reader.start()
-                self.send("configure", self.config)
+                self.sender.send("configure", self.config)
+                self.pool.open(self.sender, self.loop)
                 log.info("worker %s is leasing from the queue %s", self.config["name"], self.config["queue"])
                 self.wait_for_shutdown(reader)
             finally:
                 self.sidecar.kill()
                 reader.join()
-        if self.error:
-            raise self.error
+                self.pool.close()
+        if error := self.error or self.pool.error:
+            raise error
 
     def wait_for_shutdown(self, reader: threading.Thread) -> None:
         is_draining, deadline = False, math.inf
-        while (reader.is_alive() or self.jobs) and time.monotonic() < deadline + EXIT_SECONDS:
-            if not is_draining and (self.stop_requests or self.error or (self.stop and self.stop.is_set())):
-                self.send("drain", None)
+        slow_start_at = time.monotonic() + SLOW_START_SECONDS
+        while (reader.is_alive() or self.pool.attempts()) and time.monotonic() < deadline + EXIT_SECONDS:
+            if not self.pool.has_opened and time.monotonic() >= slow_start_at:
+                log.warning("no job is leased yet, because the start hooks are still running")
+                slow_start_at += SLOW_START_SECONDS
+
+            has_failed = self.error or self.pool.error
+            if not is_draining and (self.stop_requests or has_failed or (self.stop and self.stop.is_set())):
+                self.sender.send("drain", None)
                 log.info("shutting down: waiting up to %s s for running jobs", self.grace)
                 is_draining, deadline = True, time.monotonic() + self.grace
             if self.stop_requests > 1 or not reader.is_alive():
                 deadline = min(deadline, time.monotonic())
-            for job in self.jobs.copy().values():
-                if time.monotonic() >= deadline:
-                    job.cancel("shutdown")
-                job.interrupt_if_due()
+            if time.monotonic() >= deadline:
+                for attempt in self.pool.attempts():
+                    self.pool.cancel(attempt, "shutdown")
+
+            self.pool.tick()
             time.sleep(TICK_SECONDS)
         if reader.is_alive():
             log.warning("stopped waiting: attempts that were not reported are lost when their leases expire")
         elif not self.error and (status := self.sidecar.wait()):
             self.error = EscapementError(f"the worker's sidecar process exited with status {status}")
 
-    def send(self, kind: str, value: object, attempt: int = 0) -> None:
-        # The lock does not exclude a forked process, whose writes could split a message.
-        if os.getpid() != self.pid:
-            return
-        assert self.sidecar.stdin
-        message = f"{json.dumps([kind, attempt, value])}\n".encode()
-        # `wait_for_shutdown` reports a sidecar that has exited.
-        with self.send_lock, suppress(OSError, ValueError):
-            self.sidecar.stdin.write(message)
-            self.sidecar.stdin.flush()
-
     def read_messages(self) -> None:
         assert self.sidecar.stdout
         try:
             for line in self.sidecar.stdout:
                 if line.startswith(b"\x1e") and line.endswith(b"\n"):
-                    self.receive(*json.loads(line[1:]))
+                    self.receive(line[1:])
         except Exception as error:
             self.error = error
 
-    def receive(self, kind: str, attempt: int, value: Any) -> None:
+    def receive(self, line: bytes) -> None:
+        kind, attempt, value = json.loads(line)
         if kind == "start":
-            self.jobs[attempt] = Job(value, self.loop, functools.partial(self.send, attempt=attempt))
-            # A daemon thread, so that a job that hangs cannot keep the process from exiting.
-            threading.Thread(target=self.run_job, args=[attempt, value["task_name"]], daemon=True).start()
-        elif kind == "cancel" and (job := self.jobs.get(attempt)):
-            job.cancel(value)
+            self.pool.start(attempt, value, line)
+        elif kind == "cancel":
+            self.pool.cancel(attempt, value)
         elif kind == "warning":
             log.warning("%s", value)
         elif kind == "refused":
             self.error = ApiError(*value)
-
-    def run_job(self, attempt: int, task_name: str) -> None:
-        try:
-            self.jobs[attempt].run(self.tasks.get(task_name))
-        finally:
-            del self.jobs[attempt]

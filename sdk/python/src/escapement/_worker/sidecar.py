@@ -4,7 +4,8 @@ Polls, reports and heartbeats have a thread each, so that neither a long poll no
 A busy worker does not poll: the request that completes jobs also leases their successors. A completion with files is
 sent by a thread of its own, so that it delays no other report.
 
-Invariant: running jobs and slots that are reserved for a request in flight never exceed the concurrency.
+Invariants: leases, and slots that are reserved for a request in flight, never exceed the concurrency plus the prefetch.
+A job does not start while an earlier attempt of its execution runs in this worker.
 """
 
 import functools
@@ -20,6 +21,7 @@ import threading
 import time
 import traceback
 import uuid
+from collections import deque
 from typing import Any, TypeAlias
 
 from .._client import Client
@@ -35,11 +37,17 @@ POLL_RETRY_SECONDS_MAX = 3.0
 LEASES_PER_POLL_MAX = 100
 # Half of the limit for a body, which leaves room for the last report and for the fields around each.
 BATCH_BYTES_MAX = 512 * 1024
-# Output of several jobs that is due within this time shares a request. A completion never waits.
+# Output of several jobs that is due within this time shares a request.
 BATCH_SECONDS = 0.05
+# How long a busy worker's completions wait for those of the other short jobs, which is less than a request takes.
+LINGER_SECONDS = 0.002
 EXPIRY_CHECK_SECONDS = 0.1
 PARENT_CHECK_SECONDS = 1
 UPLOAD_RETRY_SECONDS = 2
+# The worker prefetches at most as many jobs as it has finished in this time, so slow jobs are not hoarded.
+PREFETCH_SECONDS = 0.1
+# A leased job that cannot start in this time is handed back, because its timeout is running.
+WAIT_SECONDS_MAX = 0.5
 
 Batch: TypeAlias = list[tuple[Lease, dict[str, Any]]]
 
@@ -54,10 +62,16 @@ class Sidecar:
         self.worker = {"worker": config["name"], "lease": f"{round(config['lease'] * 1000)}ms"}
         self.attempts = itertools.count(1)
         self.leases: dict[int, Lease] = {}
+        self.waiting: deque[Lease] = deque()
+        self.running: set[str] = set()
+        self.finish_times: deque[float] = deque(maxlen=config["concurrency"] + config["prefetch"])
+        # The pool announces its slots when its start hooks have run.
+        self.slots = 0
         self.reserved = 0
         self.lock = threading.RLock()
         self.slot_freed = threading.Condition(self.lock)
         self.job_finished = threading.Condition(self.lock)
+        self.ran_dry = threading.Condition(self.lock)
         self.draining = threading.Event()
         self.outbox: queue.Queue[bytes] = queue.Queue()
 
@@ -82,6 +96,11 @@ class Sidecar:
     def receive(self, kind: str, lease: Lease | None, value: Any) -> None:
         if kind == "drain":
             self.draining.set()
+            self.slot_freed.notify()
+        elif kind == "slots":
+            self.slots = value
+            self.start_waiting()
+            self.slot_freed.notify()
         elif lease and kind == "line":
             lease.output.append(*value)
         elif lease and kind == "progress":
@@ -90,12 +109,25 @@ class Sidecar:
             lease.files = lease.files or Upload()
             lease.files.append(*value)
         elif lease:
-            lease.finish(value)
+            if kind == "died":
+                # The process may have sent half a file.
+                lease.files = None
+            lease.on_job_ended(value)
+            self.running.discard(lease.id)
+            self.finish_times.append(time.monotonic())
+            self.start_waiting()
             self.job_finished.notify()
+            if not self.running:
+                self.ran_dry.notify()
 
-    def free_slots(self, completing: int = 0) -> int:
-        free = self.config["concurrency"] - len(self.leases) + completing - self.reserved
-        return int(max(0, min(free, LEASES_PER_POLL_MAX)))
+    def free_slots(self, extra: int = 0) -> int:
+        return max(0, min(self.slots - len(self.leases) + extra - self.reserved, LEASES_PER_POLL_MAX))
+
+    def prefetch(self) -> int:
+        while self.finish_times and self.finish_times[0] < time.monotonic() - PREFETCH_SECONDS:
+            self.finish_times.popleft()
+        # Slow jobs can finish together, once in each slot.
+        return max(0, len(self.finish_times) - int(self.config["concurrency"]))
 
     def accept(self, executions: list[Leased], slots: int) -> None:
         """Starts the executions that a request has leased for its reserved slots."""
@@ -104,11 +136,27 @@ class Sidecar:
             attempt = next(self.attempts)
             lease = Lease(execution, self.config["lease"], functools.partial(self.send, attempt=attempt))
             self.leases[attempt] = lease
-            if self.draining.is_set():
+            self.waiting.append(lease)
+        self.start_waiting()
+
+    def start_waiting(self) -> None:
+        """Starts leased jobs in order while slots are free, and hands back those that must not start or wait."""
+        while self.waiting:
+            lease = self.waiting[0]
+            may_start = not (self.draining.is_set() or lease.is_lost or lease.is_cancelled)
+            if lease.id in self.running:
+                # An attempt can outlast its lease, and an older node does not wait for it after a timeout.
+                lease.finish({"outcome": "not_started", "error": "an earlier attempt still runs in this worker"})
+                self.job_finished.notify()
+            elif may_start and len(self.running) < self.slots:
+                self.running.add(lease.id)
+                lease.start()
+            elif may_start and time.monotonic() < lease.leased_at + WAIT_SECONDS_MAX:
+                return
+            else:
                 lease.finish({"outcome": "not_started"})
                 self.job_finished.notify()
-            else:
-                lease.start()
+            self.waiting.popleft()
 
     def poll(self, slots: int) -> list[Leased]:
         request: Any = self.worker | {"max": slots, "wait": POLL_WAIT}
@@ -130,7 +178,8 @@ class Sidecar:
     def work(self) -> None:
         while not self.draining.is_set():
             with self.lock:
-                slots = self.slot_freed.wait_for(self.free_slots)
+                self.slot_freed.wait_for(lambda: self.free_slots() or self.draining.is_set())
+                slots = self.free_slots()
                 self.reserved += slots
             executions = self.poll(slots)
             with self.lock:
@@ -151,16 +200,20 @@ class Sidecar:
                 batch = self.start_uploads(channel, _batch(due))
                 # A completion that had to be repeated keeps its slot, which bounds the unreported results.
                 completing = sum("completion" in report and lease.completions_sent == 1 for lease, report in batch)
-                slots = self.free_slots(completing) if completing and not self.draining.is_set() else 0
+                slots = (
+                    self.free_slots(completing + self.prefetch()) if completing and not self.draining.is_set() else 0
+                )
                 self.reserved += slots
             executions = self.deliver(channel, batch, slots) if batch else []
             with self.lock:
                 self.accept(executions, slots)
                 self.remove_released()
+                if executions and self.running:
+                    self.ran_dry.wait(LINGER_SECONDS)
 
     def remove_released(self) -> None:
         self.leases = {attempt: lease for attempt, lease in self.leases.items() if not lease.is_released}
-        if self.free_slots():
+        if self.free_slots() or self.draining.is_set():
             self.slot_freed.notify()
 
     def start_uploads(self, channel: Channel, batch: Batch) -> Batch:
@@ -239,6 +292,7 @@ class Sidecar:
                 for lease in self.leases.values():
                     if time.monotonic() >= lease.expires:
                         lease.lose()
+                self.start_waiting()
 
 
 def _batch(due: list[Lease]) -> Batch:
