@@ -19,6 +19,11 @@ async def name(ctx: Context) -> str:
     return ""
 
 
+@App("shop").task(context=False)
+def double(n: int) -> int:
+    return 2 * n
+
+
 async def callers_get_precise_types(client: Client, async_client: AsyncClient) -> None:
     assert_type(client.get_task("id"), models.Task)
     assert_type(await async_client.get_task("id"), models.Task)
@@ -30,6 +35,9 @@ async def callers_get_precise_types(client: Client, async_client: AsyncClient) -
     assert_type(count.run_many([{}])[0].result(timeout="1m"), int)
     assert_type(name.run().result(), str)
     assert_type(await (await name.run_async()).result_async(), str)
+    assert_type(double(1) + double.run(1).result(), int)
+    assert_type(App("shop").fan_in("all", each=double, then=count).run([1]).result(), int)
+    double.run_on_commit("one")  # type: ignore[arg-type]
     client.list_tasks(state="asleep")  # type: ignore[arg-type]
     client.create_task({"name": "incomplete"})  # type: ignore[typeddict-item]
     remind.run(order="seven")  # type: ignore[arg-type]

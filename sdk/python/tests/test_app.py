@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
+from pathlib import Path
 from typing import Annotated, Literal, NotRequired, TypedDict
 from uuid import UUID
 
@@ -103,6 +104,24 @@ def test_sync_does_not_lose_pending_timers_unless_forced(cluster):
     assert forced.deleted == ["pending.job"] and "pending timers" in forced.warnings[0]
 
 
+def test_sync_warns_of_changes_that_break_waiting_jobs(cluster, caplog):
+    def release(**functions):
+        app = App("waiting")
+        for name, function in functions.items():
+            app.task(name=name, trigger={"type": "manual"})(function)
+        return app
+
+    old = release(refund=lambda ctx, cents=0: None, pruned=nothing)
+    old.sync()
+    old.tasks["waiting.refund"].run(cents=100)
+    old.tasks["waiting.pruned"].run()
+    for dry_run in (True, False):
+        caplog.clear()
+        warnings = release(refund=lambda ctx, amount=0: None).sync(dry_run=dry_run).warnings
+        assert "cents" in str(warnings) and "waiting.pruned" in str(warnings)
+        assert set(warnings) <= set(caplog.messages)
+
+
 def test_a_rejected_definition_is_named(cluster):
     app = App("invalid")
     app.task(cron="at night")(nothing)
@@ -155,6 +174,10 @@ def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(clus
         sizes: frozenset[Size],
         pause: timedelta,
         part: Part | None,
+        path: Path,
+        data: bytes,
+        stock: dict[int, date],
+        names: list[str] = None,  # noqa: RUF013
     ): ...
 
     values = {
@@ -164,6 +187,10 @@ def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(clus
         "when": datetime.now(UTC),
         "mode": "a",
         "n": 1,
+        "path": Path("/srv/a b"),
+        "data": bytes(range(256)),
+        "stock": {-1: date(2030, 1, 2)},
+        "names": None,
         "pair": (1, date(2030, 1, 2)),
         "days": (date(2030, 1, 2),),
         "sizes": frozenset([Size.LARGE]),
@@ -173,6 +200,7 @@ def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(clus
     stored = job.run(**values)["parameters"]
     assert {name: job.parameters[name].decode(value) for name, value in stored.items()} == values
     invalid = {"pair": [1], "days": [1], "sizes": ["s"], "pause": "long", "part": {"part_name": 1}}
+    invalid |= {"path": 1, "data": "a", "stock": {"x": "2030-01-02"}, "names": [1]}
     with pytest.raises(ApiError) as rejected:
         job.run(items=[{"price": "free"}], to={}, ids={"a": "b"}, when="soon", mode="b", n=0, **invalid)
     assert {error["pointer"].split("/")[2] for error in rejected.value.errors} == values.keys()
@@ -203,6 +231,16 @@ def test_large_bulk_starts_are_split_and_a_large_task_gets_single_starts():
     assert [started["status"] for started in large.run_many([{"text": ""}] * 2)] == ["queued"] * 2
 
 
+def test_an_annotation_can_name_a_type_that_is_defined_later(monkeypatch):
+    @App("late").task()
+    def job(ctx, value: "Later"): ...  # noqa: F821
+
+    with pytest.raises(TypeError, match="parameter value of job"):
+        job.app.work()
+    monkeypatch.setitem(globals(), "Later", int)
+    assert job.definition["parameters"] == {"value": {"type": "integer"}}
+
+
 def secret(ctx, value: Login): ...
 def unsupported(ctx, value: complex): ...
 def ambiguous(ctx, value: date | str): ...
@@ -218,7 +256,8 @@ def ambiguous(ctx, value: date | str): ...
         ({"name": "taken"}, nothing, "declared twice"),
         ({}, lambda: None, "must take the context"),
         ({}, lambda ctx, **rest: None, "parameter rest"),
-        ({}, lambda ctx, delay: None, "rename the parameter delay"),
+        ({"retry_on": OSError}, nothing, "retry_on needs retry"),
+        ({"retry": 2, "retry_on": ["timeout"]}, nothing, "exception classes"),
         ({}, unsupported, "parameter value of unsupported"),
         ({}, secret, "masks a secret"),
         ({}, ambiguous, "cannot be distinguished"),
@@ -233,11 +272,14 @@ def test_a_wrong_declaration_is_rejected(options, function, message):
 def test_options_take_no_names_from_parameters(cluster, is_real):
     app = App("options")
 
-    @app.task(trigger={"type": "manual"}, overlap="allow")
+    @app.task()
     def refresh(ctx, key: int, priority: str = "low"): ...
 
     app.sync()
     with contextlib.nullcontext() if is_real else TestCluster(app):
+        with pytest.raises(TypeError, match="use set_timers"):
+            refresh.set_timer("a", delay="1h")
+        assert refresh.set_timers([Timer("a", delay="1h", parameters={"key": 1})])["created"] == 1
         first = refresh.with_options(key="a", delay=timedelta(hours=1), priority=0).run(key=7)
         assert (first["key"], first["priority"], first["joined"], first["parameters"]["key"]) == ("a", 0, False, 7)
         with pytest.raises(ApiError, match="key_conflict"):

@@ -4,6 +4,7 @@ from . import models
 from ._app import App
 from ._client import AsyncClient, Client, paginate, paginate_async
 from ._context import Context
+from ._enqueue import Enqueue
 from ._errors import (
     ApiError,
     Cancelled,
@@ -16,9 +17,10 @@ from ._errors import (
     Unreachable,
     VerificationError,
 )
+from ._fan_in import FanIn
 from ._started import StartedJob
 from ._sync import SyncResult
-from ._task import Job, Task, TaskWithOptions, Timer
+from ._task import Job, PlainTask, Task, TaskWithOptions, Timer
 from ._verification import IdTokenClaims, IdTokenVerifier, verify_notification
 
 __all__ = [
@@ -28,13 +30,16 @@ __all__ = [
     "Cancelled",
     "Client",
     "Context",
+    "Enqueue",
     "EscapementError",
     "Failure",
+    "FanIn",
     "IdTokenClaims",
     "IdTokenVerifier",
     "Job",
     "JobFailed",
     "PermanentError",
+    "PlainTask",
     "StartedJob",
     "SyncError",
     "SyncResult",

@@ -1,5 +1,6 @@
 """Converts Python values to the API's JSON."""
 
+import base64
 import dataclasses
 import json
 import re
@@ -7,6 +8,7 @@ import sys
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
+from pathlib import PurePath
 from typing import Any, TypeAlias
 from uuid import UUID
 
@@ -51,6 +53,11 @@ def to_json(value: object) -> Any:
     return json.loads(encode(value))
 
 
+def _is_lazy_text(value: object) -> bool:
+    # The results of Django's `gettext_lazy` and `reverse_lazy`.
+    return isinstance(value, getattr(sys.modules.get("django.utils.functional"), "Promise", ()))
+
+
 def _convert(value: Any) -> object:
     if isinstance(value, datetime) and value.utcoffset() is None:
         raise ValueError(f"the datetime {value} needs a time zone")
@@ -58,8 +65,12 @@ def _convert(value: Any) -> object:
         return value.isoformat()
     if isinstance(value, timedelta):
         return duration_text(value)
-    if isinstance(value, UUID | Decimal):
+    if isinstance(value, UUID | Decimal | PurePath) or _is_lazy_text(value):
         return str(value)
+    if isinstance(value, bytes | bytearray):
+        return base64.b64encode(value).decode()
+    if isinstance(value, range):
+        return list(value)
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, set | frozenset):

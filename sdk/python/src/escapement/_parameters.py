@@ -1,12 +1,15 @@
 """Derives parameter schemas from type annotations, and converts JSON values back to the annotated types."""
 
+import base64
 import dataclasses
+import functools
 import inspect
 import json
 from collections.abc import Callable, Mapping, Sequence, Set
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
+from pathlib import PurePath
 from types import NoneType, SimpleNamespace, UnionType
 from typing import (
     Annotated,
@@ -30,11 +33,20 @@ def _unchanged(value: Any) -> Any:
     return value
 
 
+def _unless_none(decode: Callable[[Any], Any], value: Any) -> Any:
+    return None if value is None else decode(value)
+
+
+class UnresolvedAnnotation(TypeError):
+    """An annotation names something that may only exist once all modules are imported."""
+
+
 class Parameter(NamedTuple):
     schema: dict[str, Any]
     decode: Callable[[Any], Any] = _unchanged
 
 
+BASE64_PATTERN = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"
 SCALARS: dict[object, Parameter] = {
     Any: Parameter({}),
     NoneType: Parameter({"type": "null"}),
@@ -48,6 +60,7 @@ SCALARS: dict[object, Parameter] = {
     timedelta: Parameter({"type": "string", "pattern": DURATION_PATTERN}, to_timedelta),
     UUID: Parameter({"type": "string", "format": "uuid"}, UUID),
     Decimal: Parameter({"type": "string", "pattern": r"^-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?$"}, Decimal),
+    bytes: Parameter({"type": "string", "pattern": BASE64_PATTERN}, base64.b64decode),
 }
 COLLECTIONS: dict[object, Callable[[Any], Any]] = {
     list: list,
@@ -63,16 +76,24 @@ def parameters_of(function: Callable[..., object]) -> dict[str, Parameter]:
     """Describes every argument after the context. Raises `TypeError` for one that JSON cannot carry."""
     arguments = list(inspect.signature(function).parameters.values())
     if not arguments or arguments[0].kind > inspect.Parameter.POSITIONAL_OR_KEYWORD:
-        raise TypeError(f"{function.__name__} must take the context as its first argument")
+        raise TypeError(f"{function.__name__} must take the context as its first argument, or have context=False")
     parameters = {}
     for argument in arguments[1:]:
         try:
             if argument.kind not in (argument.POSITIONAL_OR_KEYWORD, argument.KEYWORD_ONLY):
-                raise TypeError("it must be a named argument")
+                raise TypeError("it must be a named argument, so that the cluster can check it")
             written = Any if argument.annotation is argument.empty else argument.annotation
             schema, decode = _describe(_resolve(written, function), ())
+            if argument.default is None and "null" not in schema.get("type", "null"):
+                # `names: list[str] = None` is common, and the cluster refuses a default that its schema rejects.
+                notes = {keyword: schema[keyword] for keyword in ("description", "from") if keyword in schema}
+                rules = {keyword: value for keyword, value in schema.items() if keyword not in notes}
+                schema = notes | {"anyOf": [rules, {"type": "null"}]}
+                decode = functools.partial(_unless_none, decode)
             default = {} if argument.default is argument.empty else {"default": to_json(argument.default)}
-        except (TypeError, NameError, ValueError) as error:
+        except (NameError, AttributeError) as error:
+            raise UnresolvedAnnotation(f"parameter {argument.name} of {function.__name__}: {error}") from None
+        except (TypeError, ValueError) as error:
             raise TypeError(f"parameter {argument.name} of {function.__name__}: {error}") from None
         parameters[argument.name] = Parameter(schema | default, decode)
     return parameters
@@ -103,6 +124,8 @@ def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
         return Parameter(schema, decode)
     if origin in SCALARS:
         return SCALARS[origin]
+    if isinstance(origin, type) and issubclass(origin, PurePath):
+        return Parameter({"type": "string"}, origin)
     if origin is Literal:
         return _choice(arguments)
     if isinstance(origin, type) and issubclass(origin, Enum):
@@ -114,11 +137,13 @@ def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
     if origin in COLLECTIONS:
         schema, decode = _describe(arguments[0] if arguments else Any, parents)
         return Parameter({"type": "array", "items": schema}, lambda items: COLLECTIONS[origin](map(decode, items)))
-    if origin in (dict, Mapping) and (not arguments or arguments[0] is str):
+    if origin in (dict, Mapping) and (not arguments or arguments[0] in (str, int)):
+        key_type = arguments[0] if arguments else str
+        keys = {"propertyNames": {"pattern": "^(0|-?[1-9][0-9]*)$"}} if key_type is int else {}
         schema, decode = _describe(arguments[1] if arguments else Any, parents)
         return Parameter(
-            {"type": "object", "additionalProperties": schema},
-            lambda entries: {key: decode(value) for key, value in entries.items()},
+            {"type": "object", "additionalProperties": schema, **keys},
+            lambda entries: {key_type(key): decode(value) for key, value in entries.items()},
         )
     if is_pydantic_model(origin):
         schema = origin.model_json_schema(by_alias=False, mode="serialization")

@@ -75,13 +75,14 @@ class StartedJob(dict[str, Any], Generic[R]):
                     waiting.fall_back(error)
                     continue
                 if execution["status"] not in OPEN_STATUSES:
-                    return self._outcome(execution)
+                    # The result of a fan-in takes another request.
+                    return await asyncio.to_thread(self._outcome, execution)
                 await asyncio.sleep(waiting.delay())
 
     def _outcome(self, execution: Execution) -> Any:
         if execution["status"] != "succeeded":
             raise JobFailed(execution)
-        return None if execution["result"] is None else self._task._decode_result(execution["result"])
+        return self._task._result(execution)
 
 
 class _Waiting:

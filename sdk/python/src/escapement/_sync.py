@@ -8,6 +8,9 @@ from . import models
 from ._client import Client, paginate
 from ._errors import ApiError, SyncError
 
+# Marks a workflow as an app's, as the queue does for its other tasks.
+FAN_IN_LABEL = "fan-in"
+
 
 @dataclass(frozen=True)
 class SyncResult:
@@ -71,9 +74,8 @@ def sync(
 
 def _belongs_to(app: str, task: models.Task) -> bool:
     # The label alone is not enough: `app` is also common on tasks from files and from Kubernetes.
-    return (
-        task["labels"].get("app") == app and task["name"].startswith(f"{app}.") and task["action"].get("queue") == app
-    )
+    is_from_code = task["action"].get("queue") == app or task["labels"].get(FAN_IN_LABEL) == app
+    return task["labels"].get("app") == app and task["name"].startswith(f"{app}.") and is_from_code
 
 
 def _has_timers(client: Client, task: models.Task) -> bool:

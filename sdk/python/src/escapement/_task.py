@@ -7,16 +7,18 @@ import functools
 import inspect
 import logging
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from . import models
-from ._client import paginate
+from ._client import Client, paginate
 from ._context import Context
 from ._encoding import Duration, duration_text, encode, to_json
+from ._enqueue import checked_headers, through_middleware
 from ._errors import ApiError, EscapementError, JobFailed, PermanentError
-from ._parameters import parameters_of, result_decoder
+from ._parameters import Parameter, UnresolvedAnnotation, parameters_of, result_decoder
 from ._started import StartedJob
 from ._sync import tasks_named
 
@@ -29,9 +31,9 @@ R = TypeVar("R")
 T = TypeVar("T")
 TIMER_OPTIONS = {"key", "delay", "at", "max_delay", "idempotency_key"}
 RUNS_PER_REQUEST_MAX = 1000
-# Below the limit of 1 MiB for a body.
 # Leaves room below the 256 KiB of a command.
 RUNS_BYTES_MAX = 200_000
+log = logging.getLogger("escapement")
 
 
 def in_thread(method: Callable[Concatenate[Any, Q], T]) -> Callable[Concatenate[Any, Q], Coroutine[Any, Any, T]]:
@@ -50,6 +52,12 @@ def encode_result(result: object) -> Any:
     except Exception as error:
         # The job has done its work, so a retry would do it twice.
         raise PermanentError(f"the job's result cannot be encoded: {error}") from error
+
+
+def describe_skip(name: str, execution: Mapping[str, Any]) -> str:
+    reason = execution["reason"] or "no reason was given"
+    remedy = '. To run every start, declare the task with overlap="queue_all" or "allow", and call sync'
+    return f"a start of {name} was skipped: {reason}{remedy if 'overlap' in reason else ''}"
 
 
 def _lacks_bulk_start(error: ApiError) -> bool:
@@ -104,10 +112,12 @@ class Job:
     key: str | None = None
     delay: Duration | None = None
     priority: int | None = None
+    headers: Mapping[str, str] | None = None
 
     def _options(self) -> Any:
         delay = None if self.delay is None else duration_text(self.delay)
-        options = {"key": self.key, "delay": delay, "priority": self.priority}
+        headers = checked_headers(self.headers) if self.headers else None
+        options = {"key": self.key, "delay": delay, "priority": self.priority, "headers": headers}
         # An older node rejects these fields even if they are null.
         return {name: value for name, value in options.items() if value is not None}
 
@@ -115,18 +125,29 @@ class Job:
 class TaskWithOptions(Generic[P, R]):
     """The result of `Task.with_options`."""
 
-    def __init__(self, task: Task[P, R], options: models.RunRequest, idempotency_key: str | None) -> None:
+    def __init__(
+        self, task: Task[P, R], options: models.RunRequest, idempotency_key: str | None, using: str | None = None
+    ) -> None:
         self._task = task
+        self._using = using
         self._options = options
         self._idempotency_key = idempotency_key
 
     def run(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
         """`Task.run` with the options. The job's `joined` is true if it was already waiting with the key."""
+        if self._using is not None:
+            raise ValueError("using names the database of run_on_commit, and run starts the job at once")
         return self._task._run(self._task._run_body(*args, **kwargs) | self._options, self._idempotency_key)
 
     async def run_async(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
         """`run` for asyncio."""
         return await asyncio.to_thread(self.run, *args, **kwargs)
+
+    def run_on_commit(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """`Task.run_on_commit` with the options."""
+        if self._idempotency_key is not None:
+            raise ValueError("run_on_commit takes no idempotency_key, because the outbox sets its own")
+        self._task._run_on_commit(self._task._run_body(*args, **kwargs) | self._options, self._using)
 
 
 class Task(Generic[P, R]):
@@ -139,14 +160,23 @@ class Task(Generic[P, R]):
         self.app = app
         self.function = function
         self.name = definition["name"]
-        self.parameters = parameters_of(function)
-        self.definition = definition
+        self._fields = definition
+        self.retry_on: tuple[type[BaseException], ...] | None = None
         self._cached_id: tuple[object, str] | None = None
-        definition["parameters"] = {name: parameter.schema for name, parameter in self.parameters.items()}
-        if definition["trigger"]["type"] == "timer" and (taken := TIMER_OPTIONS & self.parameters.keys()):
-            raise TypeError(f"rename the parameter {min(taken)} of {self.name}: it is an option of set_timer")
+        # During a circular import, annotations cannot be resolved yet. The first use then does it.
+        with suppress(UnresolvedAnnotation):
+            self.parameters = parameters_of(function)
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"{self.name} cannot be a generator")
+
+    @functools.cached_property
+    def parameters(self) -> dict[str, Parameter]:
+        return parameters_of(self.function)
+
+    @functools.cached_property
+    def definition(self) -> models.TaskDefinition:
+        self._fields["parameters"] = {name: parameter.schema for name, parameter in self.parameters.items()}
+        return self._fields
 
     def __call__(self, context: Context, /, *args: P.args, **kwargs: P.kwargs) -> R:
         return self.function(context, *args, **kwargs)
@@ -169,6 +199,11 @@ class Task(Generic[P, R]):
         With `max_delay`, repeated calls postpone it by at most that long after the first. Raises `ApiError` if a
         parameter is missing, unknown or invalid.
         """
+        if taken := TIMER_OPTIONS & self.parameters.keys():
+            raise TypeError(
+                f"{min(taken)} is both a parameter of {self.name} and an option of set_timer: "
+                "use set_timers([Timer(key, parameters=...)])"
+            )
         body = Timer(key, delay=delay, at=at, max_delay=max_delay, parameters=parameters)._body()
         return self._creating(
             lambda: self.app.client.set_timer_by_name(self.name, key, body, idempotency_key=idempotency_key)
@@ -215,6 +250,20 @@ class Task(Generic[P, R]):
         """`run` for asyncio."""
         return await asyncio.to_thread(self.run, *args, **kwargs)
 
+    def run_on_commit(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Queues an execution if Django's current transaction commits, also if the cluster is down by then.
+
+        It writes a row to the outbox of `escapement.django`, which must be in `INSTALLED_APPS`.
+        """
+        self._run_on_commit(self._run_body(*args, **kwargs), None)
+
+    def run_many_on_commit(self, parameters: Iterable[Mapping[str, Any] | Job], *, using: str | None = None) -> None:
+        """`run_many` as in `run_on_commit`. `using` is the alias of the transaction's database."""
+        from .django._outbox import store_starts
+
+        runs = [self._item_body(one) for one in parameters]
+        through_middleware(self, runs, lambda runs: store_starts(self, [{"runs": one} for one in _chunks(runs)], using))
+
     def with_options(
         self,
         *,
@@ -223,18 +272,20 @@ class Task(Generic[P, R]):
         priority: int | None = None,
         override_calendar: str | None = None,
         idempotency_key: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        using: str | None = None,
     ) -> TaskWithOptions[P, R]:
         """Gives options to a start, apart from the task's parameters, which may have the same names.
 
         >>> refresh.with_options(key="shelf-7", delay="30s").run(shelf=7)
 
         While a job waits with the key, `run` returns that job. If its values differ, `run` raises `ApiError` with the
-        code `key_conflict`.
+        code `key_conflict`. The job reads `headers` in `ctx.headers`. `using` is the database of `run_on_commit`.
         """
-        options = Job(key=key, delay=delay, priority=priority)._options()
+        options = Job(key=key, delay=delay, priority=priority, headers=headers)._options()
         if override_calendar is not None:
             options["override_calendar"] = override_calendar
-        return TaskWithOptions(self, options, idempotency_key)
+        return TaskWithOptions(self, options, idempotency_key, using)
 
     def run_many(
         self, parameters: Iterable[Mapping[str, Any] | Job], *, idempotency_key: str | None = None
@@ -247,8 +298,12 @@ class Task(Generic[P, R]):
         Each request of up to 1,000 is atomic. If one fails, the error's `started` has the jobs before it.
         Repeating the call with the same `idempotency_key` starts only the rest.
         """
+        runs = [self._item_body(one) for one in parameters]
+        return through_middleware(self, runs, lambda runs: self._run_many(runs, idempotency_key))
+
+    def _run_many(self, runs: list[Any], idempotency_key: str | None) -> list[StartedJob[R]]:
         # A value that cannot be encoded must raise before the first job starts.
-        chunks = list(_chunks([self._item_body(one) for one in parameters]))
+        chunks = list(_chunks(runs))
         started: list[StartedJob[R]] = []
         try:
             task_id = self._id() if chunks else ""
@@ -281,6 +336,9 @@ class Task(Generic[P, R]):
     def _decode_result(self) -> Callable[[Any], Any]:
         return result_decoder(self.function)
 
+    def _result(self, execution: models.Execution) -> Any:
+        return None if execution["result"] is None else self._decode_result(execution["result"])
+
     def _arguments(self, values: Mapping[str, Any]) -> dict[str, Any]:
         return {name: one.decode(values[name]) for name, one in self.parameters.items() if name in values}
 
@@ -292,8 +350,19 @@ class Task(Generic[P, R]):
         return self._run_body(**item.parameters) | item._options() if isinstance(item, Job) else self._run_body(**item)
 
     def _run(self, body: models.RunRequest, idempotency_key: str | None) -> StartedJob[R]:
+        return through_middleware(self, [body], lambda runs: self._run_one(runs[0], idempotency_key))
+
+    def _run_one(self, body: models.RunRequest, idempotency_key: str | None) -> StartedJob[R]:
         start = self.app.client.run_task
-        return StartedJob(self, self._with_id(lambda task_id: start(task_id, body, idempotency_key=idempotency_key)))
+        execution = self._with_id(lambda task_id: start(task_id, body, idempotency_key=idempotency_key))
+        if execution["status"] == "skipped":
+            log.warning("%s", describe_skip(self.name, execution))
+        return StartedJob(self, execution)
+
+    def _run_on_commit(self, body: models.RunRequest, using: str | None) -> None:
+        from .django._outbox import store_starts
+
+        through_middleware(self, [body], lambda runs: store_starts(self, runs, using))
 
     def _id(self) -> str:
         return self._creating(lambda: self.app.client.get_task_by_name(self.name, consistency="linearizable"))["id"]
@@ -336,11 +405,41 @@ class Task(Generic[P, R]):
         except ApiError as error:
             if error.code != "not_found":
                 raise
-            # Creating any other task would start its schedule as a side effect.
-            if self.definition["trigger"]["type"] != "timer":
+            if not self._create(self.app.client):
                 error.add_note(f"Call app.sync() to create {self.name}.")
                 raise
-        if not tasks_named(self.app.client, self.name):
-            self.app.client.apply_tasks({"tasks": [self.definition]})
-            logging.getLogger("escapement").info("created the task %s", self.name)
         return request()
+
+    def _needed_tasks(self) -> list[Task[..., Any]]:
+        return [self]
+
+    def _create(self, client: Client) -> bool:
+        tasks = self._needed_tasks()
+        # Creating any other task would start its schedule as a side effect.
+        if any(task.definition["trigger"]["type"] != "timer" for task in tasks):
+            return False
+        if missing := [task.definition for task in tasks if not tasks_named(client, task.name)]:
+            client.apply_tasks({"tasks": missing})
+            log.info("created the task %s", self.name)
+        return True
+
+
+class PlainTask(Task[P, R]):
+    """A task with `context=False`. Its function takes only parameters, also when it is called directly."""
+
+    def __init__(self, app: App, function: Callable[P, R], definition: models.TaskDefinition) -> None:
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{definition['name']} cannot be a generator")
+
+        @functools.wraps(function)
+        def with_context(ctx: Context, /, *args: P.args, **kwargs: P.kwargs) -> R:
+            return function(*args, **kwargs)
+
+        signature = inspect.signature(function)
+        arguments = [inspect.Parameter("_ctx", inspect.Parameter.POSITIONAL_ONLY), *signature.parameters.values()]
+        vars(with_context)["__signature__"] = signature.replace(parameters=arguments)
+        super().__init__(app, with_context, definition)
+        self.__wrapped__ = function
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:  # type: ignore[override]
+        return self.__wrapped__(*args, **kwargs)

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-import inspect
 import uuid
-from collections.abc import Awaitable, Callable
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Self, TypeVar, cast
 
 from ._app import App
 from ._context import CancelReason, Context
-from ._encoding import Duration, to_json, to_timedelta
-from ._errors import ApiError, TimerFired, error_text
+from ._encoding import Duration, encode, to_json, to_timedelta
+from ._errors import ApiError, Cancelled, PermanentError
+from ._fake_client import FakeClient, TestTimer, execution_of
+from ._fan_in import FanIn
 from ._task import Task, encode_result
 from .models import Execution, Leased, Status
 
@@ -25,6 +27,10 @@ T = TypeVar("T")
 # Ends `run_due` if jobs keep starting each other.
 JOBS_PER_INSTANT_MAX = 100_000
 PRIORITY_DEFAULT = 5
+RESULT_BYTES_MAX = 16 * 1024
+# Open jobs of a workflow, or of a task without `overlap: allow`.
+BACKLOG_MAX = 1000
+MATRIX_ITEMS_MAX = 10_000
 _caller_loop: ContextVar[asyncio.AbstractEventLoop | None] = ContextVar("escapement.testing.loop", default=None)
 
 
@@ -46,6 +52,7 @@ class TestContext(Context):
         scheduled_at: datetime | None = None,
         timer_key: str | None = None,
         retry_items: list[Any] | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         self.progress_reports: list[tuple[int | None, str | None]] = []
         execution = dict.fromkeys(Leased.__annotations__) | {
@@ -59,6 +66,7 @@ class TestContext(Context):
             "scheduled_at": (scheduled_at or datetime.now(UTC)).isoformat(),
             "timer_key": timer_key,
             "retry_items": retry_items,
+            "headers": dict(headers or {}),
             "traceparent": f"00-{uuid.uuid4().hex}-0000000000000001-00",
         }
         super().__init__(
@@ -96,34 +104,22 @@ class TestJob:
     key: str | None = None
     delayed_until: datetime | None = None
     priority: int | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    reason: str | None = None
 
 
 _Queued = tuple[int, int, TestJob]
 
 
-@dataclass(frozen=True)
-class TestTimer:
-    """A pending timer. `parameters` are JSON."""
-
-    __test__ = False
-
-    key: str
-    task_name: str
-    at: datetime
-    parameters: dict[str, Any]
-    execution_id: str
-    first_set_at: datetime
-
-
 class TestCluster:
-    """Keeps an app's jobs and timers in memory, inside a `with` block. Each job has one attempt, and no limits apply.
+    """Keeps an app's jobs and timers in memory, inside a `with` block. It refuses and skips starts as a node does.
 
     >>> with TestCluster(app) as cluster:
     ...     place_order(7)
     ...     assert [timer.key for timer in cluster.timers(remind)] == ["order-7"]
     ...     cluster.advance("30m")
 
-    `now` is the cluster's clock. Only `advance` moves it, and `datetime.now` is not affected.
+    Each job has one attempt. `now` is the cluster's clock. Only `advance` moves it, and `datetime.now` is not affected.
     """
 
     __test__ = False
@@ -133,12 +129,14 @@ class TestCluster:
             raise ValueError("now needs a time zone")
         self.now = now or datetime.now(UTC)
         self._app = app
-        self._client = _Client(self)
+        self._client = FakeClient(self)
         self._jobs: dict[str, TestJob] = {}
         # Heaps: by the priority relative to the task's, and by time. The position among all jobs breaks ties.
         self._queue: list[_Queued] = []
         self._delayed: list[tuple[datetime, _Queued]] = []
         self._last_with_key: dict[tuple[str, str], TestJob] = {}
+        # By task: the started jobs that may still be open, if its overlap policy or backlog needs them.
+        self._open: dict[str, list[TestJob]] = defaultdict(list)
         self._timers: dict[tuple[str, str], TestTimer] = {}
 
     def __enter__(self) -> Self:
@@ -203,15 +201,22 @@ class TestCluster:
                 del self._timers[timer.task_name, timer.key]
                 self._add(self._new_job(timer.task_name, timer.parameters, timer))
 
-    def _new_job(self, name: str, parameters: dict[str, Any], timer: TestTimer | None = None) -> TestJob:
+    def _new_job(
+        self,
+        name: str,
+        parameters: dict[str, Any],
+        timer: TestTimer | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> TestJob:
         ctx = TestContext(
             execution_id=timer.execution_id if timer else None,
             task_name=name,
             scheduled_at=timer.at if timer else self.now,
             timer_key=timer.key if timer else None,
+            headers=headers,
         )
         ctx.execution["parameters"] = values = self._defaults(name, ctx) | parameters
-        return TestJob(ctx.execution_id, name, values, ctx)
+        return TestJob(ctx.execution_id, name, values, ctx, headers=dict(headers or {}))
 
     def _defaults(self, name: str, ctx: TestContext) -> dict[str, Any]:
         values = {}
@@ -231,13 +236,13 @@ class TestCluster:
         else:
             heapq.heappush(self._queue, queued)
 
-    def _start(self, name: str, runs: list[Any]) -> list[tuple[TestJob, bool]]:
+    def _start(self, name: str, runs: list[Any], *, is_bulk: bool = False) -> list[tuple[TestJob, bool]]:
         """Starts all jobs or none. Returns each, and whether it was already waiting."""
         started = []
         keyed: dict[tuple[str, str], TestJob] = {}
-        for run in runs:
-            given = self._client.values(name, run)
-            job = self._new_job(name, given)
+        for index, run in enumerate(runs):
+            given = self._client.values(name, run, f"/runs/{index}" if is_bulk else "")
+            job = self._new_job(name, given, headers=run.get("headers"))
             job.key, job.priority = run.get("key"), run.get("priority")
             if delay := to_timedelta(run.get("delay", 0)):
                 job.delayed_until = self.now + delay
@@ -250,23 +255,75 @@ class TestCluster:
                     raise ApiError(409, {"code": "key_conflict", "detail": detail, "execution_id": shared.id})
             started.append((shared, shared is not job))
 
+        self._admit(name, [job for job, is_joined in started if not is_joined])
         self._last_with_key |= keyed
-        for job, is_joined in started:
-            if not is_joined:
-                self._add(job)
         return started
+
+    def _admit(self, name: str, jobs: list[TestJob]) -> None:
+        task = self._app.tasks[name]
+        overlap = task.definition.get("overlap", "skip")
+        earlier = [job for job in self._open[name] if job.status in ("queued", "running")]
+        if overlap != "allow" or isinstance(task, FanIn):
+            if len(earlier) + len(jobs) > BACKLOG_MAX:
+                raise ApiError(422, {"code": "limit_reached", "detail": f"{name} has {BACKLOG_MAX} open executions"})
+            self._open[name] = earlier + jobs
+
+        due = [job for job in earlier if (job.delayed_until or self.now) <= self.now]
+        for job in jobs:
+            self._add(job)
+            if job.delayed_until or (job.key is not None and any(other.key == job.key for other in earlier)):
+                continue
+            if overlap == "cancel_running":
+                for other in due:
+                    self._cancel(other)
+            elif job.key is None and ((overlap == "skip" and due) or (overlap == "queue_one" and len(due) > 1)):
+                job.status = "skipped"
+                job.reason = f"an earlier execution of the task had not ended (overlap: {overlap})"
+
+    def _cancel(self, job: TestJob) -> None:
+        job.ctx.cancel()
+        if job.status == "queued":
+            job.status = "cancelled"
 
     def _run(self, job: TestJob) -> Exception | None:
         task = self._app.tasks[job.task_name]
         job.status = "running"
         try:
-            # A copy, so that a handler cannot change the recorded values or a default.
-            result = task.function(job.ctx, **task._arguments(to_json(job.parameters)))
-            job.result = encode_result(_await(result) if inspect.isawaitable(result) else result)
+            job.result = self._fan_in(task, job) if isinstance(task, FanIn) else self._handle(task, job)
             job.status = "succeeded"
+        except Cancelled:
+            job.status = "cancelled"
         except Exception as error:
             job.status, job.error = "failed", error
         return job.error
+
+    def _handle(self, task: Task[..., Any], job: TestJob) -> Any:
+        # A copy, so that a handler cannot change the recorded values or a default.
+        arguments = task._arguments(to_json(job.parameters))
+        result = encode_result(self._app._hooks.call(task, job.ctx, arguments, _await))
+        if len(encode(result)) > RESULT_BYTES_MAX:
+            raise PermanentError(f"the job's result exceeds {RESULT_BYTES_MAX} bytes of JSON")
+        return result
+
+    def _fan_in(self, task: FanIn[Any], run: TestJob) -> Any:
+        items = run.parameters["items"]
+        if len(items) > MATRIX_ITEMS_MAX:
+            raise PermanentError(f"a fan-in has at most {MATRIX_ITEMS_MAX} items")
+        return self._call(task.then, [self._call(task.each, items, run)], run)[0]
+
+    def _call(self, task: Task[..., Any], items: list[Any], run: TestJob) -> list[Any]:
+        """Runs the task for all items, also after a failure, and returns the results."""
+        first, *shared = task.parameters
+        jobs = []
+        for item in items:
+            body = {"parameters": {first: item} | {name: run.parameters[name] for name in shared}}
+            job = self._new_job(task.name, self._client.values(task.name, body), headers=run.headers)
+            self._jobs[job.id] = job
+            jobs.append(job)
+
+        if errors := [error for job in jobs if (error := self._run(job))]:
+            raise errors[0]
+        return [job.result for job in jobs]
 
     def _finish(self, execution_id: str) -> Execution:
         """Runs a job whose result is awaited, because the waiting code cannot also call `run_due`."""
@@ -275,101 +332,7 @@ class TestCluster:
             raise RuntimeError(f"{job.task_name} is already running, so a TestCluster cannot wait for it")
         if job.status == "queued":
             self._run(job)
-        return _execution(job)
-
-
-class _Client:
-    """The operations that `Task` calls. A task's id is its name."""
-
-    def __init__(self, cluster: TestCluster) -> None:
-        self.cluster = cluster
-        self.responses: dict[tuple[str, str], Any] = {}
-
-    def __getattr__(self, name: str) -> Any:
-        raise AttributeError(f"a TestCluster does not serve {name}")
-
-    def once(self, name: str, key: str | None, respond: Callable[[], Any]) -> Any:
-        if key is None:
-            return respond()
-        if (name, key) not in self.responses:
-            self.responses[name, key] = respond()
-        return self.responses[name, key]
-
-    def values(self, name: str, body: Any) -> dict[str, Any]:
-        values: dict[str, Any] = to_json(body.get("parameters", {}))
-        declared = self.cluster._app.tasks[name].parameters
-        required = {name for name, one in declared.items() if not one.schema.keys() & {"default", "from"}}
-        details = dict.fromkeys(values.keys() - declared.keys(), "unknown parameter")
-        details |= dict.fromkeys(required - values.keys(), "a value is required")
-        if details:
-            raise _invalid({f"/parameters/{parameter}": detail for parameter, detail in details.items()})
-        return values
-
-    def get_task_by_name(self, name: str, *, consistency: str | None = None) -> Any:
-        return {**self.cluster._app.tasks[name].definition, "id": name}
-
-    def run_task(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
-        def respond() -> Any:
-            [(job, is_joined)] = self.cluster._start(name, [body])
-            return _execution(job) | {"joined": is_joined}
-
-        return self.once(name, idempotency_key, respond)
-
-    def run_task_many(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
-        if self.cluster._app.tasks[name].definition.get("overlap") != "allow":
-            raise _invalid({"": "a bulk start needs a task with `overlap: allow`"})
-
-        def respond() -> Any:
-            started = self.cluster._start(name, body["runs"])
-            has_options = any(run.keys() - {"parameters"} for run in body["runs"])
-            return {"ids": [job.id for job, _ in started], "joined": [joined for _, joined in started if has_options]}
-
-        return self.once(name, idempotency_key, respond)
-
-    def new_timer(self, name: str, key: str, body: Any) -> TestTimer:
-        if self.cluster._app.tasks[name].definition["trigger"]["type"] != "timer":
-            raise _invalid({"": f"{name} has another trigger, so it cannot have timers"})
-        now, previous = self.cluster.now, self.cluster._timers.get((name, key))
-        first_set_at = previous.first_set_at if previous else now
-        at = now + to_timedelta(body["in"]) if "in" in body else datetime.fromisoformat(to_json(body["at"]))
-        if "max_delay" in body:
-            at = min(at, first_set_at + to_timedelta(body["max_delay"]))
-        return TestTimer(key, name, max(at, now), self.values(name, body), str(uuid.uuid4()), first_set_at)
-
-    def set_timer_by_name(self, name: str, key: str, body: Any, *, idempotency_key: str | None = None) -> Any:
-        def respond() -> Any:
-            timer = self.cluster._timers[name, key] = self.new_timer(name, key, body)
-            return _timer(timer)
-
-        return self.once(name, idempotency_key, respond)
-
-    def set_timers_by_name(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
-        def respond() -> Any:
-            timers = {(name, one["key"]): self.new_timer(name, one["key"], one) for one in body}
-            created = len(timers.keys() - self.cluster._timers.keys())
-            self.cluster._timers |= timers
-            return {"created": created, "replaced": len(body) - created}
-
-        return self.once(name, idempotency_key, respond)
-
-    def cancel_timer_by_name(self, name: str, key: str, *, idempotency_key: str | None = None) -> None:
-        def respond() -> None:
-            if self.cluster._timers.pop((name, key), None):
-                return
-            for job in reversed(self.cluster.jobs()):
-                if (job.task_name, job.ctx.timer_key) == (name, key):
-                    raise TimerFired(409, {"code": "timer_fired", "detail": f"{key} has fired", "execution_id": job.id})
-            raise _no_such_timer(key)
-
-        self.once(name, idempotency_key, respond)
-
-    def get_timer_by_name(self, name: str, key: str) -> Any:
-        if (name, key) not in self.cluster._timers:
-            raise _no_such_timer(key)
-        return _timer(self.cluster._timers[name, key])
-
-    def list_timers_by_name(self, name: str) -> Any:
-        return {"items": [_timer(timer) for timer in self.cluster.timers(self.cluster._app.tasks[name])]}
+        return execution_of(job)
 
 
 def _await(result: Awaitable[T]) -> T:
@@ -384,24 +347,3 @@ def _await(result: Awaitable[T]) -> T:
         raise RuntimeError("an async handler cannot run inside a blocking call: use the method that ends in _async")
     loop = _caller_loop.get()
     return asyncio.run_coroutine_threadsafe(main(), loop).result() if loop else asyncio.run(main())
-
-
-def _execution(job: TestJob) -> Execution:
-    fields = {name: value for name, value in job.ctx.execution.items() if name in Execution.__annotations__}
-    fields |= {"key": job.key, "delayed_until": to_json(job.delayed_until), "priority": job.priority}
-    error = error_text(job.error) if job.error else None
-    return cast(Execution, fields | {"status": job.status, "result": job.result, "error": error})
-
-
-def _timer(timer: TestTimer) -> Any:
-    fields = to_json(timer)
-    return fields | {"task_id": fields.pop("task_name"), "set_by": "test"}
-
-
-def _invalid(details: dict[str, str]) -> ApiError:
-    errors = [{"pointer": pointer, "detail": detail} for pointer, detail in sorted(details.items())]
-    return ApiError(422, {"code": "invalid", "detail": "the request is not valid", "errors": errors})
-
-
-def _no_such_timer(key: str) -> ApiError:
-    return ApiError(404, {"code": "no_such_timer", "detail": f"no pending timer has the key {key}"})

@@ -1,0 +1,5 @@
+"""A Django project for `test_django.py`."""
+
+from escapement import App
+
+app = App("django", timeout=30)

@@ -1,0 +1,257 @@
+"""`escapement.django` on PostgreSQL."""
+
+import contextlib
+import signal
+import threading
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import django
+import pytest
+from django.core.management import CommandError, call_command
+from django.db import connection, connections, transaction
+from django.utils.functional import lazystr
+
+import nodes
+import postgres
+from escapement import ApiError, Client, Unreachable, paginate
+from escapement.testing import TestCluster
+from shop import app
+from shop.tasks import backend, backend_async, report, ship
+from waiting import until
+
+HOUR = 3600
+
+
+@pytest.fixture(scope="module")
+def project(cluster):
+    with postgres.start() as directory, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SHOP_DATABASE", directory)
+        patch.setenv("DJANGO_SETTINGS_MODULE", "shop.settings")
+        django.setup()
+        for database in ("default", "other"):
+            call_command("migrate", database=database)
+        call_command("escapement", "sync")
+        yield
+        connections.close_all()
+
+
+@pytest.fixture(autouse=True)
+def rows(project):
+    from escapement.django import _outbox, models
+
+    _outbox._paused_until.clear()
+    models.OutboxRow.objects.all().delete()
+    return models.OutboxRow.objects
+
+
+@pytest.fixture
+def order():
+    return uuid.uuid4().hex
+
+
+def jobs(order):
+    executions = paginate(app.client.list_executions, task_id=ship._id(), limit=1000, consistency="linearizable")
+    return [one for one in executions if one["parameters"]["order"].startswith(order)]
+
+
+def relay(rows):
+    """One round, without waiting for claims and back-offs. Returns the states of the remaining rows."""
+    rows.update(due_at=0)
+    with contextlib.suppress(CommandError):
+        call_command("escapement", "relay", "--once")
+    return [row.state for row in rows.order_by("id")]
+
+
+def outbox(*arguments):
+    call_command("escapement", "outbox", "--database=default", *map(str, arguments))
+
+
+@contextlib.contextmanager
+def outage():
+    with (
+        pytest.MonkeyPatch.context() as patch,
+        Client(address=f"http://{nodes.free_addresses(1)[0]}", retry_for=0) as down,
+    ):
+        patch.setattr("escapement.django._outbox._client", lambda *_: down)
+        yield
+
+
+@contextlib.contextmanager
+def failing(operation, error, *, takes_effect=False):
+    real = getattr(app.client, operation)
+
+    def fail(self, *args, **kwargs):
+        if takes_effect:
+            real(*args, **kwargs)
+        raise error
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Client, operation, fail)
+        yield
+
+
+def expire_keys(monkeypatch):
+    """Plays a cluster two hours later, which would start a repeated request again."""
+    from escapement.django._delivery import Delivery
+
+    probe = Delivery.probe
+    monkeypatch.setattr(Delivery, "probe", lambda self: (probe(self)[0], time.time() + 2 * HOUR))
+    for operation in ("run_task", "run_task_many"):
+        real = getattr(app.client, operation)
+        monkeypatch.setattr(Client, operation, lambda _, task, body, idempotency_key, real=real: real(task, body))
+
+
+def test_the_migration_matches_the_model():
+    call_command("makemigrations", "escapement", check=True, dry_run=True)
+
+
+@pytest.mark.parametrize("using", ["default", "other"])
+def test_only_what_commits_is_started(rows, order, using):
+    start = ship.with_options(using=using).run_on_commit
+    with contextlib.suppress(KeyError), transaction.atomic(using):
+        start(f"{order} rolled back")
+        raise KeyError
+    with transaction.atomic(using):
+        with contextlib.suppress(KeyError), transaction.atomic(using):
+            start(f"{order} in a savepoint")
+            raise KeyError
+        savepoint = transaction.savepoint(using)
+        start(f"{order} in a manual savepoint, whose on_commit callback still runs")
+        transaction.savepoint_rollback(savepoint, using)
+        start(lazystr(f"{order}\0"))
+        assert jobs(order) == []
+
+    assert [job["parameters"] for job in jobs(order)] == [{"order": f"{order}\0"}]
+    assert not rows.using(using).exists()
+
+
+def test_two_relays_start_each_job_of_an_outage_once(rows, order, monkeypatch):
+    with outage():
+        for n in range(20):
+            ship.run_on_commit(f"{order} {n}")
+        ship.run_many_on_commit({"order": f"{order} {n}"} for n in range(20, 25))
+        assert relay(rows) == ["pending"] * 21
+    assert not rows.exclude(first_sent_at=0).exists()
+    rows.update(due_at=0)
+    expire_keys(monkeypatch)
+    barrier = threading.Barrier(2)
+
+    def run(_):
+        barrier.wait()
+        with contextlib.closing(connection), contextlib.suppress(CommandError):
+            call_command("escapement", "relay", "--once")
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(run, range(2)))
+    assert sorted(int(job["parameters"]["order"].split()[1]) for job in jobs(order)) == list(range(25))
+    assert not rows.exists()
+
+
+@pytest.mark.parametrize("point", ["commit", "probe", "send", "settle"])
+def test_a_process_that_is_killed_starts_one_job_if_it_has_committed(rows, order, python, monkeypatch, point):
+    code = f"""
+import django, os
+django.setup()
+from django.db import connection, transaction
+from escapement.django._delivery import Delivery
+from shop import app
+setattr({"connection" if point == "commit" else "Delivery"}, "{point}", lambda *_: os.kill(os.getpid(), 9))
+with transaction.atomic():
+    app.tasks["django.ship"].run_on_commit("{order}")
+"""
+    assert python(code).wait() == -signal.SIGKILL
+    assert len(jobs(order)) == (point == "settle")
+    expire_keys(monkeypatch)
+    assert (relay(rows), len(jobs(order))) == ([], point != "commit")
+
+
+def test_a_bulk_start_whose_response_was_lost_is_looked_up(rows, order, monkeypatch):
+    with failing("run_task_many", Unreachable(), takes_effect=True):
+        ship.run_many_on_commit([{"order": order}] * 3)
+    expire_keys(monkeypatch)
+    assert (rows.count(), relay(rows), len(jobs(order))) == (1, [], 3)
+
+
+def test_without_a_lookup_the_key_protects_a_recent_row(rows, order):
+    with failing("run_task", Unreachable(), takes_effect=True):
+        ship.run_on_commit(order)
+    with failing("find_start", ApiError(404, {"code": "not_found"})):
+        assert (rows.count(), relay(rows), len(jobs(order))) == (1, [], 1)
+
+
+@pytest.mark.parametrize("is_expired", [True, False])
+def test_a_row_whose_fate_is_unknown_is_reported_and_not_sent(rows, order, monkeypatch, caplog, is_expired):
+    with failing("run_task", Unreachable()):
+        ship.run_on_commit(order)
+    pruned = {"execution_id": None, "certain": False, "next_cursor": None}
+    monkeypatch.setattr(Client, "find_start", lambda *_, **query: pruned)
+    if is_expired:
+        expire_keys(monkeypatch)
+    with contextlib.nullcontext() if is_expired else failing("run_task", ApiError(422, {"code": "invalid"})):
+        assert relay(rows) == ["unknown"]
+    assert "may have started" in caplog.text
+
+    outbox("--retry-refused")
+    assert (relay(rows), jobs(order)) == (["unknown"], [])
+    outbox("--retry", rows.get().id)
+    assert (relay(rows), len(jobs(order))) == ([], 1)
+
+
+def test_refused_and_skipped_starts_stay_and_block_nothing(rows, order, capsys):
+    blockers = [report.run(), ship.with_options(key=order).run("other values")]
+    with transaction.atomic():
+        ship.run_on_commit(7)
+        report.run_on_commit()
+        ship.with_options(key=order).run_on_commit(order)
+        ship.run_on_commit(order)
+    assert (relay(rows), len(jobs(order))) == (["refused"] * 3, 1)
+    with pytest.raises(CommandError, match="attention: 3"):
+        outbox()
+    assert "/parameters/order" in capsys.readouterr().out
+
+    for job in blockers:
+        app.client.cancel_execution(job["id"])
+    outbox("--retry-refused")
+    assert (relay(rows), len(jobs(order))) == (["refused"], 2)
+    outbox("--discard", rows.get().id)
+    outbox()
+
+
+def test_a_row_waits_for_a_full_quota(rows, order):
+    with failing("run_task", ApiError(422, {"code": "quota_reached"})):
+        ship.run_on_commit(order)
+    assert (rows.get().first_sent_at, relay(rows), len(jobs(order))) == (0, [], 1)
+
+
+def test_a_test_cluster_gets_committed_jobs_and_keeps_the_connection():
+    with TestCluster(app) as fake:
+        with transaction.atomic():
+            ship.run_on_commit("a")
+            assert backend.run().result() == backend() and not fake.jobs(ship)
+        assert len(fake.jobs(ship)) == 1
+
+
+@pytest.mark.parametrize("pool", ["processes", "threads"])
+def test_a_worker_relays_and_holds_one_connection_for_each_slot(rows, order, python, pool):
+    with outage():
+        ship.with_options(headers={"tenant": "a"}).run_on_commit(order)
+    rows.update(due_at=time.time() + 24 * HOUR)  # as set by a host with a wrong clock
+    worker = python(f"""
+import django.core.management, django.db
+django.setup()
+django.db.connection.ensure_connection()
+django.core.management.call_command("escapement", "work", "--pool={pool}")
+""")
+    backends = {job.result(60) for job in backend.run_many([{}] * 40)}
+    assert len(backends) <= 4
+    assert until(lambda: jobs(order) and jobs(order)[0]["result"]) == {"tenant": "a"}
+
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_terminate_backend(pid, 60000) FROM unnest(%s::int[]) pid", [list(backends)])
+        assert backend.run().result(60) not in backends
+        temporary = [job.result(60) for job in backend_async.run_many([{}] * 4)]
+        until(lambda: not cursor.execute("SELECT 1 FROM pg_stat_activity WHERE pid = ANY(%s)", [temporary]).fetchall())
+    worker.terminate()
+    assert worker.wait() == 0
