@@ -84,6 +84,14 @@ impl QueueWatch {
         has_waiter
     }
 
+    /// Returns the workers that are waiting on this node for one queue, once for each request.
+    #[must_use]
+    pub fn waiting_for(&self, tenant: &str, queue: &str) -> Vec<Arc<str>> {
+        let waiting = self.0.0.lock();
+        let Some(row) = waiting.rows.get(&(tenant.into(), queue.into())) else { return Vec::new() };
+        row.values().map(|waiter| waiter.worker.clone()).collect()
+    }
+
     /// Returns a tenant's workers that are waiting on this node, for any queue.
     #[must_use]
     pub fn waiting(&self, tenant: &str) -> BTreeSet<Arc<str>> {
@@ -127,7 +135,8 @@ impl WaitLists {
             // If limits block all work, wake one worker so that it registers its demand.
             let count =
                 queues.waiting_in(number, queue).max(usize::from(queues.is_unattended(number, queue)));
-            wake_first(row, count);
+            let unavailable = if count > 0 { replica.unavailable_workers(number, queue) } else { 0 };
+            wake_first(row, count + unavailable);
             if row.is_empty() {
                 rows.remove(&key);
             }

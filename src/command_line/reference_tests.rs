@@ -64,7 +64,9 @@ fn every_metric_is_listed() {
         Duration::ZERO,
     );
     let mut table = "\n| name | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
-    for family in metrics.encode().split("# HELP ").skip(1) {
+    for family in
+        metrics.encode_with_queues(&[], escapement_domain::timestamp::Timestamp::MIN).split("# HELP ").skip(1)
+    {
         let lines: Vec<&str> = family.lines().collect();
         let meaning = lines[0].split_once(' ').expect("a help").1;
         let kind = lines[1].rsplit(' ').next().expect("a type");

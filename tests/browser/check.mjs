@@ -223,6 +223,46 @@ const steps = {
     await tab.waitForURL(/\/executions\//);
     await tab.close();
   },
+  "failures are grouped, searched, retried by cause and cancelled": async ({ page, base, data }) => {
+    const headers = { Authorization: `Bearer ${readFileSync(join(data, "admin.token"), "utf8").trim()}`, "Content-Type": "application/json" };
+    const post = async (path, body) => {
+      const response = await fetch(`${base}/api/${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+      const text = await response.text();
+      assert.ok(response.ok, text);
+      return JSON.parse(text);
+    };
+    const headline = async (name) => {
+      await page.getByRole("heading", { level: 1, name }).waitFor();
+      await page.evaluate(axe);
+      assert.deepEqual(await faults(page), []);
+    };
+    const definition = { name: "refund", trigger: { type: "manual" }, overlap: "allow", retry: { max_attempts: 1 }, parameters: { order: { type: "integer" } } };
+    const task = await post("scheduled-tasks", { ...definition, action: { type: "queue", queue: "payments" } });
+    for (const order of [1, 2, 3, 4]) {
+      await post(`scheduled-tasks/${task.id}/run`, { parameters: { order } });
+      const [{ id, lease_token }] = (await post("workers/payments/lease", { worker: "w1" })).items;
+      await post(`executions/${id}/complete`, { lease_token, outcome: "failed", error: order > 1 ? `KeyError: order ${order}` : MARKUP });
+    }
+
+    await page.goto(`/failures?task=${task.id}`);
+    await headline("4 executions of refund failed, with 2 causes");
+    await page.getByLabel("Parameters").fill("order=3");
+    await page.getByRole("button", { name: "Search" }).click();
+    await headline("1 execution of refund");
+    await page.getByRole("link", { name: "Failures by cause" }).click();
+    await page.getByRole("link", { name: "Retry 3…" }).click();
+    await headline("Retry 3 executions?");
+    await page.getByRole("button", { name: "Retry executions" }).click();
+    await headline("Retried 3 executions");
+
+    await page.getByRole("link", { name: "Queues" }).click();
+    await page.getByRole("link", { name: "payments" }).click();
+    await headline("3 jobs are waiting in payments");
+    await page.goto("/executions?task=refund&status=waiting");
+    await page.getByRole("link", { name: "Cancel all…" }).click();
+    await page.getByRole("button", { name: "Cancel executions" }).click();
+    await headline("Cancelled 3 executions");
+  },
   "keys alone reach a task": async ({ page }) => {
     await page.goto("/");
     await page.keyboard.press("?");

@@ -13,6 +13,7 @@ use escapement_responses::agents::AgentExtension;
 use escapement_responses::alerts::AlertExtension;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::{CalendarState, TaskHold};
+use escapement_responses::limits::queue::{QueueExtension, QueueTraffic, QueueWorker};
 use escapement_responses::workflows::run::RunExtension;
 use escapement_service::tasks::holds::PauseEffect;
 use serde_json::{Value, json};
@@ -31,7 +32,7 @@ use super::routes::OPERATIONS;
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Escapement", description = "A scheduler that fires every task exactly once, on a Raft-replicated event log. Trailing slashes are optional; /api/v1/… is the same as /api/…."),
-    components(schemas(ProblemBody<'static>, CalendarState, PauseEffect, TaskHold)),
+    components(schemas(ProblemBody<'static>, CalendarState, PauseEffect, QueueTraffic, QueueWorker, TaskHold)),
     security(("token" = [])),
     tags(
         (name = "agents", description = "Hosts outside the cluster that run tasks, and their join tokens."),
@@ -76,6 +77,8 @@ fn add_extensions(schemas: &mut Value) {
         ("/AlertDefinition", AlertExtension::schema()),
         ("/Alert", AlertExtension::schema()),
         ("/List_Alert/properties/items/items", AlertExtension::schema()),
+        ("/Queue", QueueExtension::schema()),
+        ("/List_Queue/properties/items/items", QueueExtension::schema()),
         ("/RunRequest", RunRequestExtension::schema()),
         ("/Run", RunExtension::schema()),
         ("/Execution", ExecutionExtension::schema()),
@@ -85,6 +88,15 @@ fn add_extensions(schemas: &mut Value) {
             && let Value::Object(later) = json!(extension)["properties"].take()
         {
             fields.extend(later);
+        }
+    }
+
+    for name in ["headers", "explicit_parameters"] {
+        let field = schemas["LeasedJob"]["properties"][name].clone();
+        for object in ["/Leased", "/List_Leased/properties/items/items"] {
+            if let Some(fields) = schemas.pointer_mut(&format!("{object}/allOf/1/properties")) {
+                fields[name] = field.clone();
+            }
         }
     }
 

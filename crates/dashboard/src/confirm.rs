@@ -13,6 +13,7 @@ pub(crate) struct Confirmation {
     pub(crate) consequence: String,
     /// The names of the affected items, if there are several.
     pub(crate) items: Vec<String>,
+    /// Empty if there is nothing to do.
     pub(crate) button: &'static str,
     /// The path to which the button posts `fields`.
     pub(crate) action: String,

@@ -1,26 +1,32 @@
-//! The list of all executions, with filters by task, status and scheduled time.
+//! The list of all executions, with filters by task, status, scheduled time, parameter and error.
+
+pub(crate) mod filters;
 
 use std::collections::BTreeMap;
 
 use actix_web::http::StatusCode;
 use askama::Template;
+use escapement_domain::execution::cause::pattern_of;
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
-use escapement_service::TaskFilter;
-use escapement_service::agents::check_name;
+use escapement_security::Permission;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
 use escapement_service::workflows::step_summary::StepSummary;
 
-use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
-use super::frame::{Frame, Page, PageError, Visitor, encoded};
-use super::paging::cut_text;
+use self::filters::{Filters, Resolved, StatusChoice, status_choices};
+use super::formatting::{DisplayTime, StatusIcon, format_duration, grouped_count};
+use super::frame::{Frame, Page, PageError, Visitor};
+use super::paging::{cut_text, excerpt};
 use super::tasks::{WAITING, shortened};
 
 /// Executions per page.
 const ROWS: usize = 50;
-/// Tasks offered when a name is ambiguous.
-const CANDIDATES: usize = 10;
+/// A page that counts more executions does not update itself.
+pub(crate) const LIVE_COUNT_MAX: u64 = 20_000;
+/// The HTML of a title, or of the parameters in its place.
+const LABEL_BYTES_MAX: usize = 160;
 /// The parameters that are shown with an execution, and the HTML of each value.
 const PARAMETERS_MAX: usize = 16;
 const VALUE_BYTES_MAX: usize = 200;
@@ -37,25 +43,15 @@ struct Executions {
     statuses: Vec<StatusChoice>,
     /// The name and query string of each task that an ambiguous name may mean.
     candidates: Vec<(String, String)>,
+    /// The pattern of the selected cause.
+    cause: Option<String>,
+    /// A search or a large count reads many executions, so its page does not update itself.
+    is_still: bool,
+    /// The label and path of each button.
+    actions: Vec<(&'static str, String)>,
     rows: Vec<ListedExecution>,
     newest: Option<String>,
     older: Option<String>,
-}
-
-#[derive(Clone, Default, PartialEq, Eq)]
-struct Filters {
-    task: String,
-    host: String,
-    status: String,
-    from: String,
-    to: String,
-}
-
-struct StatusChoice {
-    value: &'static str,
-    label: &'static str,
-    statuses: Vec<Status>,
-    is_on: bool,
 }
 
 pub(crate) struct ListedExecution {
@@ -68,34 +64,6 @@ pub(crate) struct ListedExecution {
     pub(crate) trigger: &'static str,
     pub(crate) at: DisplayTime,
     pub(crate) duration: String,
-}
-
-impl Filters {
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
-    fn query(&self) -> String {
-        let fields = [("task", &self.task), ("status", &self.status), ("from", &self.from), ("to", &self.to)];
-        let query = fields.map(|(name, value)| format!("{name}={}", encoded(value))).join("&");
-        if self.host.is_empty() { query } else { format!("{query}&host={}", encoded(&self.host)) }
-    }
-}
-
-fn status_choices(chosen: &str) -> Vec<StatusChoice> {
-    let choice = |value: &'static str, label, statuses: &[Status]| StatusChoice {
-        value,
-        label,
-        statuses: statuses.to_vec(),
-        is_on: value == chosen,
-    };
-    let mut choices = vec![
-        choice("", "Any", &[]),
-        choice("failures", "Failed, timed out or lost", &Status::FAILURES),
-        choice("waiting", "Waiting for any reason", &[Status::Queued, Status::Retrying, Status::Running]),
-    ];
-    choices.extend(Status::ALL.map(|status| choice(status.name(), StatusIcon::of(status).label, &[status])));
-    choices
 }
 
 /// The name of a task, or its id if it may be hidden from the user.
@@ -142,116 +110,120 @@ pub(crate) fn parameter_values(row: &ExecutionRow) -> Vec<(String, String)> {
     values.into_iter().take(PARAMETERS_MAX).map(shown).collect()
 }
 
-/// Finds tasks by id, by name, or else by a part of the name.
-async fn find_tasks(visitor: &Visitor, text: &str) -> Result<Vec<TaskId>, PageError> {
-    if let Ok(id) = text.parse() {
-        return Ok(vec![id]);
+/// An execution's number, and its step, title or else parameters, with a leading space.
+pub(crate) fn label_of(row: &ExecutionRow) -> String {
+    let mut title = match row.step_name().or(row.title()) {
+        Some(title) => title.to_owned(),
+        None => parameter_values(row).iter().map(|(name, value)| format!("{name}={value} ")).collect(),
+    };
+    cut_text(&mut title, LABEL_BYTES_MAX);
+    let number = row.number.map(|number| format!(" #{number}")).unwrap_or_default();
+    if title.is_empty() { number } else { format!("{number} · {}", title.trim_end()) }
+}
+
+/// Whether the user may retry and cancel the executions of a task, or else of some tasks.
+pub(crate) async fn may_operate(visitor: &Visitor, task: Option<TaskId>) -> bool {
+    let Some(id) = task else { return visitor.caller.may_on_some_tasks(Permission::OperateTasks).is_ok() };
+    visitor
+        .call
+        .service
+        .task_service()
+        .task(&visitor.caller, id)
+        .await
+        .is_ok_and(|task| visitor.may_operate(&task))
+}
+
+/// The pattern of a filter's cause, if an execution still has it.
+pub(crate) async fn cause_text(
+    visitor: &Visitor,
+    filter: &ExecutionFilter,
+) -> Result<Option<String>, PageError> {
+    if filter.cause.is_none() {
+        return Ok(None);
     }
-    let exact = TaskFilter { name: Some(text.into()), ..TaskFilter::default() };
-    for filter in [exact, TaskFilter { search: Some(text.into()), ..TaskFilter::default() }] {
-        let found =
-            visitor.call.service.task_service().tasks(&visitor.caller, &filter, None, CANDIDATES).await?;
-        if !found.items.is_empty() {
-            return Ok(found.items.iter().map(|task| task.id).collect());
-        }
+    Ok(first_pattern(
+        &visitor.call.service.execution_service().search(&visitor.caller, filter, None, 1).await?,
+    ))
+}
+
+fn first_pattern(page: &ExecutionPage) -> Option<String> {
+    page.items.first().map(|row| excerpt(pattern_of(&row.error_text())))
+}
+
+/// The buttons that apply to the executions that a filter selects.
+fn actions(exact: &Filters, filter: &ExecutionFilter, may_operate: bool) -> Vec<(&'static str, String)> {
+    let has_failures = filter.statuses.iter().all(|status| status.is_failure());
+    let has_open = filter.statuses.iter().all(|status| !status.is_final());
+    let [retry, cancel] = if filter.statuses.is_empty() {
+        ["Retry all failed…", "Cancel all unfinished…"]
+    } else {
+        ["Retry all…", "Cancel all…"]
+    };
+
+    let mut actions = Vec::new();
+    if has_failures && filter.task.is_some() {
+        actions.push(("Failures by cause", format!("/failures?task={}", exact.task)));
     }
-    Ok(Vec::new())
+    if may_operate && exact.host.is_empty() && !exact.is_empty() {
+        actions.extend(has_failures.then(|| (retry, format!("/bulk/retry?{}", exact.query()))));
+        actions.extend(has_open.then(|| (cancel, format!("/bulk/cancel?{}", exact.query()))));
+    }
+    actions
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
-    let mut text = |name| parameters.text(name).unwrap_or_default().trim().to_owned();
-    let mut fields = Filters {
-        task: text("task"),
-        host: text("host"),
-        status: text("status"),
-        from: text("from"),
-        to: text("to"),
-    };
-    let mut query = ExecutionQuery { before: parameters.id("before"), ..ExecutionQuery::newest(ROWS) };
+    let mut fields = Filters::read(&mut parameters);
+    let before = parameters.id("before");
     parameters.finish()?;
-    let first_page = fields.query();
-    let mut errors = Filters::default();
-    let read_time = |text: &mut String, error: &mut String| {
-        let at = visitor.zone.read(text);
-        match at {
-            Some(at) => *text = visitor.zone.field(at),
-            None if text.is_empty() => {}
-            None => *error = format!("“{text}” is not a date and time in {}.", visitor.zone.name()),
-        }
-        at
-    };
-    query.from = read_time(&mut fields.from, &mut errors.from);
-    query.to = read_time(&mut fields.to, &mut errors.to);
-    if query.to.is_some() && query.to <= query.from {
-        errors.to = "“To” must be later than “From”.".into();
-    }
-    if !fields.host.is_empty() && check_name(&fields.host).is_err() {
-        errors.host = "This is not the name of a host.".into();
-    }
-    let mut candidates = Vec::new();
-    if !fields.task.is_empty() {
-        match find_tasks(&visitor, &fields.task).await?.as_slice() {
-            [] => errors.task = "No task has this name.".into(),
-            [id] => {
-                query.task = Some(*id);
-                let name = task_name(&visitor, *id);
-                if find_tasks(&visitor, &name).await? == [*id] {
-                    fields.task = name;
-                }
-            }
-            several => {
-                errors.task = "Several tasks match. Choose one below.".into();
-                let link = |id: &TaskId| Filters { task: id.to_string(), ..fields.clone() }.query();
-                candidates.extend(several.iter().map(|id| (task_name(&visitor, *id), link(id))));
-            }
-        }
-    }
-    let statuses = status_choices(&fields.status);
-    let mut found = ExecutionPage::default();
-    match statuses.iter().find(|choice| choice.is_on) {
-        None => errors.status = format!("There is no status “{}”.", fields.status),
-        Some(choice) if errors.is_empty() => {
-            let service = &visitor.call.service;
-            found = match fields.host.as_str() {
-                "" => {
-                    service
-                        .execution_service()
-                        .executions_by_status(&visitor.caller, &query, &choice.statuses)
-                        .await?
-                }
-                host => {
-                    service.agent_service().history(&visitor.caller, host, &query, &choice.statuses).await?
-                }
-            };
-            if !choice.statuses.is_empty() {
-                let wants_waiting = choice.value == "waiting";
-                found.items.retain(|row| {
-                    row.status != Status::Running || is_blocked(&visitor, row) == wants_waiting
-                });
-            }
-        }
-        Some(_) => {}
-    }
+    let Resolved { mut filter, exact, errors, candidates } = fields.resolve(&visitor).await?;
     let is_valid = errors.is_empty();
-    let headline = match found.items.len() {
-        _ if !is_valid => "Executions".into(),
-        _ if query.before.is_some() => "Older executions".into(),
-        _ if found.next.is_some() => "Latest executions".into(),
-        0 => "No executions".into(),
-        count => counted(count, "execution", "executions"),
+
+    let service = &visitor.call.service;
+    let mut found = match fields.host.as_str() {
+        _ if !is_valid => ExecutionPage::default(),
+        "" => service.execution_service().search(&visitor.caller, &filter, before, ROWS).await?,
+        host => {
+            let ExecutionFilter { task, from, to, .. } = filter;
+            let query = ExecutionQuery { task, from, to, before, ..ExecutionQuery::newest(ROWS) };
+            service.agent_service().history(&visitor.caller, host, &query, &filter.statuses).await?
+        }
     };
-    let of_task = query.task.map(|id| format!(" of {}", task_name(&visitor, id))).unwrap_or_default();
+    let wants_waiting = fields.status == "waiting";
+    if !filter.statuses.is_empty() {
+        found.items.retain(|row| row.status != Status::Running || is_blocked(&visitor, row) == wants_waiting);
+    }
+
+    let mut count = 0;
+    let headline = match (before, found.next) {
+        _ if !is_valid => "Executions".into(),
+        (None, None) if found.items.is_empty() => "No executions".into(),
+        (None, None) => grouped_count(found.items.len(), "execution", "executions"),
+        _ if fields.host.is_empty() && !fields.is_empty() => {
+            // Only the state knows which runs are blocked, so the count leaves them out, and says so.
+            filter.statuses.retain(|status| !wants_waiting || *status != Status::Running);
+            count = service.execution_service().count(&visitor.caller, &filter).await?;
+            let noun = if wants_waiting { "queued or retrying execution" } else { "execution" };
+            grouped_count(count, noun, &format!("{noun}s"))
+        }
+        (Some(_), _) => "Older executions".into(),
+        (None, _) => "Latest executions".into(),
+    };
+    let of_task = filter.task.map(|id| format!(" of {}", task_name(&visitor, id))).unwrap_or_default();
+    let has_matches = !found.items.is_empty() || found.next.is_some();
     let page = Executions {
         frame: Frame::new("Executions", "Executions", &visitor),
         headline: format!("{headline}{of_task}"),
         fields,
         errors,
-        statuses,
+        statuses: status_choices(),
         candidates,
+        cause: filter.cause.map(|cause| first_pattern(&found).unwrap_or_else(|| cause.to_string())),
+        is_still: filter.is_search() || count > LIVE_COUNT_MAX,
+        actions: actions(&exact, &filter, has_matches && may_operate(&visitor, filter.task).await),
         rows: rows_of(&visitor, &found).await?,
-        older: found.next.map(|next| format!("{first_page}&before={next}")),
-        newest: query.before.map(|_| first_page),
+        older: found.next.map(|next| format!("{}&before={next}", exact.query())),
+        newest: before.map(|_| exact.query()),
     };
     Ok(visitor
         .render_with_status(if is_valid { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY }, &page))
@@ -273,12 +245,7 @@ fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedE
     ListedExecution {
         id: row.id.to_string(),
         name: task_name(visitor, row.task),
-        number: row
-            .number
-            .into_iter()
-            .map(|number| format!(" #{number}"))
-            .chain(row.step_name().or(row.title()).map(|it| format!(" · {}", shortened(it))))
-            .collect(),
+        number: label_of(row),
         icon: status_icon(visitor, row),
         detail: shortened(&visitor.zone.localize(&detail)),
         trigger: trigger_name(row),

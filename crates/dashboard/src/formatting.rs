@@ -65,6 +65,28 @@ pub(crate) fn counted(count: usize, singular: &str, plural: &str) -> String {
     format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
+/// A count with separators, such as `5,000`.
+pub(crate) fn grouped(count: impl ToString) -> String {
+    let mut text = count.to_string();
+    let mut place = text.len();
+    while place > 3 {
+        place -= 3;
+        text.insert(place, ',');
+    }
+    text
+}
+
+/// Like [`counted`], for a count that can be large.
+pub(crate) fn grouped_count(count: impl ToString, singular: &str, plural: &str) -> String {
+    let count = grouped(count);
+    format!("{count} {}", if count == "1" { singular } else { plural })
+}
+
+/// The pixels of a bar in a chart whose `peak` has `height_max`. A single failure stays visible.
+pub(crate) fn bar_height(count: usize, peak: usize, height_max: usize) -> usize {
+    if count == 0 { 0 } else { (count.saturating_mul(height_max) / peak.max(count)).max(2) }
+}
+
 /// Such as `2 timed out`.
 pub(crate) fn counted_status((status, count): (Status, usize)) -> String {
     format!("{count} {}", status.name().replace('_', " "))
@@ -109,6 +131,11 @@ mod tests {
         {
             assert_eq!(DisplayTime::day_and_time(local), ("Sun 1 Mar".to_owned(), time.to_owned()));
         }
+    }
+
+    #[test]
+    fn thousands_are_separated() {
+        assert_eq!([999, 5_000, 1_234_567].map(grouped), ["999", "5,000", "1,234,567"]);
     }
 
     #[test]

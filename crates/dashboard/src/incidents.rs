@@ -73,6 +73,7 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Agent(_) => "Host offline".into(),
         Kind::Duplicate(_) => "Agent started twice".into(),
         Kind::Blocked(_) => "Agent cannot start work".into(),
+        Kind::Extension(KindExtension::Declined(_)) => "Handed back by workers".into(),
         Kind::Extension(KindExtension::Memory(_)) => "Near the memory limit".into(),
         Kind::Extension(_) => "Problem".into(),
         Kind::Shard(_) => "Shard silent since a cold start".into(),
@@ -124,7 +125,8 @@ impl IncidentLine {
             page: match (incident.task, incident.kind) {
                 (Some(task), _) => format!("/tasks/{task}"),
                 (None, Kind::Alert) => "/alerts".into(),
-                (None, Kind::Breaker | Kind::Queue) => "/limits".into(),
+                (None, Kind::Breaker) => "/limits".into(),
+                (None, Kind::Queue) => format!("/queues/{}", crate::frame::encoded(&incident.subject)),
                 (None, Kind::Agent(_)) if is_node_host(&incident.subject) => "/cluster".into(),
                 (None, Kind::Agent(_) | Kind::Duplicate(_) | Kind::Blocked(_))
                     if caller.may(Permission::ReadAgents).is_ok() =>

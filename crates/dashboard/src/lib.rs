@@ -12,12 +12,14 @@ mod api_viewer;
 mod approvals;
 mod artifacts;
 mod audit;
+mod bulk;
 mod chain;
 mod cluster;
 mod confirm;
 mod csv;
 mod differences;
 mod execution_list;
+mod failures;
 mod formatting;
 mod frame;
 mod hooks;
@@ -34,6 +36,7 @@ mod paging;
 mod prose;
 #[cfg(feature = "oidc")]
 mod provider_sign_in;
+mod queues;
 mod report;
 mod routes;
 mod run_form;
@@ -71,6 +74,7 @@ const STYLE: &str = concat!(
     include_str!("../styles/editing.css"),
     include_str!("../styles/lists.css"),
     include_str!("../styles/executions.css"),
+    include_str!("../styles/jobs.css"),
     include_str!("../styles/runs.css"),
     include_str!("../styles/features.css"),
     include_str!("../styles/settings.css")

@@ -148,7 +148,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             |breaker| 2 * html_bytes(&breaker.target) + breaker.path.len(),
         ),
         queue_pager: Pager::cut_to_bytes(&visitor, "queues", &mut queues, LIST_BYTES_MAX / 4, |queue| {
-            2 * queue.name.len()
+            html_bytes(&queue.name) + 2 * encoded(&queue.name).len()
         }),
         unserved,
         gates,
@@ -259,13 +259,10 @@ impl LimitRow {
 
 pub(crate) async fn change_queue(visitor: Visitor) -> Page {
     let is_paused = visitor.call.segment("change") == "pause";
-    visitor
-        .call
-        .service
-        .limit_service()
-        .pause_queue(&visitor.caller, &visitor.call.text_segment("name"), is_paused)
-        .await?;
-    Ok(see_other("/limits"))
+    let name = visitor.call.text_segment("name");
+    let is_from_detail = visitor.call.parameters()?.has("detail");
+    visitor.call.service.limit_service().pause_queue(&visitor.caller, &name, is_paused).await?;
+    Ok(if is_from_detail { see_other(&format!("/queues/{}", encoded(&name))) } else { see_other("/limits") })
 }
 
 pub(crate) async fn change_breaker(visitor: Visitor) -> Page {

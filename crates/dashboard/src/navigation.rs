@@ -25,6 +25,9 @@ const GROUPS: [(&str, &[Destination]); 5] = [
         "Activity",
         &[
             ("Executions", "/executions", &[Read]),
+            ("Failures", "/failures", &[Read]),
+            ("Queues", "/queues", &[Read]),
+            ("Bulk operations", "/bulk-operations", &[Read]),
             ("Timeline", "/timeline", &[Read]),
             ("Report", "/report", &[Read]),
             ("Audit", "/audit", &[Audit, AuditAllTenants]),
@@ -48,7 +51,8 @@ const GROUPS: [(&str, &[Destination]); 5] = [
 ];
 
 /// The pages that show a user with only grants their tasks.
-const ON_TASKS: [&str; 5] = ["/approvals", "/tasks", "/monitors", "/timers", "/executions"];
+const ON_TASKS: [&str; 7] =
+    ["/approvals", "/tasks", "/monitors", "/timers", "/executions", "/failures", "/bulk-operations"];
 
 pub(crate) struct Link {
     pub(crate) name: &'static str,

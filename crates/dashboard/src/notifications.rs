@@ -186,7 +186,8 @@ impl RowBuilder<'_> {
         let url = match (incident.task, incident.kind) {
             (Some(task), _) => Some(format!("/tasks/{task}")),
             (None, Kind::Alert) => Some("/alerts".to_owned()),
-            (None, Kind::Breaker | Kind::Queue) => Some("/limits".to_owned()),
+            (None, Kind::Breaker) => Some("/limits".to_owned()),
+            (None, Kind::Queue) => Some("/queues".to_owned()),
             (None, _) => None,
         };
         let state = match (&incident.acknowledged, incident.reported_at, incident.escalated) {

@@ -69,6 +69,7 @@ struct FailedExecution {
     /// The execution's page, or the task's if the execution was retried or pruned.
     path: String,
     has_execution: bool,
+    task: String,
     name: String,
     icon: StatusIcon,
     at: DisplayTime,
@@ -203,6 +204,7 @@ async fn failure(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<Fa
         return Ok(FailedExecution {
             path: format!("/tasks/{}", task.id),
             has_execution: false,
+            task: task.id.to_string(),
             name,
             icon: StatusIcon::of(Status::Failed),
             at: visitor
@@ -225,6 +227,7 @@ async fn failure(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<Fa
     Ok(FailedExecution {
         path: format!("/executions/{}", row.id),
         has_execution: true,
+        task: task.id.to_string(),
         name,
         icon: StatusIcon::of(row.status),
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),

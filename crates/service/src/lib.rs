@@ -103,7 +103,7 @@ pub use self::cluster::service::Cluster;
 pub use self::error::ServiceError;
 pub use self::limits::breakers::BreakerView;
 pub use self::limits::gates::{Claimant, GateKind, GateView};
-pub use self::limits::queues::QueueView;
+pub use self::limits::queues::{QueueDetails, QueueView};
 pub use self::limits::quotas::QuotaView;
 pub use self::monitors::pings::Signal;
 use self::notifications::Messenger;

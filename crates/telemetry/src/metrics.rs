@@ -2,7 +2,7 @@
 //!
 //! Names include their unit (`_seconds`), and the encoder adds `_total` to counters. Labels have a small,
 //! fixed set of values: never an id, a name or a client-chosen path. Cloning a [`Metrics`] is cheap, and
-//! clones share their values.
+//! clones share their values. The metrics by queue, which have names as labels, are in `queues`.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -113,7 +113,13 @@ fn miscounted_account(state: &Replica) -> Option<String> {
     };
 
     state.tenants().iter().find_map(|tenant| {
-        let [counted, held] = [state, &restored].map(|it| it.memory_usage(it.tenant_number(&tenant.name)));
+        let [counted, held] = [state, &restored].map(|it| {
+            let number = it.tenant_number(&tenant.name);
+            // At the end of time, no queue is listed only for its traffic, which a snapshot lacks.
+            let queues = number.map(|number| it.queue_metrics(number, None, Timestamp::MAX));
+            let depths: Vec<_> = queues.iter().flatten().map(|queue| queue.depth).collect();
+            (it.memory_usage(number), depths)
+        });
         (counted != held).then(|| format!("{} holds {held:?}, but {counted:?} is counted", tenant.name))
     })
 }

@@ -10,6 +10,8 @@
 use std::collections::BTreeMap;
 
 use super::Replica;
+use super::lease_matching::MarkedJobs;
+use super::queue_counts::QueueCounts;
 use crate::execution::state::Execution;
 use crate::identifier::{TaskId, TenantId};
 use crate::memory::MemoryUsage;
@@ -70,8 +72,10 @@ pub(super) struct Accounts {
     pub(super) bulks: Tally,
     pub(super) backfills: Tally,
     pub(super) executions: Tally,
+    pub(super) queues: QueueCounts,
     /// The number of jobs that were handed back, and are not in the queue again yet.
     pub(super) returned: usize,
+    pub(super) marked: MarkedJobs,
     /// How many executions share a definition, by its task, version and size. It outlives a change of its task.
     definitions: BTreeMap<(TenantId, TaskId, u32, usize), usize>,
 }
@@ -92,7 +96,14 @@ fn bytes_of(open: &Execution) -> usize {
             .as_ref()
             .map_or(0, |key| RUN_BYTES + key.len() + VALUE_BYTES * binding.requesters.len());
         let reason = options.override_reason.as_ref().map_or(0, |reason| reason.len());
-        size_of_value(binding.parameters.as_ref()) + size_of_value(binding.matrix.as_ref()) + of_key + reason
+        let for_workers = options.headers.as_ref().map_or(0, |headers| RUN_BYTES + headers.size())
+            + options.given_defaults.as_ref().map_or(0, |names| RUN_BYTES + VALUE_BYTES * names.len())
+            + options.hand_backs.as_ref().map_or(0, |all| RUN_BYTES + all.worker_bytes());
+        size_of_value(binding.parameters.as_ref())
+            + size_of_value(binding.matrix.as_ref())
+            + of_key
+            + reason
+            + for_workers
     });
     EXECUTION_BYTES + bound + size_of_value(open.cause.as_ref()) + size_of_value(open.retry_items.as_ref())
 }
@@ -100,6 +111,7 @@ fn bytes_of(open: &Execution) -> usize {
 impl Accounts {
     pub(super) fn opened(&mut self, open: &Execution) {
         self.executions.add(open.tenant, bytes_of(open));
+        self.marked.add(open);
         self.returned += usize::from(open.options().is_returned);
 
         let size = open.definition.size();
@@ -114,6 +126,7 @@ impl Accounts {
     }
 
     pub(super) fn closed(&mut self, open: &Execution) {
+        self.marked.remove(open);
         self.returned -= usize::from(open.options().is_returned);
         if !Defect::LeakedAccount.is_planted() {
             self.executions.remove(open.tenant, bytes_of(open));
@@ -164,6 +177,7 @@ impl Replica {
         self.backfills
             .values()
             .for_each(|backfill| accounts.backfills.add(backfill.tenant, backfill.bytes()));
+        self.recount_queues(self.logged);
         self
     }
 }

@@ -112,6 +112,7 @@ impl Replica {
             open.fired_at = back(open.fired_at);
             open.queued_at = back(open.queued_at);
         }
+        self.recount_queues(to);
         self.reopened.values_mut().for_each(|(_, at)| *at = back(*at));
         self.gone.values_mut().for_each(|at| *at = back(*at));
         self.bulks.values_mut().for_each(|bulk| bulk.staged_at = back(bulk.staged_at));

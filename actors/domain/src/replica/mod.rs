@@ -18,10 +18,11 @@
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
 //! | `window`, `responses` | cached responses for repeated commands |
 //! | `accounts`, `memory_limits`, `quotas` | what each tenant holds, and the limits on it |
+//! | `queue_counts` | the depth, age and traffic of each external queue |
 //! | `starts/` | whether an execution opens, waits, is skipped or is refused, for every way to start it |
 //! | `changing` | atomic changes of several tasks |
 //! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
-//! | `calendars`, `backfills`, `backlog`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
+//! | `calendars`, `backfills`, `backlog`, `bulk_operations`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
 //! | `shards/` | where each tenant lives; the `source` and `target` of a move; `transfer`, which copies one tenant between replicas and must cover all of its state |
 //! | `snapshot`, `restoring`, `fencing`, `tenants` | snapshots, settling a state that was restored from a backup, its fencing tokens, and deleting a tenant |
 
@@ -35,6 +36,7 @@ pub mod bloom_index;
 mod breakers;
 pub mod budget;
 mod bulk;
+mod bulk_operations;
 pub mod calendars;
 mod calls;
 pub mod causes;
@@ -51,6 +53,7 @@ pub mod hooks;
 mod incidents;
 mod index;
 mod interning;
+mod lease_matching;
 mod leases;
 pub mod legal_holds;
 mod limits;
@@ -64,6 +67,7 @@ mod parameters;
 mod pauses;
 pub mod placement;
 mod publications;
+pub mod queue_counts;
 mod quotas;
 mod reencryption;
 mod responses;
@@ -165,6 +169,7 @@ pub struct Replica {
     bulks: BTreeMap<CommandId, Bulk>,
     backfills: BTreeMap<CommandId, Backfill>,
     catch_ups: CatchUps,
+    bulk_operations: bulk_operations::BulkOperations,
     /// Which tasks listen to which events.
     listeners: Listeners,
     publications: Publications,
@@ -238,6 +243,7 @@ impl Default for Replica {
             bulks: BTreeMap::new(),
             backfills: BTreeMap::new(),
             catch_ups: CatchUps::default(),
+            bulk_operations: Vec::new(),
             listeners: Listeners::default(),
             publications: Publications::default(),
             calendars: Calendars::default(),

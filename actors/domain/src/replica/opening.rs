@@ -143,6 +143,7 @@ impl Replica {
         }
         self.quotas.opened(&execution);
         self.accounts.opened(&execution);
+        self.accounts.queues.opened(&execution, &self.queue);
         self.executions.insert(id, Arc::new(execution));
         self.update_parking(id);
     }

@@ -93,9 +93,13 @@ impl Replica {
         self.detach_execution(id, target_succeeded(event));
         let Some(open) = self.executions.get_mut(&id) else { return };
         let open = Arc::make_mut(open);
+        self.accounts.queues.remove(open, &self.queue);
+        self.accounts.marked.remove(open);
         open.stage = stage;
         self.accounts.returned -= usize::from(open.options().is_returned);
         change(open);
+        self.accounts.marked.add(open);
+        self.accounts.queues.add(open, &self.queue);
         self.accounts.returned += usize::from(open.options().is_returned);
         match &open.stage {
             Stage::Queued => self.queue.push(open),
@@ -155,6 +159,7 @@ impl Replica {
         let Some(open) = self.executions.remove(&id) else { return };
         self.quotas.closed(&open);
         self.accounts.closed(&open);
+        self.accounts.queues.closed(&open, &self.queue, status, record.header.at);
         if id.is_step() {
             // For its run, a host that went offline in the queue is the same as one that was offline before.
             let is_skip = matches!(

@@ -104,6 +104,7 @@ impl Replica {
         self.detach_execution(id, None);
         self.reopened.remove(&id);
         if let Some(open) = self.executions.remove(&id) {
+            self.accounts.queues.remove(&open, &self.queue);
             self.queue.forget_parked(&open);
             self.timers.closed(&open);
             self.backlogs.closed(&open);
@@ -124,6 +125,7 @@ impl Replica {
         self.window.forget(tenant);
         self.bulks.retain(|_, bulk| bulk.tenant != tenant);
         self.accounts.bulks.forget(tenant);
+        self.accounts.queues.forget(tenant);
         self.memory.high.remove(&tenant);
         self.publications.forget(tenant);
         self.calendars.forget(tenant);
@@ -133,6 +135,7 @@ impl Replica {
         self.security.forget(tenant);
         self.notifications.forget(tenant);
         self.alerts.forget(tenant);
+        self.bulk_operations.retain(|(owner, _)| *owner != tenant);
         self.hooks.forget(tenant);
         self.agents.forget(tenant);
         self.monitors.forget(tenant, None);

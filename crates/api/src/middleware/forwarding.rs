@@ -20,9 +20,9 @@ use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
 use escapement_security::certificates;
 use escapement_security::reloadable::Reloadable;
-use escapement_service::Service;
+use escapement_service::{Caller, Consistency, QueueDetails, Service, ServiceError};
 use escapement_telemetry::keepalive::with_keepalive;
-use futures::future::join_all;
+use futures::future::{LocalBoxFuture, join_all};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Client, RequestBuilder, Response, redirect, retry};
 use serde::Deserialize;
@@ -30,9 +30,10 @@ use tokio::time::timeout;
 
 use super::client_address::{self, SIGNED_CLIENT};
 use super::entry::{CORRELATION_ID, Shared};
+use crate::pages::token_in;
 use crate::path_parameters::text_in;
 use crate::problem::Problem;
-use crate::request::IDEMPOTENCY_KEY;
+use crate::request::{Call, IDEMPOTENCY_KEY};
 use crate::{ServeError, router};
 
 /// The header that marks a forwarded request.
@@ -112,13 +113,7 @@ impl Forwarder {
         if !may_be_forwarded(request) {
             return Vec::new();
         }
-        let outgoing = service.cluster_service().apis().await.into_iter().map(|api| async move {
-            let peer_response =
-                self.build_request(&api, request)?.timeout(FAN_OUT_TIMEOUT).send().await.ok()?;
-            serde_json::from_slice::<Workers>(&peer_response.bytes().await.ok()?).ok()
-        });
-        let listed = join_all(outgoing).await.into_iter().flatten().flat_map(|workers| workers.items);
-        listed.filter(|worker| worker.node.is_none() && worker.running == 0).map(|worker| worker.id).collect()
+        idle_workers(service, &|api| self.build_request(api, request)).await
     }
 
     /// Returns a node's response; `None` if it cannot serve the request either.
@@ -161,9 +156,48 @@ impl Forwarder {
     }
 }
 
-/// The fields needed from a list of workers.
+/// Sends a request to every node, and returns the idle external workers in the responses.
+async fn idle_workers(service: &Service, request: &dyn Fn(&str) -> Option<RequestBuilder>) -> Vec<Arc<str>> {
+    let outgoing = service.cluster_service().apis().await.into_iter().map(|api| async move {
+        let peer_response = request(&api)?.timeout(FAN_OUT_TIMEOUT).send().await.ok()?;
+        serde_json::from_slice::<Workers>(&peer_response.bytes().await.ok()?).ok()
+    });
+    let listed = join_all(outgoing).await.into_iter().flatten().flat_map(|workers| workers.items);
+    listed.filter(|worker| worker.node.is_none() && worker.running == 0).map(|worker| worker.id).collect()
+}
+
+/// The history and workers of a queue, with the idle workers of the nodes that respond promptly. They are asked with the
+/// caller's own token, which a page has in its cookie.
+pub fn queue_details<'a>(
+    call: &'a Call,
+    caller: &'a Caller,
+    queue: &'a str,
+    is_page: bool,
+) -> LocalBoxFuture<'a, Result<QueueDetails, ServiceError>> {
+    let request = move |api: &str| {
+        let Forwarder { client, scheme } = &call.shared()?.forwarder;
+        let name = utf8_percent_encode(queue, RESERVED);
+        let url = format!("{scheme}://{api}/api/queues/{name}?details=true&consistency=local");
+        let outgoing = client.get().get(url).header(FORWARDED_HEADER, "1");
+        Some(match call.headers().get(AUTHORIZATION).filter(|_| !is_page) {
+            Some(value) => outgoing.header(AUTHORIZATION.as_str(), value.as_bytes()),
+            None => outgoing.bearer_auth(token_in(call.headers())?),
+        })
+    };
+    Box::pin(async move {
+        let is_alone = call.service.cluster_service().known_apis().len() <= 1;
+        let idle = match caller.consistency {
+            Consistency::Linearizable if !is_alone => idle_workers(&call.service, &request).await,
+            _ => Vec::new(),
+        };
+        call.service.limit_service().queue_details(caller, queue, idle)
+    })
+}
+
+/// The fields needed from a list of workers, or from a queue.
 #[derive(Deserialize)]
 struct Workers {
+    #[serde(alias = "workers")]
     items: Vec<Worker>,
 }
 

@@ -3,6 +3,7 @@
 mod editing;
 mod executions;
 mod features;
+mod jobs;
 mod lists;
 mod settings;
 mod sizes;

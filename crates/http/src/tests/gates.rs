@@ -303,7 +303,13 @@ async fn a_queue_is_paused_drained_and_resumed() {
     let expected =
         json!({ "name": "ios", "paused": true, "drained": true, "waiting": 0, "running": 0, "open": 0 });
     assert_eq!(paused, expected);
-    assert_eq!(items(&api.get("/api/queues").await.expect(200)), [expected]);
+    let listed = api.get("/api/queues").await.expect(200);
+    let since = &listed["items"][0]["last_minute"]["since"];
+    let metrics = json!({
+        "ready": 0, "demand": 0, "delayed": 0, "retrying": 0, "held": 0, "oldest_age_ms": 0,
+        "last_minute": { "since": since, "added": 0, "succeeded": 0, "failed": 0 },
+    });
+    assert_eq!(items(&listed), [with(expected, metrics)]);
     let waits = run(&api, &task).await;
     assert_eq!(show(&api, &waits).await["waiting_for"], "waiting for the queue `ios` to be resumed");
     let resumed = api.send_as_admin(ApiRequest::of(Method::POST, "/api/queues/ios/resume")).await.expect(200);

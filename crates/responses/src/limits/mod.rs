@@ -2,4 +2,5 @@
 
 pub mod gate;
 pub mod memory;
+pub mod queue;
 pub mod quota;

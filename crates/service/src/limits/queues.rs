@@ -6,17 +6,23 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::command::Request;
-use escapement_domain::execution::state::Stage;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::Replica;
+use escapement_domain::execution::state::Holder;
+use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::monitor::QUEUE as PING_QUEUE;
+use escapement_domain::replica::queue_counts::{QueueMetrics, Traffic};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::rules::Requirement;
+use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::LimitService;
+use crate::ExternalWorkerView;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
+
+/// Executions listed for each worker of a queue.
+const HELD_SHOWN_MAX: usize = 3;
 
 /// A snapshot of a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +37,22 @@ pub struct QueueView {
     pub running: usize,
 }
 
+/// What is read only for a single queue.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct QueueDetails {
+    /// The traffic by minute, oldest first.
+    pub history: Vec<(Timestamp, Traffic)>,
+    /// The workers that hold or wait for its executions, by name, each with the first few that it holds.
+    pub workers: Vec<ExternalWorkerView>,
+}
+
+impl From<&QueueMetrics> for QueueView {
+    fn from(QueueMetrics { name, is_paused, depth, .. }: &QueueMetrics) -> Self {
+        Self { name: name.clone(), paused: *is_paused, waiting: depth.waiting, running: depth.running }
+    }
+}
+
 impl<'a> LimitService<'a> {
     /// Lists the queues that have waiting or running executions, or are paused.
     ///
@@ -38,10 +60,95 @@ impl<'a> LimitService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn queues(self, caller: &Caller) -> Result<Vec<QueueView>, ServiceError> {
+        let queues = self.all_queue_metrics(caller).await?;
+        Ok(queues.iter().filter(|queue| queue.is_in_use()).map(QueueView::from).collect())
+    }
+
+    /// Lists the queues that have open executions, had some in the last hour, or are paused.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn all_queue_metrics(self, caller: &Caller) -> Result<Vec<QueueMetrics>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let queues = self.find_queues(caller).into_values();
-        Ok(queues.filter(|queue| caller.reaches_queue(&queue.name)).collect())
+        let mut queues = self.find_queues(caller, None);
+        queues.retain(|queue| caller.reaches_queue(&queue.name));
+        Ok(queues)
+    }
+
+    /// The queues that a caller may see in this node's metrics, each with its tenant. It needs no quorum.
+    #[must_use]
+    pub fn scraped_queues(self, caller: &Caller) -> Vec<(Arc<str>, QueueMetrics)> {
+        let sees_all = caller.may(Permission::AuditAllTenants).is_ok();
+        let sees_own = caller.may(Permission::Read).is_ok();
+        let now = self.now();
+
+        let mut found = Vec::new();
+        self.deps.machine.read(|replica| {
+            for (number, tenant) in (0..).zip(replica.tenants()) {
+                if !(sees_all || (sees_own && *tenant.name == *caller.tenant())) {
+                    continue;
+                }
+                for queue in replica.queue_metrics(TenantId(number), None, now) {
+                    if *queue.name != *PING_QUEUE && caller.reaches_queue(&queue.name) {
+                        found.push((tenant.name.clone(), queue));
+                    }
+                }
+            }
+        });
+        found
+    }
+
+    /// Returns the metrics of a queue. An unknown queue is empty.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn queue_metrics(self, caller: &Caller, name: &str) -> Result<QueueMetrics, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        Ok(self.find_queue(caller, name))
+    }
+
+    /// Returns the history and workers of a queue from this node's state. An idle worker is known only to the node that
+    /// it called, so those of other nodes are passed in.
+    ///
+    /// # Errors
+    /// [`ServiceError::Denied`].
+    pub fn queue_details(
+        self,
+        caller: &Caller,
+        name: &str,
+        mut idle: Vec<Arc<str>>,
+    ) -> Result<QueueDetails, ServiceError> {
+        caller.may(Permission::Read)?;
+        idle.append(&mut self.deps.queues.waiting_for(caller.tenant(), name));
+        let mut workers = BTreeMap::new();
+        for name in idle {
+            workers.insert(name.clone(), ExternalWorkerView { name, ..ExternalWorkerView::default() });
+        }
+
+        let requirement = Requirement::Queue(name.into());
+        let now = self.now();
+        let history = self.deps.machine.read(|replica| {
+            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
+            for open in replica.leased() {
+                if open.tenant == tenant
+                    && open.rules.requirement == requirement
+                    && let Some(Holder::Outside { worker, .. }) = open.grant().map(|grant| &grant.holder)
+                {
+                    let view = workers.entry(worker.clone()).or_default();
+                    view.name = worker.clone();
+                    view.running += 1;
+                    if view.holds.len() < HELD_SHOWN_MAX {
+                        view.holds.push((open.id, open.task));
+                    }
+                }
+            }
+            replica.queue_history(tenant, name, now)
+        });
+        Ok(QueueDetails { history, workers: workers.into_values().collect() })
     }
 
     /// Returns a queue. An unknown queue is empty.
@@ -50,9 +157,7 @@ impl<'a> LimitService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn queue(self, caller: &Caller, name: &str) -> Result<QueueView, ServiceError> {
-        caller.may(Permission::Read)?;
-        self.await_readable(caller.consistency).await?;
-        Ok(self.find_queue(caller, name))
+        Ok(QueueView::from(&self.queue_metrics(caller, name).await?))
     }
 
     /// Pauses or resumes a queue. Attempts that are already leased continue.
@@ -68,7 +173,7 @@ impl<'a> LimitService<'a> {
     ) -> Result<QueueView, ServiceError> {
         caller.may(Permission::ManageQueues)?;
         self.execute(caller, Intent::Shared(Request::PauseQueue { queue: name.into(), paused })).await?;
-        Ok(self.find_queue(caller, name))
+        Ok(QueueView::from(&self.find_queue(caller, name)))
     }
 
     /// Changes the priority of a queued execution.
@@ -95,35 +200,17 @@ impl<'a> LimitService<'a> {
         }
     }
 
-    fn find_queue(self, caller: &Caller, name: &str) -> QueueView {
-        let found = self.find_queues(caller).remove(name);
-        found.unwrap_or_else(|| QueueView { name: name.into(), ..QueueView::default() })
+    fn find_queue(self, caller: &Caller, name: &str) -> QueueMetrics {
+        let mut queue = self.find_queues(caller, Some(name)).pop().unwrap_or_default();
+        queue.name = name.into();
+        queue
     }
 
-    fn find_queues(self, caller: &Caller) -> BTreeMap<Arc<str>, QueueView> {
-        self.deps.machine.read(|replica| queues_of(replica, caller.tenant()))
+    fn find_queues(self, caller: &Caller, only: Option<&str>) -> Vec<QueueMetrics> {
+        let now = self.now();
+        self.deps.machine.read(|replica| {
+            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
+            replica.queue_metrics(tenant, only, now)
+        })
     }
-}
-
-fn queues_of(replica: &Replica, tenant: &str) -> BTreeMap<Arc<str>, QueueView> {
-    let mut queues = BTreeMap::<Arc<str>, QueueView>::new();
-    let Some(tenant) = replica.tenant_number(tenant) else { return queues };
-    let mut named = |name: &Arc<str>, change: fn(&mut QueueView)| {
-        let queue = queues.entry(name.clone()).or_default();
-        queue.name = name.clone();
-        change(queue);
-    };
-    replica.queue().paused(tenant).for_each(|name| named(name, |queue| queue.paused = true));
-    for open in replica.executions().values().filter(|open| open.tenant == tenant) {
-        let Requirement::Queue(name) = &open.rules.requirement else { continue };
-        match open.stage {
-            Stage::Running(_) => named(name, |queue| queue.running += 1),
-            // No worker could lease it, so an autoscaler must not start one.
-            _ if replica.queue().is_parked(open) => {}
-            Stage::Queued => named(name, |queue| queue.waiting += 1),
-            Stage::Retrying { .. } if open.options().is_returned => named(name, |queue| queue.waiting += 1),
-            Stage::Held | Stage::Retrying { .. } | Stage::RunningSteps { .. } => {}
-        }
-    }
-    queues
 }

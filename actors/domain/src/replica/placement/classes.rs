@@ -180,6 +180,16 @@ impl QueueClass {
         self.sub_queues.values().filter_map(|waiting| waiting.turns.values().next().copied())
     }
 
+    /// The admitted sub-queues, each with its first turn and the number of its unparked executions.
+    pub(super) fn admitted(&self) -> impl Iterator<Item = (u64, &SubQueue, usize)> {
+        let length = |sub_queue| self.sub_queues.get(sub_queue).map_or(0, |waiting| waiting.turns.len());
+        self.heads.iter().map(move |(turn, sub_queue)| (*turn, sub_queue, length(sub_queue)))
+    }
+
+    pub(super) fn first_turn(&self, sub_queue: &SubQueue) -> Option<u64> {
+        self.sub_queues.get(sub_queue)?.turns.first_key_value().map(|(turn, _)| *turn)
+    }
+
     pub(super) fn parked(&self, sub_queue: &SubQueue, turn: u64) -> Option<ExecutionId> {
         self.sub_queues.get(sub_queue)?.parked.get(&turn).copied()
     }

@@ -168,7 +168,7 @@ impl TenantQueue {
 }
 
 /// The lanes of a queue, the highest priority first.
-fn lanes(queue: &Arc<str>) -> [LaneKey; LEVELS] {
+pub(super) fn lanes(queue: &Arc<str>) -> [LaneKey; LEVELS] {
     let requirement = Requirement::Queue(queue.clone());
     std::array::from_fn(|level| (u8::try_from(level).unwrap_or(u8::MAX), requirement.clone()))
 }

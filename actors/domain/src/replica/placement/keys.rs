@@ -20,6 +20,7 @@ use crate::planted::{self, Bug};
 use crate::rate::Rate;
 use crate::record::Hash;
 use crate::task::claims::PerKey;
+use crate::timestamp::Timestamp;
 
 /// A task and the digest of a parameter's value. Values can be large, and a key can outlive its executions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -109,6 +110,32 @@ impl TenantQueue {
         queues.filter_map(|queue| {
             self.classes.get(&queue.place.0)?.parked(&queue.place.1, *queue.turns.first()?)
         })
+    }
+
+    /// How many more executions than the unparked ones so many keys would admit at once, by the first turn of their
+    /// sub-queue. It can be negative, because a key has one unparked execution for each priority.
+    pub(super) fn key_corrections(&self, count: usize, now: Timestamp) -> BTreeMap<u64, i64> {
+        let mut corrections = BTreeMap::new();
+        for (key, queues) in self.keys.queued.iter().take(count) {
+            let running = self.keys.running.get(key).copied().unwrap_or(0);
+            let mut taken = 0;
+            for KeyQueue { place, limits, turns, .. } in queues.iter().filter(|it| it.unparked.is_some()) {
+                let slots = limits.max_concurrent.unwrap_or(u32::MAX).saturating_sub(running);
+                let starts = limits.rate.map_or(u64::MAX, |rate| {
+                    let window = self.rates.of_keys.get(&(*key, rate));
+                    u64::from(rate.count).saturating_sub(window.map_or(0, |window| window.started(now)))
+                });
+                let admitted = starts.min(slots.into()).saturating_sub(taken).min(turns.len() as u64);
+                taken += admitted;
+
+                if admitted != 1
+                    && let Some(turn) = self.classes.get(&place.0).and_then(|it| it.first_turn(&place.1))
+                {
+                    *corrections.entry(turn).or_default() += admitted.cast_signed() - 1;
+                }
+            }
+        }
+        corrections
     }
 
     /// The limit that keeps a key from starting another attempt.

@@ -27,6 +27,7 @@ mod queue;
 mod rate_limit;
 mod rate_window;
 mod rates;
+mod readiness;
 mod reservations;
 mod shares;
 mod tenant_queue;

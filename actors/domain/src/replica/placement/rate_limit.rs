@@ -31,6 +31,11 @@ impl StartRateLimit {
         self.begun < self.most
     }
 
+    /// How many more executions may start at `at`.
+    pub(super) fn left(&self, at: Timestamp) -> u32 {
+        if self.is_over(at) { self.most } else { self.most.saturating_sub(self.begun) }
+    }
+
     fn renewed(self, at: Timestamp) -> Self {
         Self { since: at, begun: 0, ..self }
     }

@@ -40,7 +40,7 @@ pub(super) struct TenantQueue {
     pub(super) waiting: [usize; LEVELS],
     pub(super) classes: BTreeMap<QueueClassKey, QueueClass>,
     /// Running executions per task.
-    running: BTreeMap<TaskId, u32>,
+    pub(super) running: BTreeMap<TaskId, u32>,
     /// Leased executions per queue. External workers are known only through their leases.
     pub(super) leased: BTreeMap<Arc<str>, u32>,
     /// The sub-queues that wait for each admission condition.
@@ -418,7 +418,7 @@ impl TenantQueue {
         self.classes_of(lane).map(|(_, class)| class.length).sum()
     }
 
-    fn classes_of<'a>(
+    pub(super) fn classes_of<'a>(
         &'a self,
         lane: &'a LaneKey,
     ) -> impl Iterator<Item = (&'a QueueClassKey, &'a QueueClass)> {

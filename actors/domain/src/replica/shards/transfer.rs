@@ -104,6 +104,7 @@ impl Replica {
             bulks,
             backfills,
             catch_ups,
+            bulk_operations,
             publications,
             calendars,
             chains,
@@ -168,6 +169,8 @@ impl Replica {
             let slot = self.index.get(tenant, backfill.task).unwrap_or(NO_SLOT);
             self.insert_backfill(*id, Backfill { tenant, slot, ..backfill.clone() });
         }
+        let operations = bulk_operations.iter().filter(|(owner, _)| *owner == transfer.from);
+        self.bulk_operations.extend(operations.map(|(_, operation)| (tenant, operation.clone())));
         self.quotas.set.extend(quotas.set.get(&transfer.from).map(|quota| (tenant, *quota)));
         self.memory.high.extend(memory.high.get(&transfer.from).map(|_| tenant));
         self.window.transfer(window, transfer);
@@ -229,6 +232,7 @@ impl Replica {
             self.backlogs.opened(&open, open.slot != NO_SLOT);
             self.quotas.opened(&open);
             self.accounts.opened(&open);
+            self.accounts.queues.add(&open, &self.queue);
             self.executions.insert(open.id, open);
         }
     }

@@ -197,12 +197,16 @@ impl Replica {
         }
         let Some(open) = self.executions.get(&id) else { return };
 
+        self.accounts.queues.remove(open, &self.queue);
         if self.hold_on(open).is_some() {
             self.queue.park(open);
         } else if self.queue.unpark(open)
             && let Some(open) = self.executions.get_mut(&id)
         {
             Arc::make_mut(open).restart_timeouts(self.logged);
+        }
+        if let Some(open) = self.executions.get(&id) {
+            self.accounts.queues.add(open, &self.queue);
         }
     }
 }

@@ -215,8 +215,10 @@ impl Replica {
     pub(super) fn change_execution(&mut self, id: ExecutionId, change: impl FnOnce(&mut Execution)) {
         if let Some(open) = self.executions.get_mut(&id) {
             let open = Arc::make_mut(open);
+            self.accounts.queues.remove(open, &self.queue);
             self.accounts.closed(open);
             change(open);
+            self.accounts.queues.add(open, &self.queue);
             self.accounts.opened(open);
         }
     }

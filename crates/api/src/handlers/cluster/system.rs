@@ -43,8 +43,10 @@ pub(crate) async fn readyz(shared: web::Data<Shared>) -> Result<HttpResponse, Pr
 
 /// Returns this node's metrics for Prometheus.
 #[utoipa::path(get, path = "/metrics", operation_id = "get_metrics", tag = "system", responses((status = 200, description = "OpenMetrics text", body = String, content_type = "application/openmetrics-text")))]
-pub(crate) async fn metrics(_: Call, shared: web::Data<Shared>) -> HttpResponse {
-    HttpResponse::Ok().insert_header((CONTENT_TYPE, Metrics::content_type())).body(shared.metrics.encode())
+pub(crate) async fn metrics(call: Call, shared: web::Data<Shared>) -> Result<HttpResponse, Problem> {
+    let queues = call.service.limit_service().scraped_queues(&call.reader(&mut call.parameters()?));
+    let text = shared.metrics.encode_with_queues(&queues, call.service.now());
+    Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, Metrics::content_type())).body(text))
 }
 
 /// Returns the OpenAPI document of this API.

@@ -4,9 +4,11 @@ use actix_web::HttpResponse;
 use escapement_formats::json::ValidationError;
 use escapement_responses::List;
 use escapement_responses::limits::gate::{Breaker, Queue};
+use escapement_responses::limits::queue::ExtendedQueue;
 use escapement_service::limits::gate_input::{BreakerChange, breaker_state, queue, target};
 
 use crate::cursor::Listing;
+use crate::middleware::forwarding::queue_details;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::request::{Call, Content};
@@ -81,22 +83,34 @@ pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
 /// Lists the queues that have waiting or running executions, or are paused.
 #[utoipa::path(
     get, path = "/api/queues", operation_id = "list_queues", tag = "limits",
-    params(Paging, ReadConsistency),
+    params(
+        Paging,
+        ReadConsistency,
+        ("all" = Option<bool>, Query, description = "Also the queues whose executions are all delayed, held or retrying, or ended in the last hour"),
+    ),
     responses((status = 200, description = "A page of results", body = List<Queue>))
 )]
 pub(crate) async fn queues(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let page = Listing::new("queues", caller.tenant()).page(&mut parameters);
+    let wants_all = parameters.flag("all");
     parameters.finish()?;
-    let queues = page.of(call.service.limit_service().queues(&caller).await?, |view| view.name.to_string());
-    Ok(HttpResponse::Ok().json(queues.map(Queue::from)))
+
+    let mut queues = call.service.limit_service().all_queue_metrics(&caller).await?;
+    queues.retain(|queue| wants_all || queue.is_in_use());
+    let queues = page.of(queues, |queue| queue.name.to_string());
+    Ok(HttpResponse::Ok().json(queues.map(|queue| ExtendedQueue::new(&queue, None, call.service.now()))))
 }
 
 /// Returns a queue. An unknown queue is reported as empty.
 #[utoipa::path(
     get, path = "/api/queues/{name}", operation_id = "get_queue", tag = "limits",
-    params(("name" = String, Path, description = "The queue"), ReadConsistency),
+    params(
+        ("name" = String, Path, description = "The queue"),
+        ReadConsistency,
+        ("details" = Option<bool>, Query, description = "Adds `history` and `workers`. Other nodes are asked for their idle workers, unless `consistency` is `local`"),
+    ),
     responses(
         (status = 200, description = "The queue", body = Queue),
         (status = 422, description = "Invalid queue name"),
@@ -105,9 +119,13 @@ pub(crate) async fn queues(call: Call) -> HandlerResult {
 pub(crate) async fn queue_of(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
+    let wants_details = parameters.flag("details");
     parameters.finish()?;
     let name = queue(&call.text_segment("name")).map_err(invalid)?;
-    Ok(HttpResponse::Ok().json(Queue::from(call.service.limit_service().queue(&caller, &name).await?)))
+
+    let details = if wants_details { Some(queue_details(&call, &caller, &name, false).await?) } else { None };
+    let metrics = call.service.limit_service().queue_metrics(&caller, &name).await?;
+    Ok(HttpResponse::Ok().json(ExtendedQueue::new(&metrics, details.as_ref(), call.service.now())))
 }
 
 /// Pauses a queue: no new leases are granted, and workers finish what they hold.
