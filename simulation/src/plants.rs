@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 82] = [
+    pub const ALL: [(&str, Self); 87] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -83,6 +83,7 @@ impl Plant {
         ("resent-attempt", Self::Program(Bug::ResentAttempt)),
         ("skipped-restart", Self::Defect(Defect::SkippedRestart)),
         ("shortened-drain", Self::Defect(Defect::ShortenedDrain)),
+        ("forgotten-cause", Self::Defect(Defect::ForgottenCause)),
         ("early-node-incident", Self::Defect(Defect::EarlyNodeIncident)),
         ("ignored-obstacle", Self::Program(Bug::IgnoredObstacle)),
         ("host-blocks-others", Self::Program(Bug::HostBlocksOthers)),
@@ -100,6 +101,7 @@ impl Plant {
         ("forgotten-starts", Self::Program(Bug::ForgottenStarts)),
         ("freed-key", Self::Program(Bug::FreedKey)),
         ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
+        ("truncated-bulk-operation", Self::Defect(Defect::TruncatedBulkOperation)),
         ("batches-by-step", Self::Defect(Defect::BatchesByStep)),
         ("postponed-failed-host", Self::Defect(Defect::PostponedFailedHost)),
         ("scattered-workspace", Self::Defect(Defect::ScatteredWorkspace)),
@@ -110,6 +112,9 @@ impl Plant {
         ("overlapping-call", Self::Defect(Defect::OverlappingCall)),
         ("ignored-hold", Self::Defect(Defect::IgnoredHold)),
         ("ignored-calendar", Self::Defect(Defect::IgnoredCalendar)),
+        ("shared-suspect", Self::Defect(Defect::SharedSuspect)),
+        ("withheld-offer", Self::Defect(Defect::WithheldOffer)),
+        ("hasty-retry", Self::Defect(Defect::HastyRetry)),
         ("ignored-job-key", Self::Defect(Defect::IgnoredJobKey)),
         ("repeated-catch-up", Self::Defect(Defect::RepeatedCatchUp)),
     ];

@@ -4,6 +4,7 @@
 //! Each bug is searched for under the profile where it shows soonest. The search ends at the first seed that
 //! finds it.
 
+mod leases;
 mod monitors;
 
 use escapement_domain::planted::{Bug, Defect};
@@ -174,12 +175,6 @@ fn a_leader_with_a_wild_clock_is_found() {
 #[ignore = "long"]
 fn a_step_of_a_chain_that_is_forgotten_is_found() {
     check_found(Plant::Program(Bug::ForgottenStep), Profile::Calm, 3, &["followed"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn an_execution_that_is_handed_out_beyond_its_loss_limit_is_found() {
-    check_found(Plant::Program(Bug::UnlimitedLosses), Profile::Storm, 1, &["losses"]);
 }
 
 #[test]
@@ -531,8 +526,8 @@ fn work_in_an_enforced_window_is_found() {
 
 #[test]
 #[ignore = "long"]
-fn a_second_waiting_job_with_one_key_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredJobKey), Profile::Starts, 1, &["job-key"]);
+fn a_bulk_operation_that_leaves_jobs_out_is_found() {
+    check_found(Plant::Defect(Defect::TruncatedBulkOperation), Profile::Starts, 1, &["bulk-complete"]);
 }
 
 #[test]
@@ -593,4 +588,10 @@ fn a_drain_that_ends_early_is_found() {
 #[ignore = "long"]
 fn an_incident_of_a_restarting_node_is_found() {
     check_found(Plant::Defect(Defect::EarlyNodeIncident), Profile::Notifications, 1, &["dead-node"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_cause_that_a_recovery_hides_is_found() {
+    check_found(Plant::Defect(Defect::ForgottenCause), Profile::Notifications, 1, &["new-cause"]);
 }

@@ -344,3 +344,30 @@ fn a_report_on_another_workers_attempt_changes_nothing() {
     assert_eq!(execution(&api, &id)["progress"], Value::Null);
     assert_eq!(succeed(&api, &theirs)["status"], "succeeded", "its worker has it still");
 }
+
+#[test]
+fn repeated_hand_backs_are_notified_with_their_reason_until_the_job_has_run() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let receiver = Target::start();
+    let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } });
+    api.send("PUT", "/api/notifications/team", &[], Some(&rule.to_string())).expect(201);
+    let is_notified = |words: &str| receiver.calls().iter().any(|call| call.body.contains(words));
+    let take = |worker: &str| {
+        eventually("a job", || lease(&api, "shop", &json!({ "worker": worker, "wait": "2s" })).pop())
+    };
+
+    // A start with headers waits for the format that records hand-backs.
+    let task = api.create_id(&queued("refund", "shop"));
+    api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({ "headers": { "a": "b" } })).expect(202);
+    for worker in ["a", "b", "c", "d", "a"] {
+        let job = take(worker);
+        let report =
+            json!({ "lease_token": job["lease_token"], "outcome": "not_started", "error": "no cents" });
+        api.post(&path(&job, "complete"), &report).expect(200);
+    }
+    until("the incident opens", || is_notified("worker a: no cents"));
+
+    succeed(&api, &take("new"));
+    until("the incident ends", || is_notified("IncidentResolved"));
+}

@@ -158,6 +158,12 @@ capabilities! {
     UntracedAttempts = 24,
     /// `if_offline: skip` waits for an agent that may be restarting.
     AwaitedRestarts = 24,
+    /// Bulk retries and cancellations that run in the cluster.
+    BulkOperations = 24,
+    /// Hand-backs are recorded, a retry waits for a leased attempt that has timed out, and a job that was lost twice runs alone.
+    LeaseRules = 24,
+    /// A new cause of failures is reported while an incident is open.
+    NewCauses = 24,
 }
 
 impl Capability {

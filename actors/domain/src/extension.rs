@@ -9,9 +9,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::Hosts;
+use crate::bulk_operation::{BulkEvent, BulkRequest};
 use crate::codec::Since;
 use crate::execution::binding::Binding;
 use crate::identifier::ExecutionId;
+use crate::incident::{Detail, Subject};
+use crate::lease::{HandBacks, LeaseEvent};
 use crate::memory::{MemoryEvent, MemoryPressure, MemoryRequest};
 use crate::schedule::calendar::DatedWindow;
 use crate::sparse_box::Sparse;
@@ -35,6 +38,10 @@ pub enum RequestExtension {
     DrainAgent(Arc<str>, PauseTerms, Since<24>),
     /// Undrains the agents whose drains end at or before this time.
     EndDrains(crate::timestamp::Timestamp, Since<24>),
+    /// Returns the unstarted attempt with this token, for this reason.
+    HandBack(Box<(ExecutionId, u64, Arc<str>)>, Since<24>),
+    /// A request about a bulk operation.
+    Bulk(Box<BulkRequest>, Since<24>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -47,6 +54,10 @@ pub enum EventExtension {
     Start(Box<StartEvent>, Since<24>),
     /// The end and the reason of an agent's drain were set.
     DrainTerms(Arc<str>, PauseTerms, Since<24>),
+    /// An event about a leased job.
+    Lease(Box<LeaseEvent>, crate::identifier::TaskId, ExecutionId, Since<24>),
+    /// An event about a bulk operation.
+    Bulk(Box<BulkEvent>, Since<24>),
 }
 
 impl EventExtension {
@@ -54,6 +65,8 @@ impl EventExtension {
         match self {
             Self::Memory(event, _) => event.name(),
             Self::Start(event, _) => event.name(),
+            Self::Bulk(event, _) => event.name(),
+            Self::Lease(event, ..) => event.name(),
             Self::DrainTerms(..) => "AgentDrainTermsSet",
         }
     }
@@ -71,6 +84,9 @@ pub enum RejectionExtension {
     /// A start was rejected.
     #[error("{0}")]
     Start(Box<StartRejection>, Since<24>),
+    /// The tenant has no such bulk operation.
+    #[error("there is no such bulk operation; only the latest ones are kept")]
+    NoSuchBulkOperation(Since<24>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -91,6 +107,18 @@ pub enum SkipReasonExtension {
 pub enum KindExtension {
     /// The tenant or the cluster is near its memory limit.
     Memory(Since<24>),
+    /// Workers keep handing back jobs of a task.
+    Declined(Since<24>),
+}
+
+/// Later variants of [`IncidentEvent`](crate::incident::IncidentEvent).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum IncidentEventExtension {
+    /// A failure has a cause that its incident has not had. The flag says whether the notification reports such failures.
+    CauseSeen(Subject, Detail, bool, Since<24>),
+    /// The new causes of an incident were queued as one change.
+    CausesReported(Subject, Since<24>),
 }
 
 /// Later variants of [`Accepted`](crate::response::Accepted).
@@ -99,6 +127,8 @@ pub enum KindExtension {
 pub enum AcceptedExtension {
     /// The executions of a [`StartRequest::Run`], in its order.
     Started(Vec<StartedJob>, Since<24>),
+    /// The bulk operation that has started.
+    BulkOperation(crate::identifier::CommandId, Since<24>),
 }
 
 /// Later variants of [`Requirement`].
@@ -244,6 +274,10 @@ sparse! {
         rollout_host: None,
         awaits_watermarks: false,
         moves_watermarks: false,
+        headers: None,
+        given_defaults: None,
+        hand_backs: None,
+        overrun_token: None,
         is_whole_task: false,
     }
 }
@@ -288,6 +322,14 @@ pub struct BindingExtension {
     pub moves_watermarks: bool,
     /// Whether it is the step that stands for the action of a task with a workspace but no steps.
     pub is_whole_task: bool,
+    /// The headers of its start or of its caller, as a JSON object. A step uses those of its run.
+    pub headers: Option<Sealed>,
+    /// The parameters that were given with their default values. Any other explicit value shows by itself.
+    pub given_defaults: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// Only in the state: the workers that have handed it back.
+    pub hand_backs: Option<Box<HandBacks>>,
+    /// Only in the state: the last attempt that was kept beyond its timeout.
+    pub overrun_token: Option<u64>,
 }
 
 impl BindingExtension {

@@ -175,6 +175,16 @@ pub enum Defect {
     ShortenedDrain,
     /// A node has an incident as soon as it loses its lease.
     EarlyNodeIncident,
+    /// A job that was lost twice shares its worker with others.
+    SharedSuspect,
+    /// A job that was handed back waits for its delay, although another worker asks for work.
+    WithheldOffer,
+    /// The retry of a leased attempt begins at its timeout, while it may still run.
+    HastyRetry,
+    /// A new cause that waits for its message is forgotten when its incident ends.
+    ForgottenCause,
+    /// A bulk operation completes with its first batch.
+    TruncatedBulkOperation,
 }
 
 impl Defect {

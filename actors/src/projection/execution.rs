@@ -428,6 +428,7 @@ impl ExecutionRow {
                 self.start(*attempt, AttemptWorker::of(holder), holder.token(sequence + token_offset), at);
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
+            Event::Extension(EventExtension::Lease(event, ..)) => self.evolve_lease(event),
             Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(event, &record.header),
             Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => self.correct_start(Some(at)),
             Event::Agent(event, _) => {
@@ -479,6 +480,7 @@ impl ExecutionRow {
     fn start(&mut self, number: u32, worker: AttemptWorker, token: u64, at: Timestamp) {
         self.status = Status::Running;
         self.attempt = number;
+        self.forget_hand_back();
         if self.id.is_step() || !matches!(worker, AttemptWorker::Cluster(_)) {
             self.started_at.get_or_insert(at);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::extension::BindingExtension;
+use escapement_domain::lease::LeaseEvent;
 use escapement_domain::record::RecordHeader;
 use escapement_domain::start::StartEvent;
 use escapement_domain::timestamp::Timestamp;
@@ -68,6 +69,23 @@ impl ExecutionRow {
                 self.binding_mut().extension.change(|options| options.override_reason = Some(reason.clone()));
             }
             _ => {}
+        }
+    }
+
+    pub(super) fn evolve_lease(&mut self, event: &LeaseEvent) {
+        if let LeaseEvent::HandedBack(_, Some(error)) = event
+            && let Some(attempt) = self.running()
+        {
+            attempt.error = Some(error.clone());
+            self.error = Some(error.clone());
+        }
+    }
+
+    /// The reason of a hand-back is the job's error only until the next attempt.
+    pub(super) fn forget_hand_back(&mut self) {
+        let last = self.attempts.last().filter(|last| last.error.is_some());
+        if last.is_some_and(|last| last.outcome == Some(super::execution::Outcome::HandedBack)) {
+            self.error = None;
         }
     }
 

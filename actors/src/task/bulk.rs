@@ -34,8 +34,8 @@ pub(super) async fn execute(
         Intent::StageTasks { bulk, part, tasks } => stage(&proposer, client, bulk, part, tasks).await,
         Intent::ChangeTasks(changes) => changing::execute(&proposer, client, changes).await,
         Intent::Shared(Request::CommitStaged { bulk, parts }) => commit(&proposer, client, bulk, parts).await,
-        Intent::Shared(Request::Lease { queue, wait, .. })
-            if !needs_proposal(&proposer, &client, &queue, wait)? =>
+        Intent::Shared(Request::Lease { queue, worker, wait, .. })
+            if !needs_proposal(&proposer, &client, &queue, &worker, wait)? =>
         {
             let index = proposer.machine().applied();
             Ok(CommandResponse { index, outcome: Ok(Accepted::Leased(Vec::new())) })
@@ -89,15 +89,24 @@ fn needs_proposal(
     proposer: &Proposer,
     client: &Client,
     queue: &Arc<str>,
+    worker: &str,
     wait: Span,
 ) -> Result<bool, SubmitError> {
     let machine = proposer.machine();
     let tenant = machine.read(|replica| replica.tenant_number(&client.tenant));
     let Some(tenant) = tenant else { return Ok(false) };
-    if machine.read(|replica| replica.queue().waiting_in(tenant, queue) > 0)
-        || proposer.recall(client).is_some()
-    {
+    if proposer.recall(client).is_some() {
         return Ok(true);
+    }
+    if machine.read(|replica| {
+        replica.queue().waiting_in(tenant, queue) > 0 || replica.awaits_request(tenant, queue, worker)
+    }) {
+        if machine.read(|replica| replica.unavailable_workers(tenant, queue) == 0) {
+            return Ok(true);
+        }
+        // The entry of an empty lease would wake the same worker again.
+        let now = proposer.stamp()?.at;
+        return Ok(!machine.read(|replica| replica.withholds_from(tenant, queue, worker, now)));
     }
     if !machine.read(|replica| replica.queue().is_blocked(tenant, queue)) {
         return Ok(false);

@@ -335,10 +335,10 @@ async fn extend_external(
         let tenant = replica.tenant_number(&heartbeat.tenant);
         let open = replica.execution(heartbeat.execution).filter(|open| Some(open.tenant) == tenant);
         let Some(open) = open else { return HeartbeatResponse::NoSuchExecution };
-        match external.lock().extend(open, heartbeat.token, received, dependencies.clock.now()) {
+        match external.lock().extend(replica, open, heartbeat.token, received, dependencies.clock.now()) {
             Some(lease) => HeartbeatResponse::Until {
                 lease_millis: u64::try_from(lease.as_millis()).unwrap_or(u64::MAX),
-                cancel: open.cancelling.is_some(),
+                cancel: open.cancelling.is_some() || open.has_overrun(),
             },
             None => HeartbeatResponse::Stale,
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use escapement_domain::command::LeaseEnd;
 use escapement_domain::execution::state::{Execution, Holder};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::lease::OVERRUN_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::Timestamp;
 
@@ -31,6 +32,14 @@ struct Lease {
     ended: bool,
 }
 
+impl Lease {
+    /// The time beyond which no heartbeat keeps it.
+    fn limit(&self, replica: &Replica, open: &Execution, now: Duration) -> Duration {
+        let is_kept = self.times_out <= now && replica.outlasts_timeout(open);
+        if is_kept { self.times_out + Duration::from(OVERRUN_MAX) } else { self.times_out }
+    }
+}
+
 impl ExternalLeases {
     /// Syncs the table with the state: new attempts get a full lease, and finished ones are removed. Returns
     /// the ended leases, repeatedly until the state records them.
@@ -47,9 +56,9 @@ impl ExternalLeases {
             let Some((key, lease)) = held(open) else { continue };
             let known = self.leases.get(&key).copied();
             let mut lease = known.unwrap_or_else(|| begin(open, lease, now, wall_clock));
-            let timed_out = lease.times_out <= now;
-            lease.ended |= timed_out || lease.until <= now;
-            if lease.ended && ends.len() < limit {
+            let timed_out = lease.times_out <= now && !open.has_overrun();
+            lease.ended |= lease.until.min(lease.limit(replica, open, now)) <= now;
+            if (lease.ended || timed_out) && ends.len() < limit {
                 ends.push(LeaseEnd { execution: key.0, token: key.1, timed_out });
             }
             present.insert(key, lease);
@@ -61,6 +70,7 @@ impl ExternalLeases {
     /// Extends a lease; `None` if it has ended, or the state does not know it.
     pub(super) fn extend(
         &mut self,
+        replica: &Replica,
         open: &Execution,
         token: u64,
         now: Duration,
@@ -68,11 +78,15 @@ impl ExternalLeases {
     ) -> Option<Duration> {
         let (key, length) = held(open).filter(|((_, held), _)| *held == token)?;
         let lease = self.leases.entry(key).or_insert_with(|| begin(open, length, now, wall_clock));
-        if lease.ended || lease.until <= now || lease.times_out <= now {
+        let limit = lease.limit(replica, open, now);
+        if lease.ended || lease.until.min(limit) <= now {
             return None;
         }
         lease.until = lease.until.max(now + length);
-        Some(length.min(lease.times_out.saturating_sub(now)))
+
+        // Until the response can say `cancel`, only the end of the lease stops the worker.
+        let end = if open.has_overrun() { limit } else { lease.times_out };
+        Some(length.min(end.saturating_sub(now)))
     }
 
     /// Clears the table when this node becomes leader, so that every lease is granted in full.

@@ -11,7 +11,7 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::response::Accepted;
 use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::task::definition::{Definition, Overlap, Retry};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
 use futures::FutureExt as _;
@@ -157,6 +157,33 @@ fn an_attempt_times_out_despite_heartbeats() {
             Some(Status::TimedOut)
         );
         assert_eq!(heartbeat(&cluster, 1, held).await, HeartbeatResponse::NoSuchExecution);
+    });
+}
+
+#[test]
+fn heartbeats_hold_back_a_retry_for_five_minutes_after_the_timeout() {
+    play(async {
+        let cluster = TestCluster::new(1, &[]);
+        until(|| cluster.nodes[&1].wheel.counts().turning).await;
+        let action = Action::Queue { queue: "suites".into(), payload: None };
+        let slow =
+            Definition { action, timeout: Span::seconds(2), retry: Retry::DEFAULT, ..noop(Trigger::Manual) };
+        let task = cluster.create(7, slow).await;
+        let format = Request::AdoptFormat { version: 24, since: Since };
+        cluster.submit(1, Intent::Shared(format)).await.expect("node 1 leads");
+        cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
+
+        let held = lease(&cluster, 1).await[0];
+        for _ in 0..15 {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            assert!(matches!(
+                heartbeat(&cluster, 1, held).await,
+                HeartbeatResponse::Until { cancel: true, .. }
+            ));
+        }
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(heartbeat(&cluster, 1, held).await, HeartbeatResponse::Stale);
+        assert_eq!(lease(&cluster, 1).await.len(), 1);
     });
 }
 

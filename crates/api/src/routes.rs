@@ -22,7 +22,7 @@ use crate::handlers::access::{api_keys, grants, revoked_tokens, tenant_files, te
 use crate::handlers::agents::{inventory, join_tokens};
 use crate::handlers::audit::{self, event_feed, legal_holds};
 use crate::handlers::cluster::{self, backup, system};
-use crate::handlers::executions::{self, artifacts, dead_letters};
+use crate::handlers::executions::{self, artifacts, bulk_operations, dead_letters, search, starts};
 use crate::handlers::limits::{breakers, gates, quotas};
 use crate::handlers::monitors::{self, ping_keys, pings};
 use crate::handlers::reports::{self, statistics};
@@ -222,6 +222,9 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(publications::publish, token(PublishEvents, Closed)),
     operation!(event_feed::stream, token(Read, Tasks)),
     operation!(executions::list, token(Read, Tasks)),
+    operation!(starts::find, token(Read, Tasks)),
+    operation!(search::count, token(Read, Tasks)),
+    operation!(search::errors, token(Read, Task)),
     operation!(executions::status, token(Read, Closed)),
     operation!(executions::get, token(Read, Execution)),
     operation!(executions::change, token(OperateTasks, Execution)),
@@ -251,6 +254,11 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(runs::retry, token(OperateTasks, Run)),
     operation!(dead_letters::list, token(Read, Tasks)),
     operation!(dead_letters::retry, token(OperateTasks, Tasks)),
+    operation!(bulk_operations::start, token(OperateTasks, Tasks)),
+    operation!(bulk_operations::list, token(Read, Tasks)),
+    operation!(bulk_operations::get, token(Read, Tasks)),
+    operation!(bulk_operations::outcomes, token(Read, Tasks)),
+    operation!(bulk_operations::stop, token(OperateTasks, Tasks)),
     operation!(statistics::statistics, token(Read, Closed)),
     operation!(reports::report, token(Read, Closed)),
     operation!(executions::workers, token(Read, Closed)),

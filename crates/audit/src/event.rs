@@ -84,6 +84,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         }),
         Event::Change(event, _) => super::change::change_data(event),
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
+        Event::Extension(EventExtension::Bulk(event, _)) => super::bulk_operation::bulk_data(event),
         Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
             json!({ "agent": name, "until": terms.until.map(|at| at.to_string()), "reason": terms.reason })
         }
@@ -283,6 +284,7 @@ fn lifecycle_data(event: &Event) -> Value {
             "retry_after": retry_after.map(|delay| delay.to_string()),
         }),
         Event::TaskReleased { cause, .. } => release_cause(*cause),
+        Event::Extension(EventExtension::Lease(event, ..)) => super::start::lease_data(event),
         Event::Extension(EventExtension::Start(event, _)) => super::start::start_data(event),
         Event::TaskRequeued { cause, .. } | Event::TaskLost { cause, .. } => requeue_cause(*cause),
         Event::TaskCompleted { ended, result, .. } => {

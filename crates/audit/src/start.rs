@@ -1,5 +1,6 @@
-//! The events about starts, holds and enforced calendars as JSON.
+//! The events about starts, leases, holds and enforced calendars as JSON.
 
+use escapement_domain::lease::LeaseEvent;
 use escapement_domain::start::{StartEvent, StartedJob};
 use serde_json::{Value, json};
 
@@ -18,6 +19,17 @@ pub(crate) fn start_data(event: &StartEvent) -> Value {
             json!({ "parameters": binding.parameters.as_ref().map(sealed_text) })
         }
         StartEvent::HoldsApplied(Some(execution)) => json!({ "held_execution_id": execution.to_string() }),
+        _ => Value::Null,
+    }
+}
+
+/// As [`start_data`], for an event about a leased job.
+pub(crate) fn lease_data(event: &LeaseEvent) -> Value {
+    match event {
+        LeaseEvent::HandedBack(worker, error) => json!({ "worker": worker, "error": error }),
+        LeaseEvent::Declined(reason) => json!({ "reason": reason }),
+        LeaseEvent::Offered(worker) => json!({ "worker": worker }),
+        LeaseEvent::Overran(token) => json!({ "token": token }),
         _ => Value::Null,
     }
 }

@@ -95,7 +95,7 @@ pub struct Incident {
     #[schema(value_type = String, example = "open")]
     pub state: OpenEnum<IncidentState>,
     /// `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent`, `unreachable`, `duplicate`,
-    /// `blocked`, `shard` or `memory`.
+    /// `blocked`, `shard`, `memory` or `declined`.
     #[schema(value_type = String, example = "failure")]
     pub kind: OpenEnum<Kind>,
     /// The name of the task, alert rule, breaker target, queue, agent or notification.

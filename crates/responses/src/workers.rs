@@ -72,6 +72,20 @@ impl StartedExecutions {
     }
 }
 
+/// The result of a search for a start.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct FoundStart {
+    /// The execution that it became or joined, which may have been pruned since. For a bulk start, the first.
+    #[schema(required = true)]
+    pub execution_id: Option<String>,
+    /// Whether the result is final. False without a `next_cursor` means that events of the range may have been pruned.
+    pub certain: bool,
+    /// Continues an unfinished search.
+    #[schema(required = true)]
+    pub next_cursor: Option<String>,
+}
+
 /// The response to a worker's reports and its request for executions.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -113,6 +127,14 @@ pub struct LeasedJob {
     pub lease_until: String,
     pub lease_ms: u64,
     pub traceparent: String,
+    /// The headers of its start, or of its run. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<std::collections::BTreeMap<String, String>>, nullable = false)]
+    pub headers: Option<Box<RawValue>>,
+    /// The parameters that are not merely defaults, and that its task still declares. A worker that does not know one of them
+    /// hands the job back. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub explicit_parameters: Vec<String>,
     /// Present if the request had `with_execution`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub execution: Option<Box<Execution>>,
@@ -139,6 +161,8 @@ impl LeasedJob {
             lease_ms: job.holds.0,
             traceparent: TraceId::of(&open.correlation())
                 .traceparent(SpanId::of_attempt(open.id, open.attempts)),
+            headers: job.headers.as_deref().and_then(raw),
+            explicit_parameters: job.explicit_parameters,
             execution: execution.map(Box::new),
         }
     }

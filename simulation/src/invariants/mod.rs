@@ -25,6 +25,7 @@ pub(crate) mod hosts;
 pub(crate) mod independent;
 mod justified;
 mod late;
+mod leased;
 mod linearizable;
 pub(crate) mod loans;
 mod losses;
@@ -61,7 +62,7 @@ use crate::evidence::{Evidence, Violation};
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 26] = [
+const CHECKS: [(&str, Check); 27] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -82,6 +83,7 @@ const CHECKS: [(&str, Check); 26] = [
     ("alone", alone::check),
     ("retried", retried::check),
     ("losses", losses::check),
+    ("leased", leased::check),
     ("cancelled", cancelled::check),
     ("corrected", corrected::check),
     ("overdue", overdue::check),

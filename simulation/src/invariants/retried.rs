@@ -8,6 +8,7 @@ use escapement_domain::agent::{AgentEvent, IfOffline};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::lease::LeaseEvent;
 use escapement_domain::task::definition::{Delivery, Retry};
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::timestamp::Timestamp;
@@ -110,6 +111,11 @@ impl RetryState {
             }
             Event::Agent(AgentEvent::Deferred { until, .. }, _) => {
                 self.until = Some(*until);
+                Ok(())
+            }
+            // The invariant `leased` checks that this ends a deferral, and no backoff.
+            _ if matches!(event.lease_event(), Some((LeaseEvent::Offered(_), ..))) => {
+                self.until = Some(now);
                 Ok(())
             }
             Event::TaskRequeued { cause: RequeueCause::RetryDue, .. } => {

@@ -16,12 +16,13 @@ use escapement_domain::response::Rejection;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json;
 use escapement_service::workers::exchange::{Exchange, ReportOutcome};
-use escapement_service::workers::leasing::{Job, LeaseRequest, LeasedExecution};
+use escapement_service::workers::leasing::{Job, LeaseRequest};
 use escapement_service::{Caller, Service, ServiceError};
 use futures::FutureExt;
 
 use super::World;
 use super::clients::{TENANTS, caller};
+use super::job_client::{CRASHING_JOB, NEW_JOB, SLOW_JOB};
 use super::target::AttemptStart;
 use crate::definitions::{Behaviour, QUEUE};
 use crate::evidence::Ended;
@@ -65,13 +66,14 @@ pub(super) async fn work(world: Rc<World>, number: u64) {
             .call_home(tenant, WAIT_MS + REQUEST_TIMEOUT_MS, move |service| {
                 async move {
                     if number.is_multiple_of(2) {
-                        let leased = service.worker_service().lease(&requester, &request).await?;
-                        return Ok(leased.into_iter().map(Lease::of_execution).collect::<Vec<_>>());
+                        let leased =
+                            service.worker_service().lease_jobs(&requester, &request, true, &|| true).await?;
+                        return Ok(leased.into_iter().map(Lease::of).collect::<Vec<_>>());
                     }
                     let fields =
                         format!(r#""max":{},"lease":"{LEASE_MS}ms","wait":"{WAIT_MS}ms""#, request.most);
                     let (_, jobs) = exchange(&service, &requester, &request.worker, &fields).await?;
-                    Ok::<_, ServiceError>(jobs.into_iter().map(Lease::of_job).collect())
+                    Ok::<_, ServiceError>(jobs.into_iter().map(Lease::of).collect())
                 }
                 .boxed_local()
             })
@@ -120,28 +122,34 @@ struct Lease {
     payload: Option<String>,
     holds: Span,
     uses_exchange: bool,
+    trouble: Option<Trouble>,
 }
 
 impl Lease {
-    fn of_execution(LeasedExecution { row, payload, token, holds, .. }: LeasedExecution) -> Self {
-        let (task, execution, scheduled_at, attempt) = (row.task, row.id, row.scheduled_at, row.attempt);
-        Self {
-            start: AttemptStart { task, execution, scheduled_at, attempt, token },
-            payload,
-            holds,
-            uses_exchange: false,
-        }
-    }
-
-    fn of_job(Job { execution: open, payload, token, holds, .. }: Job) -> Self {
+    fn of(Job { execution: open, task_name, payload, token, holds, row, .. }: Job) -> Self {
         let (task, execution, scheduled_at, attempt) = (open.task, open.id, open.scheduled_at, open.attempts);
+        let trouble = match task_name.as_deref() {
+            Some(SLOW_JOB) if open.failures == 0 => Some(Trouble::IgnoresTimeout),
+            Some(CRASHING_JOB) if open.losses < 2 => Some(Trouble::Crashes),
+            Some(NEW_JOB) if attempt < 3 => Some(Trouble::IsUnknown),
+            _ => None,
+        };
         Self {
             start: AttemptStart { task, execution, scheduled_at, attempt, token },
             payload,
-            holds,
-            uses_exchange: true,
+            holds: if trouble == Some(Trouble::IgnoresTimeout) { Span(LEASE_MS) } else { holds },
+            uses_exchange: row.is_none(),
+            trouble,
         }
     }
+}
+
+/// What the first attempts of the job client's tasks do to their worker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    IgnoresTimeout,
+    Crashes,
+    IsUnknown,
 }
 
 fn caller_of(tenant: &'static str) -> Caller {
@@ -162,10 +170,11 @@ enum WorkOutcome {
 
 async fn attempt(world: Rc<World>, caller: Caller, leased: Lease, requested_at: u64) {
     let lease_expires_at = requested_at + leased.holds.0;
-    if world.context.now() + MARGIN_MS >= lease_expires_at {
+    if world.context.now() + MARGIN_MS >= lease_expires_at || leased.trouble == Some(Trouble::Crashes) {
         return;
     }
-    let is_returned = leased.uses_exchange && world.context.draw(|rng| rng.per_mille(RETURNS_PER_MILLE));
+    let is_returned = leased.trouble == Some(Trouble::IsUnknown)
+        || leased.uses_exchange && world.context.draw(|rng| rng.per_mille(RETURNS_PER_MILLE));
     let mut leased_attempt = LeasedAttempt { world, caller, leased, lease_expires_at };
     if is_returned {
         return leased_attempt.report_outcome(AttemptOutcome::NotStarted).await;
@@ -253,6 +262,10 @@ impl LeasedAttempt {
             })
             .await;
         match heartbeat_response {
+            Some(Ok(_)) if self.leased.trouble == Some(Trouble::IgnoresTimeout) => {
+                self.lease_expires_at = sent + LEASE_MS;
+                false
+            }
             Some(Ok(extension)) => {
                 self.lease_expires_at = sent + extension.holds.0;
                 extension.cancel
@@ -323,7 +336,7 @@ impl LeasedAttempt {
             Caller { idempotency: Some(Idempotency { key: key.into(), digest }), ..self.caller.clone() };
         let fields = self.leased.uses_exchange.then_some(match outcome {
             AttemptOutcome::Succeeded(_) => r#","outcome":"succeeded""#,
-            AttemptOutcome::NotStarted => r#","outcome":"not_started""#,
+            AttemptOutcome::NotStarted => r#","outcome":"not_started","error":"the worker is too old""#,
             _ => r#","outcome":"failed","error":"the worker says no""#,
         });
         for _ in 0..REPORT_TRIES_MAX {

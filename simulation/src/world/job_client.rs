@@ -1,4 +1,5 @@
 //! A client that starts jobs in bulk, and deletes their task while most of them are in its backlog.
+//! Another starts jobs that are hard on their workers.
 
 use std::rc::Rc;
 
@@ -7,6 +8,7 @@ use escapement_domain::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Definition, Overlap, Retry};
 use escapement_domain::task::trigger::Trigger;
+use escapement_domain::timestamp::Span;
 use escapement_formats::json;
 use escapement_service::{Caller, Service, ServiceError};
 
@@ -22,6 +24,30 @@ const STARTS: usize = 12;
 const LARGE_START: usize = OPEN_EXECUTIONS_PER_TASK_MAX / 2 + 20;
 /// The longest pause between two requests, in ms.
 const PAUSE_MS: u64 = 1_200;
+
+pub(super) const SLOW_JOB: &str = "slow-job";
+pub(super) const CRASHING_JOB: &str = "crashing-job";
+pub(super) const NEW_JOB: &str = "new-job";
+
+/// Starts jobs that outlast their timeout, are lost twice, or are handed back.
+pub(super) async fn trouble_workers(world: Rc<World>) {
+    let tasks = [(CRASHING_JOB, 600, 60), (SLOW_JOB, 4_000, 1), (NEW_JOB, 50, 60)].map(
+        |(name, takes_ms, timeout)| {
+            let payload = Behaviour { takes_ms, fails_per_mille: 0 }.text().map(|text| format!("\"{text}\""));
+            Definition {
+                overlap: Overlap::Allow,
+                timeout: Span::seconds(timeout),
+                retry: Retry { max_attempts: 2, initial_delay: Span(100), ..Retry::DEFAULT },
+                ..Definition::new(name, Trigger::Manual, Action::Queue { queue: QUEUE.into(), payload })
+            }
+        },
+    );
+    let created = insist(&world, TENANT, ClientRequest::Create(tasks.into())).await;
+    let OperationOutcome::Done(ClientResponse::Tasks(tasks)) = created else { return };
+    for task in tasks {
+        insist(&world, TENANT, ClientRequest::RunMany(task, 3)).await;
+    }
+}
 
 /// Fills and deletes one task.
 pub(super) async fn operate(world: Rc<World>) {

@@ -273,6 +273,7 @@ impl World {
         }
         if self.settings.profile == Profile::Timers {
             tokio::task::spawn_local(job_client::operate(self.clone()));
+            tokio::task::spawn_local(job_client::trouble_workers(self.clone()));
         }
         if self.settings.profile.has_agents() {
             agents::start(self);

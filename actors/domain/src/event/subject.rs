@@ -118,6 +118,7 @@ impl Event {
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
             Self::TestResultsRecorded { part, .. } => Some(part.task),
+            Self::Extension(_) if let Some((_, task, _)) = self.lease_event() => Some(task),
             Self::Extension(_) => Some(self.start_event()?.subject()?.0),
             Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),
             _ => None,
@@ -163,6 +164,7 @@ impl Event {
             | Self::TaskPriorityChanged { execution, .. }
             | Self::TaskReopened { execution, .. } => Some(*execution),
             Self::Placement(placement) => placement.execution(),
+            Self::Extension(_) if let Some((.., execution)) = self.lease_event() => Some(execution),
             Self::Extension(_) => self.start_event()?.subject()?.1,
             Self::Chain(run_event) => Some(run_event.run()),
             Self::Deadline(event) => event.execution(),

@@ -9,6 +9,7 @@
 //!
 //! Does not contain: matching of events, quiet hours (they need time zone data), message texts or channels.
 
+mod causes;
 mod decide;
 mod event;
 mod evolve;
@@ -26,6 +27,7 @@ use crate::identifier::{ExecutionId, TaskId};
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
+pub use causes::ERROR_CHANGED;
 pub use event::{IncidentEvent, IncidentRequest, Log, Outcome, Selection};
 pub use nodes::NodeWatch;
 pub use outbox::{Envelope, Item, Outbox, Undelivered};
@@ -82,6 +84,7 @@ words!(Kind {
     "blocked" => Blocked(Since),
     "shard" => Shard(Since),
     "memory" => Extension(KindExtension::Memory(Since)),
+    "declined" => Extension(KindExtension::Declined(Since)),
 });
 
 impl Kind {

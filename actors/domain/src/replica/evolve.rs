@@ -84,6 +84,8 @@ impl Replica {
             Event::Change(event, _) => self.evolve_change(record, event),
             Event::Extension(EventExtension::Memory(event, _)) => self.memory.evolve(header.tenant, event),
             Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(record, event),
+            Event::Extension(EventExtension::Lease(event, _, id, _)) => self.evolve_lease(*id, event),
+            Event::Extension(EventExtension::Bulk(event, _)) => self.evolve_bulk_operation(header, event),
             Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
                 self.agents.set_drain_terms((header.tenant, name.clone()), terms);
             }

@@ -21,7 +21,12 @@ impl Replica {
     /// Puts an open execution back into the queue.
     pub(super) fn evolve_requeue(&mut self, record: &Record, execution: ExecutionId, cause: RequeueCause) {
         // A revoked attempt keeps its turn, so it goes to the head of its priority.
-        let back_of_queue = cause == RequeueCause::RetryDue;
+        // So does a job that is offered to a worker before its delay has passed.
+        let is_offered = self.executions.get(&execution).is_some_and(|open| {
+            open.options().is_returned
+                && matches!(open.stage, Stage::Retrying { until } if until > record.header.at)
+        });
+        let back_of_queue = cause == RequeueCause::RetryDue && !is_offered;
         self.turns += u64::from(back_of_queue);
         let turns = self.turns;
         let is_loss = self.supports(Capability::CountedLosses) && cause.lost_token().is_some();

@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
+use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use super::lease_matching::{Isolation, worker_of};
 use crate::agent::AgentEvent;
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -15,13 +17,15 @@ use crate::command::{AttemptOutcome, AttemptResult, ExecutionClaim, LeaseEnd};
 use crate::event::{Event, PlacementEvent, RequeueCause};
 use crate::execution::artifact::Artifact;
 use crate::execution::decide as execution_rules;
-use crate::execution::failure::Failure;
+use crate::execution::failure::{Failure, FailureClass};
 use crate::execution::state::{Execution, Grant, Holder, Stage};
-use crate::identifier::{ExecutionId, TenantId};
+use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::lease::LeaseEvent;
 use crate::limits::{
-    ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, GRANTS_PER_COMMAND_MAX, LEASE_ENDS_PER_COMMAND_MAX,
-    LEASES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX,
+    ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, ERROR_BYTES_MAX, GRANTS_PER_COMMAND_MAX,
+    LEASE_ENDS_PER_COMMAND_MAX, LEASES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX,
 };
+use crate::planted::Defect;
 use crate::response::{Accepted, Rejection};
 use crate::task::rules::Requirement;
 use crate::task::sealed::Sealed;
@@ -31,6 +35,35 @@ use crate::timestamp::{Span, Timestamp};
 /// How long an execution waits that a worker has returned without starting it. It doubles with each attempt.
 const RETURN_DELAY_MIN: Span = Span::seconds(1);
 const RETURN_DELAY_MAX: Span = Span::minutes(1);
+/// How long a job that runs alone lets others pass before workers drain for it again.
+const ISOLATION_DELAY: Span = Span::minutes(1);
+
+impl Replica {
+    /// Whether a leased attempt is kept after its timeout, because its retry would otherwise run beside it.
+    #[must_use]
+    pub fn outlasts_timeout(&self, open: &Execution) -> bool {
+        let Some(grant) = open.grant().filter(|_| self.supports(Capability::LeaseRules)) else {
+            return false;
+        };
+        let timeout = result_of(open, grant, AttemptOutcome::TimedOut, self.logged);
+        let is_retried =
+            matches!(execution_rules::report(open, &timeout, self.logged), Event::TaskRetry { .. });
+        open.has_overrun() || is_retried && !Defect::HastyRetry.is_planted()
+    }
+}
+
+fn result_of(open: &Execution, grant: &Grant, outcome: AttemptOutcome, at: Timestamp) -> AttemptResult {
+    AttemptResult {
+        execution: open.id,
+        tenant: open.tenant,
+        token: grant.token,
+        started_at: grant.since,
+        finished_at: at,
+        outcome,
+        usage: None,
+        artifacts: Vec::new(),
+    }
+}
 
 impl ApplyContext<'_> {
     /// Leases queued executions to a worker of the client's tenant.
@@ -78,6 +111,19 @@ impl ApplyContext<'_> {
         check_limit("executions in one lease", most, LEASES_PER_COMMAND_MAX)?;
         self.as_scheduler(ApplyContext::renew_rate_limits);
         let mut leased = Vec::new();
+        let Holder::Outside { worker, .. } = holder else { return Ok(leased) };
+        if self.replica.is_reserved(self.tenant, queue, worker) {
+            return Ok(leased);
+        }
+
+        for open in self.replica.offers(self.tenant, queue, worker, most) {
+            self.record(self.tenant, LeaseEvent::Offered(worker.clone()).about(&open));
+            let cause = RequeueCause::RetryDue;
+            self.record(self.tenant, Event::TaskRequeued { task: open.task, execution: open.id, cause });
+            self.continue_after(&open);
+        }
+
+        let mut load = None;
         for _ in 0..GRANTS_PER_COMMAND_MAX {
             if leased.len() == most {
                 break;
@@ -89,10 +135,30 @@ impl ApplyContext<'_> {
             let Some(open) = self.replica.executions.get(&execution) else { break };
             let task = open.task;
             let attempt = open.attempts.saturating_add(1);
+
+            let runs_alone = self.replica.runs_alone(open);
+            if runs_alone {
+                if !leased.is_empty() {
+                    break;
+                }
+                let load = *load.get_or_insert_with(|| self.replica.load(self.tenant, queue, worker));
+                match self.replica.isolation(open, queue, load, self.at) {
+                    Isolation::Lease => {}
+                    Isolation::Drain => break,
+                    Isolation::SetAside => {
+                        self.set_aside(task, execution, ISOLATION_DELAY);
+                        continue;
+                    }
+                }
+            }
+
             self.record_attempt(self.tenant, task, execution, attempt, holder.clone());
             let granted = self.replica.executions.get(&execution).and_then(|open| open.grant());
             let Some(grant) = granted else { break };
             leased.push((execution, grant.token));
+            if runs_alone {
+                break;
+            }
         }
         Ok(leased)
     }
@@ -184,18 +250,76 @@ impl ApplyContext<'_> {
         outcome: &AttemptOutcome,
         artifacts: &[Artifact],
     ) -> Result<Accepted, Rejection> {
+        if *outcome == AttemptOutcome::NotStarted {
+            return self.hand_back(id, token, None);
+        }
         let (open, grant) = self.held(id, token, false)?;
+        self.refuse_if_late(&open, &grant, outcome)?;
         self.end_attempt(&open, &grant, outcome.clone(), artifacts);
-        let is_queued = self.replica.executions.get(&id).is_some_and(|open| open.stage == Stage::Queued);
-        if *outcome == AttemptOutcome::NotStarted && is_queued && self.replica.supports(Capability::Backlogs)
+        Ok(Accepted::Done)
+    }
+
+    /// After the timeout, any other outcome shows only that the attempt has stopped: a handler that is told to stop may return
+    /// without having done its work.
+    fn refuse_if_late(
+        &mut self,
+        open: &Execution,
+        grant: &Grant,
+        outcome: &AttemptOutcome,
+    ) -> Result<(), Rejection> {
+        if !open.has_overrun()
+            || matches!(outcome, AttemptOutcome::Failed(it) if it.class == FailureClass::TimedOut)
         {
+            return Ok(());
+        }
+        self.end_attempt(open, grant, AttemptOutcome::TimedOut, &[]);
+        self.record(
+            open.tenant,
+            Event::TaskResultRefused { execution: open.id, token: grant.token, current: None },
+        );
+        Err(Rejection::StaleLease)
+    }
+
+    /// Takes back an attempt that its worker has not started.
+    pub(super) fn hand_back(
+        &mut self,
+        id: ExecutionId,
+        token: u64,
+        error: Option<&Arc<str>>,
+    ) -> Result<Accepted, Rejection> {
+        check_limit("bytes of an error", error.map_or(0, |error| error.len()), ERROR_BYTES_MAX)?;
+        let (open, grant) = self.held(id, token, false)?;
+        self.refuse_if_late(&open, &grant, &AttemptOutcome::NotStarted)?;
+
+        if self.replica.supports(Capability::LeaseRules)
+            && open.cancelling.is_none()
+            && let Some(worker) = worker_of(&open)
+        {
+            let was_declined = self.replica.has_declined_jobs(open.tenant, open.task);
+            self.record(open.tenant, LeaseEvent::HandedBack(worker.clone(), error.cloned()).about(&open));
+            if !was_declined && self.replica.has_declined_jobs(open.tenant, open.task) {
+                let reason = match error {
+                    Some(error) => format!("worker {worker}: {error}"),
+                    None => format!("worker {worker} gave no reason; it may have no handler for this task"),
+                };
+                self.record(open.tenant, LeaseEvent::Declined(reason.into()).about(&open));
+            }
+        }
+
+        self.end_attempt(&open, &grant, AttemptOutcome::NotStarted, &[]);
+        let is_queued = self.replica.executions.get(&id).is_some_and(|open| open.stage == Stage::Queued);
+        if is_queued && self.replica.supports(Capability::Backlogs) {
             // The same worker would lease it again at once.
             let delay = RETURN_DELAY_MIN.0 << open.attempts.saturating_sub(1).min(u8::BITS);
-            let until = self.at.plus(Span(delay).min(RETURN_DELAY_MAX));
-            let deferred = AgentEvent::Deferred { task: open.task, execution: id, until, since: Since };
-            self.record_agent(open.tenant, deferred);
+            self.set_aside(open.task, id, Span(delay).min(RETURN_DELAY_MAX));
         }
         Ok(Accepted::Done)
+    }
+
+    /// Takes a job of the client's tenant out of its queue for some time.
+    fn set_aside(&mut self, task: TaskId, execution: ExecutionId, delay: Span) {
+        let until = self.at.plus(delay);
+        self.record_agent(self.tenant, AgentEvent::Deferred { task, execution, until, since: Since });
     }
 
     pub(super) fn complete_all(
@@ -226,7 +350,12 @@ impl ApplyContext<'_> {
             if !grant.is_leased() {
                 continue;
             }
-            if end.timed_out {
+            if end.timed_out && self.replica.outlasts_timeout(&open) {
+                // The leader repeats a timeout until it has applied it.
+                if !open.has_overrun() {
+                    self.record(open.tenant, LeaseEvent::Overran(grant.token).about(&open));
+                }
+            } else if end.timed_out || open.has_overrun() {
                 self.end_attempt(&open, &grant, AttemptOutcome::TimedOut, &[]);
             } else {
                 let cause = RequeueCause::LeaseExpired { token: grant.token };
@@ -252,16 +381,8 @@ impl ApplyContext<'_> {
             }
             outcome => outcome,
         };
-        let result = AttemptResult {
-            execution: open.id,
-            tenant: open.tenant,
-            token: grant.token,
-            started_at: grant.since,
-            finished_at: self.at,
-            outcome,
-            usage: None,
-            artifacts: artifacts.to_vec(),
-        };
+        let result =
+            AttemptResult { artifacts: artifacts.to_vec(), ..result_of(open, grant, outcome, self.at) };
         self.conclude(open, execution_rules::report(open, &result, self.at));
         self.continue_after(open);
     }

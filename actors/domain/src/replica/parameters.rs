@@ -14,6 +14,7 @@ use crate::execution::state::Occurrence;
 use crate::identifier::TaskId;
 use crate::json::Json;
 use crate::task::parameters;
+use crate::task::rules::Requirement;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::template;
@@ -113,6 +114,13 @@ impl Replica {
                 options.moves_watermarks = moves_watermarks;
             });
         }
+        // A retry gives all of its values, and keeps the names from its start.
+        if occurrence.is_some()
+            && self.may_lease_values(task)
+            && let Some(names) = parameters::given_defaults(&parameters, given.as_ref())
+        {
+            extension.change(|options| options.given_defaults = Some(names));
+        }
         *binding = Some(Arc::new(Binding {
             extension,
             parameters: Some(values),
@@ -124,6 +132,11 @@ impl Replica {
             ..Binding::default()
         }));
         work + JSON_BYTE_COST * bytes
+    }
+
+    fn may_lease_values(&self, task: &Task) -> bool {
+        self.supports(Capability::LeaseRules)
+            && (task.rules.is_workflow() || matches!(task.rules.requirement, Requirement::Queue(_)))
     }
 
     /// Who published the event of an occurrence, or started or retried an execution that it follows.

@@ -30,6 +30,8 @@ pub struct NewJob {
     pub priority: Option<u8>,
     /// Of its task's `hosts`, it uses only those with these names.
     pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// Its headers as a JSON object.
+    pub headers: Option<Sealed>,
 }
 
 impl NewJob {

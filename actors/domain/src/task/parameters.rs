@@ -3,7 +3,8 @@
 //! Does not contain: validation against the schemas, whose result could differ between releases. The proposer
 //! of a manual start validates, and so does each attempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,12 @@ pub struct Parameter {
 }
 
 impl Parameter {
+    /// Whether a value, as [`values`] writes it, equals its default.
+    #[must_use]
+    pub fn is_default(&self, value: &str) -> bool {
+        self.default.as_deref().and_then(Json::parse).is_some_and(|default| default.to_string() == value)
+    }
+
     /// Its pointer within the previous result, if it comes from there.
     #[must_use]
     pub fn previous_pointer(&self) -> Option<&str> {
@@ -78,6 +85,22 @@ pub(crate) fn values_and_cost(
         }
     }
     (Sealed::in_clear(Json::Object(values).to_string().into_bytes()), cost)
+}
+
+/// The parameters whose given values equal their defaults, unless there are none.
+pub(crate) fn given_defaults(
+    parameters: &BTreeMap<String, Parameter>,
+    given: Option<&Json>,
+) -> Option<Arc<BTreeSet<Arc<str>>>> {
+    let mut names = BTreeSet::new();
+    for (name, parameter) in parameters {
+        if parameter.default.is_some()
+            && given?.field(name).is_some_and(|it| parameter.is_default(&it.to_string()))
+        {
+            names.insert(name.as_str().into());
+        }
+    }
+    (!names.is_empty()).then(|| Arc::new(names))
 }
 
 /// The fields of a JSON object with values.

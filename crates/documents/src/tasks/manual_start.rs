@@ -17,6 +17,11 @@ use utoipa::ToSchema;
 
 use super::parameter_values;
 
+const HEADERS_MAX: usize = 32;
+const HEADER_NAME_BYTES_MAX: usize = 128;
+/// All headers of a job, as JSON.
+const HEADERS_BYTES_MAX: usize = 4_096;
+
 /// The body of a manual start.
 #[derive(Debug, ToSchema)]
 pub struct RunRequest {
@@ -41,6 +46,8 @@ pub struct RunRequestExtension {
     /// not among the task's hosts is an error.
     #[schema(min_items = 1, example = json!(["zone=eu"]))]
     pub on: Option<Vec<String>>,
+    /// Up to 32 strings by name, with 4,096 bytes of JSON in all. Only leases of the job, its steps and its calls return them.
+    pub headers: Option<BTreeMap<String, String>>,
     /// Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead.
     pub override_calendar: Option<String>,
 }
@@ -123,7 +130,9 @@ impl ManualStart {
     pub fn has_options(&self) -> bool {
         self.override_reason.is_some()
             || self.is_narrowed()
-            || self.jobs.iter().any(|job| job.key.is_some() || job.delay.is_some() || job.priority.is_some())
+            || self.jobs.iter().any(|job| {
+                job.key.is_some() || job.delay.is_some() || job.priority.is_some() || job.headers.is_some()
+            })
     }
 
     /// Whether a job has `on`.
@@ -139,6 +148,29 @@ impl ManualStart {
 
 fn override_reason(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Arc<str>> {
     fields.read("override_calendar", errors, read::line(REASON_BYTES_MAX)).map(Arc::from)
+}
+
+/// An empty object counts as omitted.
+fn headers(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Sealed> {
+    let entries = field.entries_up_to(HEADERS_MAX, "headers", errors)?;
+    for (name, value) in &entries {
+        if !(1..=HEADER_NAME_BYTES_MAX).contains(&name.len()) {
+            errors.add(
+                &field.pointer,
+                format!("a header's name must have 1 to {HEADER_NAME_BYTES_MAX} bytes, got {}", name.len()),
+            );
+        }
+        value.string(errors);
+    }
+
+    let text = field.node.compact();
+    if text.len() > HEADERS_BYTES_MAX {
+        errors.add(
+            &field.pointer,
+            format!("at most {HEADERS_BYTES_MAX} bytes of JSON are allowed, got {}", text.len()),
+        );
+    }
+    (!entries.is_empty()).then(|| Sealed::in_clear(text.into_bytes()))
 }
 
 /// Reads the `on` of a start: names of hosts, and labels as `NAME=VALUE`.
@@ -190,6 +222,7 @@ fn read_job(
         job.key = fields.read("key", errors, read::line(KEY_BYTES_MAX)).map(Arc::from);
         job.delay = fields.read("delay", errors, read::span(Span::ZERO..=DELAY_MAX));
         job.priority = fields.read("priority", errors, read::integer(0..=PRIORITY_MAX));
+        job.headers = fields.read("headers", errors, headers);
         selector = fields.read("on", errors, host_terms);
         fields.finish(if pointer.is_empty() { "a manual start" } else { "a job of a bulk start" }, errors);
     }

@@ -84,7 +84,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         Bearer,
         "tasks.read",
         AnyLabel,
-        "list_tasks get_task_by_name list_executions list_dead_letters stream_events",
+        "list_tasks get_task_by_name list_executions count_matching_executions find_start list_dead_letters stream_events",
     ),
     (
         Bearer,
@@ -103,7 +103,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         Bearer,
         "tasks.read",
         LabelOfTask,
-        "list_task_versions list_flaky_tests get_test_history get_test_trend",
+        "list_task_versions get_task_errors list_flaky_tests get_test_history get_test_trend",
     ),
     (Bearer, "tasks.read", AnyLabel, "list_approvals"),
     (Bearer, "tasks.read", LabelOfExecution, "get_approval approve_execution reject_execution"),
@@ -127,6 +127,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Bearer, CHANGE, LabelOfTask, "update_task roll_back_task delete_task"),
     (Bearer, OPERATE, NoReach, "cancel_run retry_run acknowledge_problem acknowledge_incident"),
     (Bearer, OPERATE, AnyLabel, "run_task_by_name run_task_many_by_name retry_dead_letters"),
+    (Bearer, OPERATE, AnyLabel, "start_bulk_operation stop_bulk_operation"),
+    (Bearer, "tasks.read", AnyLabel, "list_bulk_operations get_bulk_operation get_bulk_outcomes"),
     (
         Bearer,
         OPERATE,

@@ -92,6 +92,7 @@ fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>)
     // The position of the last attempt's phase, and its worker.
     let mut granted: Option<(usize, &Holder)> = None;
     let mut is_accepted = false;
+    let mut is_lost = false;
     for Record { header, event, .. } in records {
         let last = phases.last_mut().map(|(_, phase)| phase);
         match (event, last) {
@@ -102,6 +103,7 @@ fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>)
             (Event::TaskRequeued { cause, .. } | Event::TaskLost { cause, .. }, Some(last))
                 if cause.lost_token().is_some() =>
             {
+                is_lost = true;
                 if let Phase::Running(detail) = last {
                     *last =
                         Phase::Lost(format!("{detail}, until that was lost and the cluster had noticed it"));
@@ -135,6 +137,7 @@ fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>)
                 number = if *attempt == returned + 1 { 1 } else { *attempt };
                 granted = Some((phases.len(), holder));
                 is_accepted = false;
+                is_lost = false;
                 ran(number, holder)
             }
             Event::Agent(AgentEvent::Acceptance { is_overdue: false, name, .. }, _) => {
@@ -142,6 +145,12 @@ fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>)
                 ran(number, &format_args!("host {name}"))
             }
             Event::TaskRetry { .. } => Phase::BackOff,
+            // It waits for an idle worker.
+            Event::Agent(AgentEvent::Deferred { .. }, _)
+                if is_lost && matches!(granted, Some((_, Holder::Outside { .. }))) =>
+            {
+                continue;
+            }
             Event::Agent(AgentEvent::Deferred { .. }, _) => {
                 deferral(granted.map(|(_, holder)| holder), behalf)
             }

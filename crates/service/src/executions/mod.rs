@@ -2,17 +2,22 @@
 
 pub mod artifact_exchange;
 pub mod artifacts;
+pub mod bulk;
+mod bulk_batches;
 pub(crate) mod call_tree;
 pub mod causes;
 pub mod dead_letters;
 pub mod ending;
+pub mod failure_groups;
 pub mod follow;
 mod lookup;
 pub mod overrides;
 mod ping_output;
 pub(crate) mod recent;
 pub(crate) mod restricted_output;
+mod search;
 pub mod service;
+pub mod start_lookup;
 
 crate::feature::feature_service! {
     /// Executions, their attempts and their output.

@@ -6,6 +6,7 @@ use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, ShardCheck};
 use escapement_domain::extension::EventExtension;
+use escapement_domain::lease::LeaseEvent;
 use escapement_domain::memory::MemoryEvent;
 use escapement_domain::record::Record;
 use escapement_domain::security::SecurityEvent;
@@ -81,6 +82,7 @@ pub(super) fn reason(record: &Record) -> String {
             _ => String::new(),
         },
         event if let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => reason.to_string(),
+        event if let Some((LeaseEvent::Declined(reason), ..)) = event.lease_event() => reason.to_string(),
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),
     }

@@ -32,7 +32,7 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
 pub fn notifiable_events() -> impl Iterator<Item = &'static str> {
-    EVENTS.into_iter().chain(["MemoryHigh", "MemoryRecovered", "CalendarOverridden"])
+    EVENTS.into_iter().chain(["MemoryHigh", "MemoryRecovered", "CalendarOverridden", "TaskDeclined"])
 }
 
 /// The [`notifiable_events`] of release 0.3.0. It cannot grow, because its length is part of its type.

@@ -13,6 +13,7 @@ use escapement_domain::agent::agent_id;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::codec::Since;
 use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, ShardCheck, SkipReason};
+use escapement_domain::execution::cause::headline;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::extension::{EventExtension, KindExtension};
 use escapement_domain::identifier::TaskId;
@@ -78,7 +79,10 @@ fn watches_starts(rule: &Rule, tracker: &Tracker) -> bool {
 pub(super) fn bounded(mut detail: Detail) -> Detail {
     let cut = |text: &str, bytes_max: usize| Arc::from(&text[..text.floor_char_boundary(bytes_max)]);
     detail.name = cut(&detail.name, NAME_BYTES_MAX);
-    detail.reason = cut(&detail.reason, SIGNAL_REASON_BYTES_MAX);
+    let start: Arc<str> = cut(&detail.reason, SIGNAL_REASON_BYTES_MAX);
+    // A long traceback names its exception at the end.
+    let line = headline(&detail.reason);
+    detail.reason = if start.contains(line) { start } else { cut(line, SIGNAL_REASON_BYTES_MAX) };
     detail
 }
 
@@ -133,7 +137,7 @@ impl<'a> Translator<'a> {
 
     pub(super) async fn read(&mut self, record: &Record) {
         self.read_end_of_attempt(record);
-        if is_reported_by_its_run(&record.event) {
+        if self.read_declined(record) || is_reported_by_its_run(&record.event) {
             return;
         }
         let is_handled = match &record.event {

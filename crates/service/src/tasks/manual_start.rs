@@ -153,7 +153,7 @@ impl<'a> TaskService<'a> {
         let request = if start.has_options() {
             self.require(
                 Capability::StartRules,
-                "starts with `key`, `delay`, `priority`, `on` or `override_calendar`",
+                "starts with `key`, `delay`, `priority`, `headers`, `on` or `override_calendar`",
             )
             .await?;
             StartRequest::Run { task, jobs: start.jobs, override_reason: start.override_reason }.into()

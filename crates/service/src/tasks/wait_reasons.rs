@@ -256,6 +256,14 @@ fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, St
         Stage::Retrying { .. } if let Some((host, until)) = replica.awaited_host(open) => {
             Some(("retry", format!("waiting until {until} at most for `{host}`, which is unavailable")))
         }
+        Stage::Retrying { .. }
+            if options.is_returned && options.hand_backs.is_none() && replica.runs_alone(open) =>
+        {
+            Some((
+                "retry",
+                format!("it was lost {} times, so it waits for a worker that has no other job", open.losses),
+            ))
+        }
         Stage::Retrying { until } if options.is_returned => {
             Some(("handed_back", format!("a worker handed it back; it is offered again at {until}")))
         }

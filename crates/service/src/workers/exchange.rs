@@ -243,7 +243,7 @@ impl WorkerService<'_> {
         outcome.is_completed = outcome.error.is_none();
     }
 
-    /// Executes the parts of a report before its completion, and returns that.
+    /// Executes the parts of a report before its completion, and returns that, unless it is a hand-back with a reason.
     async fn prepare(
         self,
         caller: &Caller,
@@ -267,6 +267,14 @@ impl WorkerService<'_> {
         }
         let Some(node) = report.completion.filter(|_| !lacks_output) else { return Ok(None) };
         let bytes_max = self.result_bytes_max(execution).await?;
-        input::completion_within(node, bytes_max).map(Some).map_err(invalid("completion"))
+        let completion = input::completion_within(node, bytes_max).map_err(invalid("completion"))?;
+        let Some(error) = input::hand_back_error(node, &completion.outcome) else {
+            return Ok(Some(completion));
+        };
+
+        let request = self.hand_back_request(execution, completion.token, error);
+        Box::pin(self.execute_with_key(caller, None, Intent::Shared(request))).await?;
+        outcome.is_completed = true;
+        Ok(None)
     }
 }

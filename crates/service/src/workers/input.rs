@@ -94,8 +94,8 @@ request_body! {
         /// The result: any JSON, up to 16 KiB, or 160 KiB if a later step's matrix comes from it.
         #[schema(value_type = Option<serde_json::Value>)]
         result: Option<Box<RawValue>> = optional(|field, errors| bounded(field, result_bytes_max, errors)),
-        /// Why it failed.
-        error: Option<String> = optional(failed_only("error", outcome, read::text(1..=ERROR_BYTES_MAX))),
+        /// Why it failed, or was not started.
+        error: Option<String> = optional(failed_only("error", outcome.filter(|it| *it != CompletionOutcome::NotStarted), read::text(1..=ERROR_BYTES_MAX))),
         /// The failure class, for the task's `retry_on`. Default: `other`.
         failure: Option<ReportedFailure> = optional(failed_only("failure", outcome, ReportedFailure::read)),
         /// The minimum delay before the next attempt: a duration such as `90s`, up to one day.
@@ -251,11 +251,18 @@ pub fn completion_within(
     Ok(Completion { token: body.lease_token, outcome })
 }
 
+/// The `error` of a valid completion, if that hands its job back.
+#[must_use]
+pub fn hand_back_error(node: Node<'_>, outcome: &AttemptOutcome) -> Option<Arc<str>> {
+    if *outcome == AttemptOutcome::NotStarted { node.field("error")?.string().map(Arc::from) } else { None }
+}
+
 /// Reads the fields that are only allowed with the outcome `failed`.
 fn failed_only<T>(name: &str, outcome: Option<CompletionOutcome>, reader: impl Reader<T>) -> impl Reader<T> {
     move |field: &Field<'_>, errors: &mut ValidationErrors| {
         if outcome.is_some_and(|outcome| outcome != CompletionOutcome::Failed) {
-            errors.add(&field.pointer, format!("`{name}` is only allowed with the outcome `failed`"));
+            let other = if name == "error" { " or `not_started`" } else { "" };
+            errors.add(&field.pointer, format!("`{name}` is only allowed with the outcome `failed`{other}"));
         }
         reader(field, errors)
     }

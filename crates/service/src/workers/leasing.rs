@@ -25,12 +25,13 @@ use escapement_security::Permission;
 use futures::future::try_join_all;
 
 use super::WorkerService;
+use super::hand_backs::explicit_parameters;
 use crate::agents::gateway::{Delivered, Delivery};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionRow, HistoryError};
 
-/// How often a waiting lease request checks that its caller is still authorized.
+/// How often a waiting lease request checks that its caller is still authorized, and for jobs that need a particular worker.
 const AUTHORIZATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long after its commit a lease is returned in full without a heartbeat, which would take about as long.
@@ -86,8 +87,21 @@ pub struct Job {
     pub holds: Span,
     /// See [`LeasedExecution::until`].
     pub until: Timestamp,
+    /// The headers of its start as a JSON object. A step has those of its run.
+    pub headers: Option<String>,
+    /// The parameters that are not merely defaults, and that its task still declares.
+    pub explicit_parameters: Vec<String>,
     /// Its row in the history, if that was requested.
     pub row: Option<Arc<ExecutionRow>>,
+}
+
+impl Job {
+    /// Converts a job that has its row.
+    #[must_use]
+    pub fn into_execution(self) -> Option<LeasedExecution> {
+        let Self { row, payload, parameters, token, holds, until, .. } = self;
+        Some(LeasedExecution { row: row?, payload, parameters, token, holds, until })
+    }
 }
 
 /// A worker's progress report.
@@ -102,7 +116,7 @@ pub struct ProgressReport {
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseExtension {
-    /// How long the lease lasts from when the heartbeat was sent; never beyond the attempt's timeout.
+    /// How long the lease lasts from when the heartbeat was sent; beyond the attempt's timeout only with `cancel`.
     pub holds: Span,
     /// When it expires, by this node's clock.
     pub until: Timestamp,
@@ -135,18 +149,15 @@ impl<'a> WorkerService<'a> {
         request: &LeaseRequest,
         is_authorized: impl Fn() -> bool,
     ) -> Result<Vec<LeasedExecution>, ServiceError> {
-        let leased = |Job { row, payload, parameters, token, holds, until, .. }| {
-            Some(LeasedExecution { row: row?, payload, parameters, token, holds, until })
-        };
-        Ok(self
-            .lease_jobs(caller, request, true, &is_authorized)
-            .await?
-            .into_iter()
-            .filter_map(leased)
-            .collect())
+        let jobs = self.lease_jobs(caller, request, true, &is_authorized).await?;
+        Ok(jobs.into_iter().filter_map(Job::into_execution).collect())
     }
 
-    pub(super) async fn lease_jobs(
+    /// As [`WorkerService::lease_while`], with all that is known of each job.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn lease_jobs(
         self,
         caller: &Caller,
         request: &LeaseRequest,
@@ -205,17 +216,21 @@ impl<'a> WorkerService<'a> {
             let Some(mut ticket) = ticket.filter(|_| !left.is_zero()) else { return Ok(Vec::new()) };
             let mut leadership = self.deps.log.leadership();
             let log_ended = async move { while leadership.changed().await.is_ok() {} };
-            let unauthorized = async {
+            let checked = async {
                 loop {
                     tokio::time::sleep(AUTHORIZATION_CHECK_INTERVAL).await;
-                    if !is_authorized() {
+                    let is_awaited = self.deps.machine.read(|replica| {
+                        let tenant = replica.tenant_number(caller.tenant());
+                        tenant.is_some_and(|it| replica.awaits_request(it, &request.queue, &request.worker))
+                    });
+                    if is_awaited || !is_authorized() {
                         break;
                     }
                 }
             };
             tokio::select! {
                 () = ticket.woken() => woken_by = Some(ticket),
-                () = unauthorized => return Ok(Vec::new()),
+                () = checked => {}
                 () = tokio::time::sleep(left) => return Ok(Vec::new()),
                 // This node is stopping. The worker will poll another one.
                 () = log_ended => return Ok(Vec::new()),
@@ -239,21 +254,26 @@ impl<'a> WorkerService<'a> {
     ) -> Result<Option<Job>, ServiceError> {
         let held = self.deps.machine.read(|replica| {
             let open = replica.execution(id)?;
-            let grant = open.grant().filter(|grant| grant.token == token)?;
+            let grant = open.grant().filter(|grant| grant.token == token && !open.has_overrun())?;
             let lease = lease.min(open.rules.timeout);
-            let whole = replica.step_of(open).map_or(&**open, |(whole, ..)| whole);
+            let whole = if id.is_step() { replica.execution(open.run())? } else { open };
+            let changed = replica
+                .tasks()
+                .get(whole.slot)
+                .filter(|it| it.id == whole.task && it.version != whole.task_version);
             let values = replica.values_of(open);
             let run = RunValues::of(replica, open, self.start_service().site());
             Some((
                 open.clone(),
                 replica.cause_of(open),
                 run.and_then(|run| run.with_references(values.as_ref())).or(values),
-                whole.parameters().map(str::to_owned),
+                whole.clone(),
+                changed.map(|task| task.definition.clone()),
                 lease,
                 grant.since,
             ))
         });
-        let Some((execution, cause, values, parameters, lease, since)) = held else { return Ok(None) };
+        let Some((execution, cause, values, whole, current, lease, since)) = held else { return Ok(None) };
         let Some((holds, until)) = self.remaining_lease(caller, id, token, lease, since, fresh_since).await?
         else {
             return Ok(None);
@@ -264,11 +284,16 @@ impl<'a> WorkerService<'a> {
             self.end_unstarted(caller, execution.task, id, token, failure).await?;
             return Ok(None);
         }
-        let action =
-            match (inputs::action_of(execution.definition.open_definition()?, cause.as_deref()), values) {
-                (Ok(action), Some(values)) => with_checked_values(action, &values),
-                (action, _) => action.map_err(|error| error.to_string()),
-            };
+
+        let definition = execution.definition.open_definition()?;
+        let opened = (!id.is_step()).then_some(&definition);
+        let explicit_parameters = explicit_parameters(&whole, opened, current.as_ref())?;
+        let parameters = whole.parameters().map(str::to_owned);
+        let headers = whole.options().headers.as_ref().and_then(|it| it.text()).map(str::to_owned);
+        let action = match (inputs::action_of(definition, cause.as_deref()), values) {
+            (Ok(action), Some(values)) => with_checked_values(action, &values),
+            (action, _) => action.map_err(|error| error.to_string()),
+        };
         let payload = match action {
             Ok(Action::Queue { payload, .. }) => payload,
             Ok(_) => None,
@@ -279,7 +304,18 @@ impl<'a> WorkerService<'a> {
             }
         };
         let task_name = self.workflow_service().task_name(caller.tenant(), execution.task);
-        Ok(Some(Job { execution, task_name, payload, parameters, token, holds, until, row }))
+        Ok(Some(Job {
+            execution,
+            task_name,
+            payload,
+            parameters,
+            token,
+            holds,
+            until,
+            headers,
+            explicit_parameters,
+            row,
+        }))
     }
 
     /// Returns how long a lease still lasts and when it expires; `None` if it has ended.
@@ -306,6 +342,7 @@ impl<'a> WorkerService<'a> {
             Some(_) | None => {}
         }
         match self.heartbeat(caller, execution, token).await {
+            Ok(extension) if extension.holds == Span::ZERO => Ok(None),
             Ok(extension) => Ok(Some((extension.holds.min(lease), extension.until))),
             Err(ServiceError::Rejected(Rejection::StaleLease) | ServiceError::NoSuchExecution) => Ok(None),
             Err(error) => Err(error),
@@ -461,7 +498,7 @@ impl<'a> WorkerService<'a> {
         self.submit_for_execution(caller, execution, Intent::OfTask(task, request)).await
     }
 
-    async fn submit_for_execution(
+    pub(super) async fn submit_for_execution(
         self,
         caller: &Caller,
         execution: ExecutionId,
@@ -473,7 +510,11 @@ impl<'a> WorkerService<'a> {
 
     /// Returns the task of a leased execution. An ended execution is looked up in the read models, so that a
     /// completion repeated with its idempotency key gets its original response.
-    async fn held_task(self, caller: &Caller, execution: ExecutionId) -> Result<TaskId, ServiceError> {
+    pub(super) async fn held_task(
+        self,
+        caller: &Caller,
+        execution: ExecutionId,
+    ) -> Result<TaskId, ServiceError> {
         if let Some(task) = self.execution_service().open_task_of(caller, execution) {
             return Ok(task);
         }

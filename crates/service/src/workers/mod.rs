@@ -2,6 +2,7 @@
 
 pub mod callbacks;
 pub mod exchange;
+mod hand_backs;
 pub(crate) mod id_tokens;
 pub mod input;
 pub mod leasing;

@@ -213,10 +213,16 @@ fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Tim
     if job.parameters.is_some() {
         start.binding_mut().parameters.clone_from(&job.parameters);
     }
-    if job.key.is_some() || job.delay.is_some() || job.priority.is_some() || job.hosts.is_some() {
+    if job.key.is_some()
+        || job.delay.is_some()
+        || job.priority.is_some()
+        || job.hosts.is_some()
+        || job.headers.is_some()
+    {
         start.binding_mut().extension.change(|options| {
             options.key.clone_from(&job.key);
             options.hosts.clone_from(&job.hosts);
+            options.headers.clone_from(&job.headers);
             options.delay = job.delay.filter(|delay| *delay > Span::ZERO).map(|delay| delay.min(DELAY_MAX));
             options.priority = job.priority.map(|priority| priority.min(PRIORITY_MAX));
         });

@@ -172,6 +172,7 @@ impl ApplyContext<'_> {
         }
 
         binding.requesters.extend(self.replica.author_as_requester(whole, task));
+        binding.extension.change(|options| options.headers.clone_from(&whole.options().headers));
         let start =
             Start::new(Way::Call, task, Occurrence::Called { step, since: Since }, self.time_of_call(whole));
         self.place(task, Start { binding: Some(Arc::new(binding)), ..start })

@@ -1,8 +1,11 @@
 //! Handlers for executions.
 
 pub mod artifacts;
+pub(crate) mod bulk_operations;
 pub(crate) mod dead_letters;
 pub(crate) mod follow;
+pub(crate) mod search;
+pub(crate) mod starts;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -29,7 +32,9 @@ use escapement_service::{Caller, Consistency};
 use crate::cursor::Listing;
 use crate::middleware::entry::Shared;
 use crate::middleware::revocation::Credential;
-use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey, Paging, ReadConsistency, WaitForEnd};
+use crate::openapi::parameters::{
+    ExecutionInPath, ExecutionSearch, IdempotencyKey, Paging, ReadConsistency, WaitForEnd,
+};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Parameters};
 
@@ -38,7 +43,7 @@ type HandlerResult = Result<HttpResponse, Problem>;
 /// Length of an encoded position in a log.
 const LOG_POSITION_BYTES: usize = 12;
 
-/// Lists executions, newest first.
+/// Lists executions, newest first, and by descending number within one scheduled time.
 #[utoipa::path(
     get, path = "/api/executions", operation_id = "list_executions", tag = "executions",
     params(
@@ -50,6 +55,7 @@ const LOG_POSITION_BYTES: usize = 12;
         ("status" = Option<Status>, Query, description = "Filter by status"),
         ("from" = Option<String>, Query, description = "Earliest scheduled time (inclusive)"),
         ("to" = Option<String>, Query, description = "Latest scheduled time (exclusive)"),
+        ExecutionSearch,
         Paging,
         ReadConsistency,
     ),
@@ -64,13 +70,18 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let (number, ids) =
         (parameters.number("number", 1..=u64::MAX), parameters.read("id_prefix", ids_with_prefix));
     let host = parameters.host();
-    let list = format!("executions{}", host.as_deref().unwrap_or_default());
+    let search = parameters.search();
+    if search.is_search() && (run.is_some() || host.is_some()) {
+        let name = if run.is_some() { "run_id" } else { "host" };
+        parameters.refuse(name, format!("`{name}` cannot be combined with `param`, `error` or `cause`"));
+    }
+    let list = search::list_name(&format!("executions{}", host.as_deref().unwrap_or_default()), &search);
     let (query, listing) = filter(&list, run, status, &mut parameters, &caller);
     let alone = ExecutionQuery {
         task: query.task.filter(|_| number.is_some()),
         ..ExecutionQuery::newest(query.limit)
     };
-    let is_filtered = query != alone || host.is_some();
+    let is_filtered = query != alone || host.is_some() || search.is_search();
     if number.is_some() && (is_filtered || query.task.is_none() || ids.is_some()) {
         parameters.refuse("number", "`number` requires `task_id`, and allows no other filter");
     } else if ids.is_some() && is_filtered {
@@ -85,7 +96,10 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
         (None, None) if let Some(host) = &host => {
             call.service.agent_service().history(&caller, host, &query, &[]).await?
         }
-        (None, None) => service.executions(&caller, &query).await?,
+        (None, None) if run.is_some() => service.executions(&caller, &query).await?,
+        (None, None) => {
+            service.search(&caller, &query.narrow(search, &[]), query.before, query.limit).await?
+        }
     };
     Ok(HttpResponse::Ok().json(List {
         items: summarized_responses(&call, &caller, &page.items).await?,

@@ -6,7 +6,7 @@ use escapement_domain::command::AttemptOutcome;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
 use escapement_executor::LeaseToken;
-use escapement_formats::json::{Node, ValidationError};
+use escapement_formats::json::{self, Node, ValidationError};
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::workers::{
@@ -15,8 +15,10 @@ use escapement_responses::workers::{
 use escapement_security::TokenError;
 use escapement_service::workers::exchange::{Exchange, ExchangeRequest, ReportOutcome};
 use escapement_service::workers::input::{self, CompletionReport, Heartbeat, LeaseRequest, ProgressReport};
-use escapement_service::workers::leasing::{Job, LeasedExecution};
+use escapement_service::workers::leasing::Job;
 use escapement_service::workers::output::OutputReport;
+use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::handlers::executions::{execution_response, live_details, wait_left};
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
@@ -24,6 +26,17 @@ use crate::problem::Problem;
 use crate::request::{Call, Content, Report};
 
 type HandlerResult = Result<HttpResponse, Problem>;
+
+/// A lease with the fields that it has gained since release 0.3.0, whose [`Leased`] cannot grow.
+#[derive(Serialize)]
+struct ExtendedLease {
+    #[serde(flatten)]
+    lease: Leased,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    explicit_parameters: Vec<String>,
+}
 
 /// Leases executions from a queue to a worker. With `wait`, the request blocks until one is available.
 #[utoipa::path(
@@ -44,14 +57,18 @@ pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
     let leased = call
         .service
         .worker_service()
-        .lease_while(&caller, &request, || call.check_credential().is_ok())
+        .lease_jobs(&caller, &request, true, &|| call.check_credential().is_ok())
         .await?;
     check_after_lease(&call, !leased.is_empty(), request.wait)?;
-    let to_response = |leased: &LeasedExecution| {
+    let to_response = |mut job: Job| {
+        let headers = job.headers.as_deref().and_then(json::raw);
+        let explicit_parameters = std::mem::take(&mut job.explicit_parameters);
+        let leased = job.into_execution()?;
         let (task_name, open) = live_details(&call, &caller, &leased.row);
-        Leased::of(leased, caller.tenant(), task_name, open)
+        let lease = Leased::of(&leased, caller.tenant(), task_name, open);
+        Some(ExtendedLease { lease, headers, explicit_parameters })
     };
-    Ok(HttpResponse::Ok().json(List::whole(leased.iter().map(to_response).collect())))
+    Ok(HttpResponse::Ok().json(List::whole(leased.into_iter().filter_map(to_response).collect())))
 }
 
 /// Reports on many attempts and leases the next executions, in one request.
@@ -208,7 +225,12 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
             let caller = call.writer(Some(node))?;
             let input::Completion { token, outcome } =
                 input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?;
-            (call.service.worker_service().complete_attempt(&caller, id, token, outcome).await?, caller)
+            let workers = call.service.worker_service();
+            let row = match input::hand_back_error(node, &outcome) {
+                Some(error) => workers.hand_back(&caller, id, token, error).await?,
+                None => workers.complete_attempt(&caller, id, token, outcome).await?,
+            };
+            (row, caller)
         }
         Some(token) => {
             let outcome = input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?.outcome;

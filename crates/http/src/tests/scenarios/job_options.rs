@@ -131,3 +131,76 @@ fn a_user_who_joined_a_run_cannot_approve_it_even_after_a_retry() {
         api.post(&path(&run, "retry"), &Value::Null).expect(202);
     }
 }
+
+#[test]
+fn headers_reach_retries_steps_and_calls_and_only_leases_show_them() {
+    let api = with_task();
+    let step = json!({ "type": "queue", "queue": "shelves" });
+    let steps = json!({ "own": { "action": step }, "other": { "call": { "task": "refresh" } } });
+    api.create(&json!({ "name": "flow", "trigger": manual(), "steps": steps }));
+    let start = json!({ "headers": { "user": "zebra" } });
+
+    let job = api.post(RUN, &start).expect(202);
+    cancel(&api, text(&job, "id").as_ref());
+    let retried = api.send("POST", &path(&job, "retry"), None).expect(202);
+    api.post("/api/scheduled-tasks/by-name/flow/run", &start).expect(202);
+    for _ in 0..3 {
+        assert_eq!(take(&api).expect("a job")["headers"], start["headers"]);
+    }
+    assert!(!json!([job, retried, event_log(&api)]).to_string().contains("zebra"));
+
+    for (headers, pointer) in [
+        (json!({ "a": 1 }), "/headers/a"),
+        (json!({ "": "b" }), "/headers"),
+        (json!({ "a": "b".repeat(4_096) }), "/headers"),
+    ] {
+        assert_rejected(&api, "POST", RUN, &json!({ "headers": headers }).to_string(), Some(pointer));
+    }
+}
+
+#[test]
+fn a_lease_names_the_given_parameters_that_are_still_declared() {
+    let api = with_task();
+    for (values, names) in [
+        (json!({}), Value::Null),
+        (json!({ "shelf": 1 }), json!(["shelf"])),
+        (json!({ "shelf": 2 }), json!(["shelf"])),
+    ] {
+        let job = api.post(RUN, &json!({ "parameters": values })).expect(202);
+        cancel(&api, text(&job, "id").as_ref());
+        api.send("POST", &path(&job, "retry"), None).expect(202);
+        assert_eq!(take(&api).expect("a job")["explicit_parameters"], names);
+    }
+
+    let job = api.post(RUN, &json!({ "parameters": { "shelf": 2 } })).expect(202);
+    replace(&api, text(&job, "task_id").as_ref(), &queued("refresh", "shelves"));
+    assert_eq!(take(&api).expect("a job")["explicit_parameters"], Value::Null);
+}
+
+#[test]
+fn the_reason_of_a_hand_back_is_the_error_until_another_worker_has_the_job() {
+    let api = with_task();
+    api.post(RUN, &json!({})).expect(202);
+    let job = take(&api).expect("a job");
+    let report =
+        json!({ "lease_token": job["lease_token"], "outcome": "not_started", "error": "no `shelf`" });
+    assert_eq!(api.post(&path(&job, "complete"), &report).expect(200)["error"], "no `shelf`");
+
+    let job = lease(&api, "shelves", &json!({ "worker": "new" })).remove(0);
+    assert_eq!((&job["error"], &job["attempts"][0]["error"]), (&Value::Null, &report["error"]));
+}
+
+#[test]
+fn a_start_is_found_by_its_idempotency_key_unless_it_was_refused() {
+    let api = with_task();
+    for (key, body, status) in [
+        ("plain", "{}", 202),
+        ("keyed", r#"{"key": "a"}"#, 202),
+        ("joined", r#"{"key": "a"}"#, 202),
+        ("refused", r#"{"key": "a", "parameters": {"shelf": 2}}"#, 409),
+    ] {
+        let job = api.send_with("POST", RUN, &[("Idempotency-Key", key)], Some(body)).expect(status);
+        let found = api.get(&format!("/api/starts?idempotency_key={key}&from={}", api.instant_in(-60_000)));
+        assert_eq!(found, json!({ "execution_id": job["id"], "certain": true, "next_cursor": null }));
+    }
+}

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use escapement_domain::incident::ERROR_CHANGED;
+
 use super::{Detail, Message, Phase, Subject, TEST_TITLE, shortened};
 
 /// Maximum subjects listed in the text. The JSON document lists all.
@@ -24,6 +26,7 @@ impl Message {
         let title = match (&self.report, self.phase) {
             (Some(report), _) => report.title.clone(),
             _ if self.is_test() => TEST_TITLE.to_owned(),
+            _ if self.event == ERROR_CHANGED => self.summary(),
             (None, Phase::Reminder) => format!("Reminder: {}", self.summary()),
             (None, Phase::Escalated) => format!("Escalated: {}", self.summary()),
             (None, Phase::Notice | Phase::Opened | Phase::Resolved) => self.summary(),
@@ -192,6 +195,7 @@ fn noun(event: &str) -> &'static str {
 fn verb_phrase(event: &str) -> &str {
     match event {
         "TaskFailed" => "failed",
+        ERROR_CHANGED => "failed with a new error",
         "TaskTimedOut" => "timed out",
         "TaskLost" => "was lost",
         "TaskMissed" => "missed its schedule",
@@ -225,6 +229,7 @@ fn verb_phrase(event: &str) -> &str {
         "ShardUnconfirmed" => "did not respond after a cold start",
         "ShardConfirmed" => "has responded",
         "CalendarOverridden" => "was allowed to run despite its calendars",
+        "TaskDeclined" => "is being handed back by workers",
         "MemoryHigh" => "is near its memory limit",
         "MemoryRecovered" => "is no longer near its memory limit",
         "AttemptUnreachable" => "is out of contact",

@@ -1,4 +1,4 @@
-//! The incidents of agents that are offline, duplicated or blocked, and of attempts that are out of contact.
+//! The incidents of agents that are offline, duplicated or blocked, of attempts that are out of contact, and of declined jobs.
 
 use std::sync::Arc;
 
@@ -6,14 +6,16 @@ use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::agent::{Agent, AgentEvent};
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
+use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::{Detail, Kind, Subject};
+use escapement_domain::lease::LeaseEvent;
 use escapement_domain::record::Record;
 
 use super::{RECOVERED, Translator};
 
 /// The event types that start and end these incidents, besides the failures and successes that are always read.
-pub(super) const EVENT_TYPES: [&str; 14] = [
+pub(super) const EVENT_TYPES: [&str; 15] = [
     "AgentUndrained",
     "AgentOffline",
     "AgentOnline",
@@ -28,6 +30,7 @@ pub(super) const EVENT_TYPES: [&str; 14] = [
     "TaskRetry",
     "TaskRequeued",
     "TaskCancelled",
+    "TaskDeclined",
 ];
 
 fn of_attempt(task: TaskId, execution: ExecutionId) -> Subject {
@@ -128,6 +131,31 @@ impl Translator<'_> {
             let announce = self.rule.notifies_on("AttemptReachable") || self.rule.notifies_on(RECOVERED);
             self.clear(record, subject, detail, announce);
         }
+    }
+
+    /// Follows the jobs that workers keep handing back. Returns whether the event means nothing else.
+    pub(super) fn read_declined(&mut self, record: &Record) -> bool {
+        let Some(task) = record.event.task().filter(|_| record.event.execution().is_some()) else {
+            return false;
+        };
+        let subject = Subject::of_task(task, Kind::Extension(KindExtension::Declined(Since)));
+        if let Some((LeaseEvent::Declined(_), ..)) = record.event.lease_event() {
+            self.read_condition(record, subject, self.detail(record), true);
+            return true;
+        }
+
+        if self.has_incident(&subject)
+            && !self
+                .service
+                .deps
+                .machine
+                .read(|replica| replica.has_declined_jobs(record.header.tenant, task))
+        {
+            let reason = "the jobs that workers handed back have ended".into();
+            let detail = Detail { event: "IncidentResolved".into(), reason, ..self.detail(record) };
+            self.read_condition(record, subject, detail, false);
+        }
+        false
     }
 
     /// A drained agent is expected to go offline for maintenance.

@@ -1,0 +1,90 @@
+//! Finds a start by its idempotency key, after the state has forgotten that.
+//!
+//! It reads the event log, which outlasts executions and shows whether it is complete. An index would cost every start a write.
+
+use escapement_boxed::boxed;
+use escapement_domain::event::Event;
+use escapement_domain::extension::AcceptedExtension;
+use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::response::Accepted;
+use escapement_security::Permission;
+
+use super::ExecutionService;
+use crate::caller::{Caller, Consistency};
+use crate::error::ServiceError;
+use crate::read_models::EventQuery;
+
+/// The pages of events that one request reads.
+const PAGES_MAX: usize = 100;
+
+/// The result of a search for a start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StartSearch {
+    /// It became or joined this execution. A bulk start is named by its first.
+    Found(ExecutionId),
+    /// None was accepted in the range.
+    Absent,
+    /// None was found, but events of the range may have been pruned.
+    Unknown,
+    /// The search continues after this sequence.
+    Unfinished(u64),
+}
+
+fn started_with(event: &Event, key: &str) -> Option<ExecutionId> {
+    let Event::CommandAnswered { idempotency: Some(idempotency), answer, .. } = event else { return None };
+    match answer.outcome.as_ref().ok().filter(|_| *idempotency.key == *key)? {
+        Accepted::Execution { execution, .. } => Some(*execution),
+        Accepted::Extension(AcceptedExtension::Started(jobs, _)) => Some(jobs.first()?.execution),
+        _ => None,
+    }
+}
+
+impl<'a> ExecutionService<'a> {
+    /// Searches a range of the caller's events for an accepted start with an idempotency key.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn find_start(
+        self,
+        caller: &Caller,
+        key: String,
+        range: EventQuery,
+    ) -> Result<StartSearch, ServiceError> {
+        caller.may_on_some_tasks(Permission::Read)?;
+        // After a stale read, the client would start the job twice.
+        self.await_history(Consistency::Linearizable).await?;
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(StartSearch::Absent) };
+        self.offload(caller.tenant(), move |it| it.execution_service().search_start(tenant, &key, range))
+            .await
+    }
+
+    fn search_start(
+        self,
+        tenant: TenantId,
+        key: &str,
+        mut range: EventQuery,
+    ) -> Result<StartSearch, ServiceError> {
+        let history = &self.deps.read_models;
+        for _ in 0..PAGES_MAX {
+            let page = history.events(tenant, &range)?;
+            if let Some(execution) = page.records.iter().find_map(|record| started_with(&record.event, key)) {
+                return Ok(StartSearch::Found(execution));
+            }
+            if let Some(next) = page.next {
+                range.after = next;
+                continue;
+            }
+
+            // This is read last, because events may be pruned during the search.
+            let oldest = history.events(tenant, &EventQuery { after: 0, limit: 1, from: None, to: None })?;
+            let is_complete = oldest
+                .records
+                .first()
+                .is_some_and(|it| it.header.sequence == 1 || Some(it.header.at) < range.from);
+            return Ok(if is_complete { StartSearch::Absent } else { StartSearch::Unknown });
+        }
+        Ok(StartSearch::Unfinished(range.after))
+    }
+}

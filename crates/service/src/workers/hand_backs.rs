@@ -1,0 +1,76 @@
+//! Hand-backs with a reason, and the names from which a worker sees that it is too old for a job.
+
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
+use escapement_domain::codec::Since;
+use escapement_domain::command::{AttemptOutcome, Request};
+use escapement_domain::execution::state::Execution;
+use escapement_domain::extension::RequestExtension;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::sealed::Sealed;
+use escapement_formats::json;
+use escapement_security::Permission;
+
+use super::WorkerService;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
+
+/// The parameters of a job or a run that are not merely defaults. `opened` is its definition, if that is decoded already, and
+/// `current` is its task's, if that has changed since.
+pub(super) fn explicit_parameters(
+    whole: &Execution,
+    opened: Option<&Definition>,
+    current: Option<&Sealed>,
+) -> Result<Vec<String>, ServiceError> {
+    let values = whole.parameters().and_then(|text| json::parse(text.as_bytes()).ok()?.entries());
+    let Some(values) = values.filter(|values| !values.is_empty()) else { return Ok(Vec::new()) };
+    let definition = match opened {
+        Some(definition) => definition,
+        None => &whole.definition.open_definition()?,
+    };
+    let current = current.map(Sealed::open_definition).transpose()?;
+
+    let mut names = Vec::new();
+    for (name, value) in values {
+        let is_default = definition.parameters.get(&name).is_some_and(|it| it.is_default(value.text()));
+        let is_given = whole.options().given_defaults.as_ref().is_some_and(|all| all.contains(name.as_str()));
+        if (is_given || !is_default) && current.as_ref().is_none_or(|it| it.parameters.contains_key(&name)) {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
+impl<'a> WorkerService<'a> {
+    /// Returns an attempt that was not started, with the reason.
+    ///
+    /// # Errors
+    /// As [`Self::complete_attempt`].
+    #[boxed('a)]
+    pub async fn hand_back(
+        self,
+        caller: &Caller,
+        execution: ExecutionId,
+        token: u64,
+        error: Arc<str>,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        caller.may(Permission::Work)?;
+        self.held_task(caller, execution).await?;
+        let request = self.hand_back_request(execution, token, error);
+        self.submit_for_execution(caller, execution, Intent::Shared(request)).await
+    }
+
+    /// During an upgrade, the job is taken back without its reason.
+    pub(super) fn hand_back_request(self, execution: ExecutionId, token: u64, error: Arc<str>) -> Request {
+        if self.deps.machine.supports(Capability::LeaseRules) {
+            Request::Extension(RequestExtension::HandBack(Box::new((execution, token, error)), Since))
+        } else {
+            Request::CompleteAttempt { execution, token, outcome: AttemptOutcome::NotStarted }
+        }
+    }
+}
