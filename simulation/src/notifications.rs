@@ -61,6 +61,20 @@ pub(crate) const DESTINATIONS: [Destination; 7] = [
 /// The longest escalation delay, in ms.
 pub(crate) const ESCALATION_MS_MAX: u64 = 9_000;
 
+/// The causes with which targets fail.
+pub(crate) const ERRORS: [&str; 4] = ["the target says no", "no such order", "out of stock", "card declined"];
+/// The task of the drill that fails with each of them, and then recovers.
+pub(crate) const RECOVERED: &str = "recovered";
+
+/// The error of an attempt. A flapping task has any cause, and a rate above 1,000 selects one.
+pub(crate) fn error_of(fails_per_mille: u64, random: u64) -> String {
+    let choice = if fails_per_mille == 500 { random } else { fails_per_mille.saturating_sub(1_000) };
+    match choice as usize % ERRORS.len() {
+        0 => ERRORS[0].into(),
+        cause => format!("{}: {random}", ERRORS[cause]),
+    }
+}
+
 /// How a receiver responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Response {

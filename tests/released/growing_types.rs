@@ -10,6 +10,7 @@ macro_rules! exhaustive {
     (escapement_domain::command::Request, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::event::Event, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::event::SkipReason, $($pattern:tt)*) => { extended!($($pattern)*) };
+    (escapement_domain::incident::IncidentEvent, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::incident::Kind, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::execution::binding::Binding, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::replica::backfills::Backfill, $($pattern:tt)*) => { extended!($($pattern)*) };

@@ -141,6 +141,18 @@ impl<'a> DeltaReader<'a> {
         self.take_value(Some(event_type), body)
     }
 
+    /// As [`Self::take`], for a reader that needs no header of the block.
+    pub(super) fn take_body(&mut self, body: &mut Vec<u8>) -> Option<()> {
+        let (&[event_type, ref rest_bytes @ .., start_bytes, _, _], mut shapes) =
+            self.shapes.split_first_chunk::<8>()?;
+        let masks = shapes.split_off(..usize::from(start_bytes).div_ceil(8))?;
+        let changed_bytes: u32 = masks.iter().map(|mask| mask.count_ones()).sum();
+        self.shapes = shapes;
+        self.literals.split_off(..changed_bytes as usize + u32::from_be_bytes(*rest_bytes) as usize)?;
+
+        self.take_value(Some(event_type), body)
+    }
+
     fn take_value(&mut self, kind: Option<u8>, value: &mut Vec<u8>) -> Option<()> {
         let (&[ref rest_bytes @ .., start_bytes, spelling, id_at], shapes) =
             self.shapes.split_first_chunk::<7>()?;

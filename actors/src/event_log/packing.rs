@@ -118,6 +118,28 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
+/// A way to decode a packed block.
+pub(super) type Unpack = fn(&[u8]) -> Result<Vec<u8>, String>;
+
+/// As [`unpack`], but only the bodies of the result are valid. Most of the time goes into the hashes otherwise.
+pub(super) fn unpack_bodies(packed: &[u8]) -> Result<Vec<u8>, String> {
+    let Some((&COMPACT, mut rest)) = packed.split_first() else { return unpack(packed) };
+    parts::take(&mut rest)?;
+    let shapes = parts::take(&mut rest)?;
+    let literals = parts::take(&mut rest)?;
+
+    let hash = Hash([0; 32]);
+    let mut deltas = DeltaReader::new(&shapes, &literals);
+    let mut block = block::begin(hash);
+    block.reserve(block::BLOCK_BYTES_MAX);
+    let mut body = Vec::new();
+    while !deltas.is_at_end() {
+        deltas.take_body(&mut body).ok_or("the block is malformed")?;
+        Frame { header: &[], body: &body, hash }.put(&mut block);
+    }
+    Ok(block)
+}
+
 fn joined(proof: &[u8], mut bodies: &[u8]) -> Option<Vec<u8>> {
     let (previous, rest) = proof.split_first_chunk::<32>()?;
     let (count, rest) = rest.split_first_chunk::<4>()?;

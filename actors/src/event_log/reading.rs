@@ -8,7 +8,9 @@ use escapement_domain::record::{Hash, Record};
 use escapement_domain::timestamp::{LogTime, Timestamp};
 
 use super::EventLog;
-use super::block::BlockReader;
+use super::block::{self, BlockReader};
+use super::packing::unpack_bodies;
+use super::stored::BlockStore;
 use crate::persistence::failure::{HashChainError, HashChainErrorKind};
 
 /// Bytes of event bodies in one page: it ends early when they are large.
@@ -51,6 +53,45 @@ impl EventLog {
         let mut walk = block.walk()?;
         walk.skip_to(sequence)?;
         walk.next().ok_or_else(missing)?.map(Some)
+    }
+
+    /// Visits the bodies of the records with these ascending sequences, each with its position among them. Pruned records
+    /// are skipped. It relies on the files' checksums instead of the hash chain, and bypasses the cache.
+    pub(crate) fn each_body(
+        &self,
+        tenant: TenantId,
+        sequences: &[u64],
+        visit: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<(), HashChainError> {
+        let mut position = 0;
+        while let Some(&wanted) = sequences.get(position) {
+            let in_memory =
+                self.chains.read().by_tenant.get(&tenant).and_then(|chain| chain.block_at(wanted));
+            let found = match (in_memory, &self.stored) {
+                (Some((first, bytes)), _) => Ok(Some((first, bytes.to_vec()))),
+                (None, BlockStore::Segments(segments)) => segments.block_with(tenant, wanted, unpack_bodies),
+                (None, rows) => rows.block_at(tenant, wanted),
+            };
+            if wanted <= self.begin(tenant).sequence {
+                position += 1;
+                continue;
+            }
+
+            let missing = || HashChainError::new(tenant, wanted, HashChainErrorKind::Missing);
+            let (first, bytes) =
+                found.map_err(|error| unreadable(tenant, wanted, &error))?.ok_or_else(missing)?;
+            let (_, frames) = block::open(&bytes).map_err(|_| missing())?;
+            for (sequence, frame) in (first..).zip(frames) {
+                if sequences.get(position) == Some(&sequence) {
+                    visit(position, frame.ok_or_else(missing)?.body);
+                    position += 1;
+                }
+            }
+            if sequences.get(position) == Some(&wanted) {
+                return Err(missing());
+            }
+        }
+        Ok(())
     }
 
     /// Returns the hash of a stored record.

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use super::base::StoredBase;
 use super::block;
 use super::inspection::{Inspected, inspect};
-use super::packing;
+use super::packing::{self, Unpack};
 use super::segment_set::{self, Segment, SegmentSet, Tail};
 use crate::persistence::damage::{DamageList, DamagedFile, DamagedPart, is_damage, with_file_name};
 use crate::persistence::frames::{self, FrameHeader};
@@ -198,6 +198,16 @@ impl Segments {
 
     /// The block that begins nearest at or before a record.
     pub(super) fn block_at(&self, tenant: TenantId, sequence: u64) -> io::Result<Option<(u64, Vec<u8>)>> {
+        self.block_with(tenant, sequence, packing::unpack)
+    }
+
+    /// As [`Self::block_at`], with a choice of the decoding.
+    pub(super) fn block_with(
+        &self,
+        tenant: TenantId,
+        sequence: u64,
+        unpack: Unpack,
+    ) -> io::Result<Option<(u64, Vec<u8>)>> {
         self.within(tenant, |segment_set| {
             if let Some(tail) = segment_set.tail.filter(|tail| tail.first <= sequence) {
                 return self.tail(tenant, &tail).map(Some);
@@ -208,7 +218,7 @@ impl Segments {
             let blocks = self.map(tenant, *first, segment)?;
             let after = blocks.partition_point(|block| block.first <= sequence);
             let block = after.checked_sub(1).and_then(|place| blocks.get(place));
-            block.map(|block| self.unpacked(tenant, *first, segment, block)).transpose()
+            block.map(|block| self.unpacked(tenant, *first, segment, block, unpack)).transpose()
         })
     }
 
@@ -220,7 +230,7 @@ impl Segments {
             for (first, segment) in around.into_iter().chain(behind) {
                 let blocks = self.map(tenant, *first, segment)?;
                 if let Some(block) = blocks.get(blocks.partition_point(|block| block.first <= sequence)) {
-                    return self.unpacked(tenant, *first, segment, block).map(Some);
+                    return self.unpacked(tenant, *first, segment, block, packing::unpack).map(Some);
                 }
             }
             let tail = segment_set.tail.filter(|tail| tail.first > sequence);
@@ -298,11 +308,12 @@ impl Segments {
         first: u64,
         segment: &Segment,
         block: &FrameHeader,
+        unpack: Unpack,
     ) -> io::Result<(u64, Vec<u8>)> {
         let name = segment_set::segment(tenant, first, segment);
         let note_damage = |error| self.note_damage(tenant, first, &name, &error);
         let packed = frames::payload(&*self.files, &name, block).map_err(note_damage)?;
-        let bytes = packing::unpack(&packed).map_err(|detail| {
+        let bytes = unpack(&packed).map_err(|detail| {
             let detail = format!("{name}: records {} to {}: {detail}", block.first, block.last);
             note_damage(io::Error::new(io::ErrorKind::InvalidData, detail))
         })?;

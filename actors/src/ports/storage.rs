@@ -73,7 +73,7 @@ pub enum Tree {
     Executions,
     /// Executions of a task by (tenant, task, status, execution), with a summary for finished ones.
     TaskExecutions,
-    /// The tasks of executions that did not succeed by (tenant, status, execution).
+    /// The tasks of executions that did not succeed by (tenant, status, execution), with the cause and end of a failure.
     ExecutionStatuses,
     /// Executions that follow others in the run of a chain by (tenant, run, execution), and those of timers by
     /// (tenant, task, key, sequence, execution). No task has the id of a run.

@@ -143,10 +143,10 @@ pub(super) fn failures(
     for status in Status::FAILURES {
         let prefix = keys::status(tenant, status);
         each(storage, Tree::ExecutionStatuses, prefix, &range, limit, |id, task| {
-            let task = match task.try_into() {
-                Ok(task) => Some(TaskId(u128::from_be_bytes(task))),
+            let task = match task.first_chunk() {
+                Some(task) => Some(TaskId(u128::from_be_bytes(*task))),
                 // An earlier release did not write it here.
-                Err(_) => load(storage, (tenant, id))?.map(|row| row.task),
+                None => load(storage, (tenant, id))?.map(|row| row.task),
             };
             found.extend(task.map(|task| (id, task)));
             Ok(())

@@ -26,6 +26,7 @@ use escapement_domain::workflow::WorkflowEvent;
 
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
+use super::failure_groups::status_entry;
 use super::parameters::reference_to;
 use super::rollup::LongestExecution;
 use super::start_times::StepStart;
@@ -542,7 +543,7 @@ fn write_row(row: &ExecutionRow, entry: &Entry, batch: &mut Vec<Write>) {
     }
     for place in index_keys(row, row.status) {
         let value = match place.0 {
-            Tree::ExecutionStatuses => row.task.0.to_be_bytes().to_vec(),
+            Tree::ExecutionStatuses => status_entry(row),
             // An open execution changes without moving between indexes.
             _ if row.status.is_final() => ExecutionMetrics::whole(row).encode(),
             _ => Vec::new(),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
@@ -63,6 +64,16 @@ impl ExecutionQuery {
     #[must_use]
     pub fn newest(limit: usize) -> Self {
         Self { task: None, run: None, status: None, from: None, to: None, before: None, limit }
+    }
+
+    /// Gives a filter this query's task, period and status, or `statuses` if the query has none.
+    #[must_use]
+    pub fn narrow(&self, mut filter: ExecutionFilter, statuses: &[Status]) -> ExecutionFilter {
+        filter.task = self.task;
+        filter.statuses = self.status.map_or_else(|| statuses.to_vec(), |status| vec![status]);
+        filter.from = self.from;
+        filter.to = self.to;
+        filter
     }
 
     fn matches(&self, row: &ExecutionRow, only: Option<RowFilter<'_>>) -> bool {

@@ -39,10 +39,10 @@ const SCAN_BATCH: usize = 1_024;
 const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The parameters that a record gives its execution, if they are worth a reference.
-fn parameters_in(record: &Record) -> Option<&Sealed> {
+pub(super) fn parameters_in(event: &Event) -> Option<&Sealed> {
     let (Event::TaskScheduled { binding, .. }
     | Event::TaskSkipped { binding, .. }
-    | Event::TaskReopened { binding, .. }) = &record.event
+    | Event::TaskReopened { binding, .. }) = event
     else {
         return None;
     };
@@ -51,7 +51,7 @@ fn parameters_in(record: &Record) -> Option<&Sealed> {
 
 /// The sequence of a record, if the row that it creates or reopens refers to it.
 pub(super) fn reference_to(record: &Record) -> Option<NonZeroU64> {
-    parameters_in(record).and(NonZeroU64::new(record.header.sequence))
+    parameters_in(&record.event).and(NonZeroU64::new(record.header.sequence))
 }
 
 /// A reference to no record.
@@ -66,7 +66,7 @@ impl ExecutionRow {
         matches!(self.parameters().and_then(Sealed::ciphertext), Some((REFERENCE, ..)))
     }
 
-    fn parameters(&self) -> Option<&Sealed> {
+    pub(super) fn parameters(&self) -> Option<&Sealed> {
         self.binding.as_ref()?.parameters.as_ref()
     }
 
@@ -122,7 +122,9 @@ impl ExecutionRow {
 pub(super) fn resolve(log: &EventLog, row: &mut Arc<ExecutionRow>) -> Result<bool, Failure> {
     let Some(sequence) = row.parameters_record() else { return Ok(true) };
     let record = log.record(row.tenant, sequence.get())?;
-    let Some(parameters) = record.as_ref().and_then(parameters_in) else { return Ok(false) };
+    let Some(parameters) = record.as_ref().and_then(|record| parameters_in(&record.event)) else {
+        return Ok(false);
+    };
     Arc::make_mut(row).set_parameters(parameters.clone());
     Ok(true)
 }
@@ -146,7 +148,7 @@ pub(super) fn copy_into_rows(
     let mut bytes = 0;
     for record in core.log.walk_from(tenant, first) {
         let record = record?;
-        if let Some((parameters, execution)) = parameters_in(&record).zip(record.event.execution()) {
+        if let Some((parameters, execution)) = parameters_in(&record.event).zip(record.event.execution()) {
             let (is_deleted, has_own_retention) = core.machine.read(|state| {
                 let deletion = state.deletions().get(&tenant);
                 let task = record.event.task().and_then(|task| state.task(tenant, task));

@@ -16,6 +16,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, IF_MATCH};
 use actix_web::{FromRequest, HttpMessage as _, HttpRequest, web};
 use escapement_domain::command::Idempotency;
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use escapement_domain::timestamp::Timestamp;
@@ -338,6 +339,8 @@ fn single<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h str>, Pro
 /// The query parameters that were not read yet.
 pub struct Parameters {
     entries: BTreeMap<String, String>,
+    /// The values of `param`, the only parameter that may be repeated.
+    conditions: Vec<String>,
     known: Vec<&'static str>,
     errors: ValidationErrors,
 }
@@ -360,19 +363,48 @@ impl Parameters {
         })?;
         let mut entries = BTreeMap::new();
         let mut errors = ValidationErrors::default();
+        let mut conditions = Vec::new();
         for (name, value) in pairs.into_inner() {
-            if entries.contains_key(&name) {
+            if name == "param" {
+                conditions.push(value.clone());
+            } else if entries.contains_key(&name) {
                 errors.add(format!("?{name}"), format!("`{name}` is given more than once"));
             }
             entries.insert(name, value);
         }
-        Ok(Self { entries, known: Vec::new(), errors })
+        Ok(Self { entries, conditions, known: Vec::new(), errors })
     }
 
     /// Consumes a parameter.
     pub fn text(&mut self, name: &'static str) -> Option<String> {
         self.known.push(name);
         self.entries.remove(name)
+    }
+
+    /// Consumes the filters `param`, `error` and `cause`. An empty one is an error, because a script with an unset variable
+    /// would otherwise select everything.
+    pub fn search(&mut self) -> ExecutionFilter {
+        let mut filter = ExecutionFilter::default();
+        self.text("param");
+        for condition in std::mem::take(&mut self.conditions) {
+            if let Err(detail) = filter.add_parameter(&condition) {
+                self.refuse("param", detail);
+            }
+        }
+        self.read("error", |text| filter.set_error(text));
+        filter.cause = self.read("cause", str::parse);
+        filter
+    }
+
+    /// As [`Self::search`], for a form, which also sends its empty fields.
+    pub fn form_search(&mut self) -> ExecutionFilter {
+        self.conditions.retain(|condition| !condition.is_empty());
+        for name in ["error", "cause"] {
+            if self.entries.get(name).is_some_and(String::is_empty) {
+                self.entries.remove(name);
+            }
+        }
+        self.search()
     }
 
     /// Consumes the label filter: a name, and a value unless any value matches.

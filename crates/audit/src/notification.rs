@@ -1,5 +1,7 @@
 //! Notification events as readable JSON. The delivery channel is not included.
 
+use escapement_domain::execution::cause::Cause;
+use escapement_domain::extension::IncidentEventExtension;
 use escapement_domain::incident::{IncidentEvent, Log, Subject};
 use escapement_domain::notification::{Delivery, NotificationEvent};
 use escapement_domain::words::Words as _;
@@ -94,5 +96,12 @@ fn incident_data(event: &IncidentEvent) -> Value {
         IncidentEvent::Discarded { destination, messages, .. } => {
             json!({ "destination": destination, "discarded": messages })
         }
+        IncidentEvent::Extension(IncidentEventExtension::CauseSeen(subject, detail, ..)) => {
+            about(subject, json!({ "cause": Cause::of(&detail.reason).to_string() }))
+        }
+        IncidentEvent::Extension(IncidentEventExtension::CausesReported(subject, _)) => {
+            about(subject, json!({}))
+        }
+        IncidentEvent::Extension(_) => json!({}),
     }
 }

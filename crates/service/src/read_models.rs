@@ -10,8 +10,10 @@ use std::sync::Arc;
 use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_actors::projection::{
-    DamagedPart, Failure, HashChainError, HashChainErrorKind, Projections, PruneGuard,
+    CauseCounts, DamagedPart, Failure, HashChainError, HashChainErrorKind, Match, Matches, Projections,
+    PruneGuard, SearchStep,
 };
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::ChainHead;
 use escapement_domain::task::state::Stream;
@@ -81,6 +83,50 @@ pub trait ReadModels: Send + Sync + 'static {
         _query: &ExecutionQuery,
         _only: &dyn Fn(&ExecutionRow) -> bool,
     ) -> Result<ExecutionPage, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
+    /// See [`Projections::search`].
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn search(
+        &self,
+        _tenant: TenantId,
+        _filter: &ExecutionFilter,
+        _step: SearchStep,
+        _reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<Matches, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
+    /// See [`Projections::scan_executions`].
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn scan_executions(
+        &self,
+        _tenant: TenantId,
+        _filter: &ExecutionFilter,
+        _before: Option<ExecutionId>,
+        _reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<ExecutionPage, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
+    /// See [`Projections::rows_of`].
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn rows_of(&self, _tenant: TenantId, _matches: &[Match]) -> Result<Vec<Arc<ExecutionRow>>, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
+    /// See [`Projections::count_causes`].
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn count_causes(
+        &self,
+        _tenant: TenantId,
+        _filter: &ExecutionFilter,
+    ) -> Result<CauseCounts, HistoryError> {
         Err(HistoryError::Incomplete)
     }
     /// The execution of the last timer with a key that fired, among those set up to the tenant's record `as_of`.
@@ -334,6 +380,35 @@ impl ReadModels for Projections {
         (from, to): TimeWindow,
     ) -> Result<Vec<Range<u64>>, HistoryError> {
         Projections::ranges_affecting(self, tenant, after, &(from..to)).map_err(|failure| failed(&failure))
+    }
+
+    fn search(
+        &self,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        step: SearchStep,
+        reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<Matches, HistoryError> {
+        Projections::search(self, tenant, filter, step, reaches).map_err(|failure| failed(&failure))
+    }
+
+    fn scan_executions(
+        &self,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        before: Option<ExecutionId>,
+        reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<ExecutionPage, HistoryError> {
+        Projections::scan_executions(self, tenant, filter, before, reaches)
+            .map_err(|failure| failed(&failure))
+    }
+
+    fn rows_of(&self, tenant: TenantId, matches: &[Match]) -> Result<Vec<Arc<ExecutionRow>>, HistoryError> {
+        Projections::rows_of(self, tenant, matches).map_err(|failure| failed(&failure))
+    }
+
+    fn count_causes(&self, tenant: TenantId, filter: &ExecutionFilter) -> Result<CauseCounts, HistoryError> {
+        Projections::count_causes(self, tenant, filter).map_err(|failure| failed(&failure))
     }
 
     fn before(&self, tenant: TenantId, at: Timestamp) -> Result<u64, HistoryError> {

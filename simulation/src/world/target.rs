@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::context::SimContext;
 use crate::definitions::Behaviour;
 use crate::evidence::{Attempt, Ended};
+use crate::notifications::error_of;
 
 /// The maximum time that a target takes to stop gracefully, in ms.
 const STOPS_WITHIN_MS: u64 = 40;
@@ -195,7 +196,7 @@ impl Executor for TargetExecutor {
                 () = tokio::time::sleep(Duration::from_millis(takes_ms)) => {
                     if fails {
                         guard.end(Ended::Failed);
-                        AttemptEnd::Failed(AttemptFailure::new("the target says no"))
+                        AttemptEnd::Failed(AttemptFailure::new(&*error_of(fails_per_mille, stops)))
                     } else {
                         guard.end(Ended::Succeeded);
                         AttemptEnd::Succeeded { result }

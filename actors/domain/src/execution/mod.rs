@@ -5,8 +5,10 @@
 
 pub mod artifact;
 pub mod binding;
+pub mod cause;
 pub mod decide;
 pub mod failure;
+pub mod filter;
 pub mod progress;
 pub mod retry;
 pub mod state;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::causes::reported;
 use super::{
     Detail, Incident, IncidentEvent, Kind, Outbox, Outcome, Phase, Policy, Selection, Signal, Subject,
     Tracker,
@@ -73,13 +74,21 @@ impl Tracker {
         Some(IncidentEvent::Occurred { subject, number, count, detail, message })
     }
 
-    /// The reminders that are due, and the acknowledgements that have expired.
+    /// The reminders and new causes that are due, and the acknowledgements that have expired.
     pub(crate) fn due_reminders(&self, now: Timestamp) -> Vec<IncidentEvent> {
         let due = self
             .incidents
             .iter()
             .filter(|(subject, open)| self.reminder_at(subject, open).is_some_and(|at| at <= now));
-        due.map(|(subject, _)| IncidentEvent::Reminded { subject: subject.clone() }).collect()
+        let mut events: Vec<_> =
+            due.map(|(subject, _)| IncidentEvent::Reminded { subject: subject.clone() }).collect();
+
+        for (subject, causes) in &self.causes {
+            if causes.due_at().is_some_and(|at| at <= now) {
+                events.push(reported(subject));
+            }
+        }
+        events
     }
 
     /// The next escalation step of each incident, if it is due.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Detail, Incident, Phase, Policy, Signal, Subject};
 use crate::codec::Since;
+use crate::extension::IncidentEventExtension;
 use crate::identifier::TaskId;
 use crate::timestamp::Timestamp;
 
@@ -224,6 +225,8 @@ pub enum IncidentEvent {
         /// The format version.
         since: Since<18>,
     },
+    /// A variant that was added after release 0.3.0.
+    Extension(IncidentEventExtension),
 }
 
 impl IncidentEvent {
@@ -247,6 +250,8 @@ impl IncidentEvent {
             Self::Recovered { .. } => "DestinationRecovered",
             Self::Resent { .. } | Self::CaughtUp { .. } => "NotificationResent",
             Self::Discarded { .. } => "NotificationDiscarded",
+            Self::Extension(IncidentEventExtension::CauseSeen(..)) => "IncidentCauseSeen",
+            Self::Extension(IncidentEventExtension::CausesReported(..)) => "IncidentCausesReported",
         }
     }
 }

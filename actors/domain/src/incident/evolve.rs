@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::causes::Causes;
 use super::{
     Acknowledgement, Change, Destination, Detail, Incident, IncidentEvent, Kind, Log, Outbox, Phase, Policy,
     Subject, Tracker,
 };
+use crate::extension::IncidentEventExtension;
 use crate::planted::{self, Bug};
 use crate::record::RecordHeader;
 use crate::timestamp::Timestamp;
@@ -92,8 +94,25 @@ impl Tracker {
             IncidentEvent::Discarded { destination, messages, .. } => {
                 self.change_outbox(destination, |outbox| outbox.discard(messages));
             }
+            IncidentEvent::Extension(event) => self.evolve_causes(origin, event),
         }
         self.remove_unused_changes();
+    }
+
+    fn evolve_causes(&mut self, origin: Origin<'_>, event: &IncidentEventExtension) {
+        match event {
+            IncidentEventExtension::CauseSeen(subject, detail, announce, _) => {
+                let Some(open) = self.incidents.get(subject) else { return };
+                let first = || Causes::after(&open.detail, origin.at);
+                self.causes.entry(subject.clone()).or_insert_with(first).add(detail, *announce);
+            }
+            IncidentEventExtension::CausesReported(subject, _) => {
+                let detail = self.causes.get_mut(subject).and_then(|causes| causes.report(origin.at));
+                let Some((detail, open)) = detail.zip(self.incidents.get(subject).cloned()) else { return };
+                let change = Change { detail, ..open.change(subject, Phase::Reminder) };
+                self.queue(origin, change, 1, |to| open.has_reached(to) && !to.is_pager);
+            }
+        }
     }
 
     fn change_outbox(&mut self, destination: &str, change: impl FnOnce(&mut Outbox)) {
@@ -151,6 +170,9 @@ impl Tracker {
         });
         open.count = count;
         open.detail = detail.clone();
+        if let Some(causes) = self.causes.get_mut(subject) {
+            causes.count(detail);
+        }
     }
 
     /// Queues a start or a reminder of an open incident, for `events` new events.
@@ -175,6 +197,7 @@ impl Tracker {
 
     fn resolve(&mut self, origin: Origin<'_>, subject: &Subject, detail: &Detail, announce: bool) {
         let Some(ended) = self.incidents.remove(subject) else { return };
+        self.causes.remove(subject);
         let mut change = Change { detail: detail.clone(), ..ended.change(subject, Phase::Resolved) };
         if detail.name.is_empty() {
             change.detail.name = ended.detail.name.clone();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, Destination, Detail, Phase, Subject};
+use super::{Change, Destination, Detail, ERROR_CHANGED, Phase, Subject};
 use crate::codec::Since;
 use crate::identifier::TaskId;
 use crate::limits::{
@@ -17,6 +17,9 @@ use crate::limits::{
 };
 use crate::planted::{self, Bug};
 use crate::timestamp::Timestamp;
+
+/// Unsent reports of new causes for one subject. The oldest is dropped.
+const CAUSE_REPORTS_MAX: usize = 8;
 
 /// The messages of one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +54,7 @@ pub struct Item {
     pub count: u64,
     /// The incident's number; 0 for a notice.
     incident: u64,
+    /// A report of new causes counts as a notice here, because no later change makes it obsolete.
     phase: Phase,
     queued_at: Timestamp,
 }
@@ -136,7 +140,11 @@ impl Outbox {
 
     /// Queues a change and removes those that it makes obsolete. `count` is the number of new events.
     pub(super) fn push(&mut self, number: u64, change: &Change, count: u64, at: Timestamp) {
-        let phase = change.phase;
+        let phase = if *change.detail.event == *ERROR_CHANGED && change.phase == Phase::Reminder {
+            Phase::Notice
+        } else {
+            change.phase
+        };
         let mut item = Item { change: number, count: count.max(1), incident: 0, phase, queued_at: at };
         let Some(incident) = &change.incident else {
             let notices = self.pending.entry(Topic::Notice(change.detail.event.clone())).or_default();
@@ -158,7 +166,10 @@ impl Outbox {
         }
         match phase {
             Phase::Opened | Phase::Escalated => {
-                items.retain(|item| Some(item.incident) != unsent && item.phase != Phase::Reminder);
+                items.retain(|item| {
+                    item.phase == Phase::Notice
+                        || Some(item.incident) != unsent && item.phase != Phase::Reminder
+                });
                 items.push(item);
             }
             Phase::Reminder if is_unsent && items.last().is_some_and(|last| last.phase.is_start()) => {
@@ -175,11 +186,21 @@ impl Outbox {
                 items.push(item);
             }
             Phase::Resolved if is_unsent && is_full => {
-                items.retain(|item| item.incident != incident.number);
+                items.retain(|item| item.incident != incident.number && item.phase != Phase::Notice);
                 self.dropped += 2;
             }
-            Phase::Resolved | Phase::Notice => {
-                items.retain(|item| item.incident != incident.number || item.phase.is_start());
+            Phase::Notice => {
+                let mut reports = (0..items.len()).filter(|position| items[*position].phase == Phase::Notice);
+                if let Some(oldest) = reports.nth_back(CAUSE_REPORTS_MAX - 1) {
+                    items.remove(oldest);
+                    self.dropped += 1;
+                }
+                items.push(item);
+            }
+            Phase::Resolved => {
+                items.retain(|item| {
+                    item.incident != incident.number || item.phase.is_start() || item.phase == Phase::Notice
+                });
                 items.push(item);
             }
         }
@@ -194,7 +215,7 @@ impl Outbox {
         let is_full = self.pending.len() > OUTBOX_SUBJECTS_MAX;
         let topic = Topic::Incident(subject.clone());
         let Some(items) = self.pending.get_mut(&topic) else { return };
-        items.retain(|item| item.phase != Phase::Reminder);
+        items.retain(|item| item.phase != Phase::Reminder && !(is_full && item.phase == Phase::Notice));
         if is_full && items.pop_if(|last| last.phase.is_start()).is_some() {
             self.dropped += 1;
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::causes::Causes;
 use super::{Destination, Detail, Kind, Outbox, Phase, Policy, Subject};
+use crate::codec::Since;
 use crate::planted::{self, Bug};
 use crate::timestamp::{Span, Timestamp};
 
@@ -24,6 +26,8 @@ pub struct Tracker {
     pub(super) sweep_at: u64,
     pub(super) cluster_position: Option<u64>,
     pub(super) replay_after: Option<u64>,
+    #[serde(with = "Since::<24>")]
+    pub(super) causes: BTreeMap<Subject, Causes>,
 }
 
 /// An open incident.
@@ -141,9 +145,10 @@ impl Tracker {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let incidents = self.incidents.iter().flat_map(|(subject, incident)| {
-            self.reminder_at(subject, incident).into_iter().chain(self.escalation_at(subject, incident))
+            let causes = self.causes.get(subject).and_then(Causes::due_at);
+            [self.reminder_at(subject, incident), self.escalation_at(subject, incident), causes]
         });
-        incidents.chain(self.outboxes.values().filter_map(Outbox::dispatch_at)).min()
+        incidents.flatten().chain(self.outboxes.values().filter_map(Outbox::dispatch_at)).min()
     }
 
     /// When an incident's acknowledgement expires or its next reminder is due.
@@ -189,6 +194,9 @@ impl Tracker {
         for incident in self.incidents.values_mut() {
             incident.reported_at = incident.reported_at.map(back);
             incident.reminded_at = back(incident.reminded_at);
+        }
+        for causes in self.causes.values_mut() {
+            causes.reported_at = back(causes.reported_at);
         }
         self.outboxes.values_mut().for_each(|outbox| outbox.rewind(back));
     }

@@ -19,7 +19,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Skips to the end of the list or object whose opening bracket was the last token.
-    pub(super) fn skip_container(&mut self) {
+    pub(crate) fn skip_container(&mut self) {
         let mut depth = 1_usize;
         while depth > 0 {
             match self.next() {

@@ -54,6 +54,9 @@ impl ApplyContext<'_> {
                     return Ok(Accepted::Done);
                 }
                 for signal in signals {
+                    if self.replica.supports(Capability::NewCauses) {
+                        self.decide_incidents(tenant, name, |tracker, _| tracker.observe_cause(signal));
+                    }
                     self.decide_incidents(tenant, name, |tracker, now| tracker.observe(signal, now));
                 }
                 vec![IncidentEvent::Observed { log: *log, up_to: *up_to }]

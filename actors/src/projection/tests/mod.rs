@@ -14,6 +14,7 @@ mod pruning;
 mod pruning_races;
 mod replaying;
 mod rollups;
+mod search;
 mod tampering;
 mod workflows;
 mod world;

@@ -45,6 +45,11 @@ parameters!(WaitForEnd: parameter(
     String::schema(),
     "Responds when the execution has ended, or after this duration, up to `1m`",
 ));
+parameters!(ExecutionSearch:
+    parameter(ParameterIn::Query, "param", Vec::<String>::schema(), "`NAME=VALUE`: only executions with this value of a parameter. Up to 8, which must all match"),
+    parameter(ParameterIn::Query, "error", String::schema(), "Only executions whose error contains this text, ignoring the case of ASCII letters"),
+    parameter(ParameterIn::Query, "cause", String::schema(), "Only failed executions with this `cause`, from the errors of a task")
+);
 parameters!(Paging:
     parameter(ParameterIn::Query, "limit", u32::schema(), "Page size, 1 to 1000 (default 100)"),
     parameter(ParameterIn::Query, "cursor", String::schema(), "The `next_cursor` of the previous page")

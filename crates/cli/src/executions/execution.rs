@@ -1,12 +1,9 @@
 //! `execution`: inspects, cancels, retries and reprioritizes executions.
 
-use std::fmt::Write as _;
-
 use clap::{Args, Subcommand, ValueEnum};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
-use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, exact_time, json_text, or_dash, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::value_name;
@@ -14,29 +11,32 @@ use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
-use escapement_responses::executions::{Attempt, DeadLettersRetried, Execution, NotRetried};
+use escapement_responses::executions::{Attempt, Execution};
+use escapement_responses::failure_groups::ExecutionCount;
 use escapement_service::limits::gate_input::ExecutionChange;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::bulk::BulkCommand;
+use super::cancel::{CANCEL_EXAMPLES, CancelOptions};
 use super::causes::causes_section;
-use super::changed_task::note_change;
-use super::clean_up::note_clean_up;
+use super::errors::ErrorsOptions;
 use super::execution_ref::ExecutionRef;
+use super::filter::SearchOptions;
 use super::holds::warn_of_older;
 use super::list_reason::reason;
 use super::logs::LogsOptions;
+use super::retry::{RETRY_EXAMPLES, RetryOptions};
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
 use crate::tasks::task_ref::{TaskRef, find_any};
-
-/// The retries of `--all` that are checked for a changed task, with several requests each.
-const CHECKED_RETRIES_MAX: usize = 20;
 
 const LIST_EXAMPLES: &str = "\
 Examples:
   escapement execution list --status failed
   escapement execution list --task ID --limit 20
+  escapement execution list --task refund --param order=7
+  escapement execution list --task refund --error timeout --count
   escapement execution list --from 2026-03-01T00:00:00Z --output json | jq '.items[] | {task_id, status, lateness_ms}'";
 
 const SHOW_EXAMPLES: &str = "\
@@ -49,16 +49,6 @@ Examples:
   escapement execution dead-letters
   escapement execution dead-letters --task ID --from 2026-03-01T00:00:00Z
   escapement execution dead-letters --output json | jq '.items[] | {id, status, reason, error}'";
-
-const RETRY_EXAMPLES: &str = "Examples:
-  escapement execution retry ID
-  escapement execution retry ID --force
-  escapement execution retry --all
-  escapement execution retry --all --task ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
-
-With --all, every execution that `execution dead-letters` lists with the same filter is retried, except steps of a chain that follow another retried step: their run evaluates those again.
-
-A retry is the next attempt of the same execution: its targets see the same Idempotency-Key.";
 
 const PRIORITY_EXAMPLES: &str = "\
 Examples:
@@ -77,17 +67,16 @@ pub(crate) enum ExecutionCommand {
     #[command(after_long_help = SHOW_EXAMPLES, aliases = ["get", "describe"])]
     Show(ExecutionName),
     Logs(LogsOptions),
+    Errors(ErrorsOptions),
     /// Cancel a running or queued execution
-    Cancel {
-        #[command(flatten)]
-        execution: ExecutionName,
-        /// End its attempts on hosts at once, although a silent host may still be running one; requires the role admin
-        #[arg(long)]
-        force: bool,
-    },
+    #[command(after_long_help = CANCEL_EXAMPLES)]
+    Cancel(CancelOptions),
     /// Retry an execution that has ended
     #[command(after_long_help = RETRY_EXAMPLES)]
     Retry(RetryOptions),
+    /// Show and stop the operations of `retry --all` and `cancel --all`
+    #[command(subcommand)]
+    Bulk(BulkCommand),
     /// Let a waiting execution run despite enforced calendars; requires the role admin
     #[command(
         after_long_help = "Examples:\n  escapement execution override-calendar deploy#12 --reason 'fixes the outage'"
@@ -113,25 +102,6 @@ pub(crate) enum ExecutionCommand {
     DeadLetters(DeadLettersOptions),
 }
 
-/// Selects the executions to retry.
-#[derive(Debug, Args)]
-pub(crate) struct RetryOptions {
-    /// The execution: its id or the beginning of it, TASK#NUMBER, or a task for its latest run
-    #[arg(value_name = "ID", add = task_names(), required_unless_present = "all", conflicts_with_all = ["all", "task", "status", "from", "to"])]
-    id: Option<ExecutionRef>,
-    /// Retry every permanently failed execution
-    #[arg(long)]
-    all: bool,
-    /// Run a step that was skipped by its condition; the audit log records who forced it
-    #[arg(long, conflicts_with = "all")]
-    force: bool,
-    /// Run despite enforced calendars, and record this reason; requires the role admin
-    #[arg(long, value_name = "REASON", conflicts_with = "all")]
-    override_calendar: Option<String>,
-    #[command(flatten)]
-    filter: DeadLetterFilter,
-}
-
 /// Filters permanently failed executions.
 #[derive(Debug, Args)]
 pub(crate) struct DeadLetterFilter {
@@ -141,6 +111,8 @@ pub(crate) struct DeadLetterFilter {
     /// Only executions that ended with this status
     #[arg(long, value_name = "STATUS", value_parser = ["failed", "timed_out", "lost"])]
     status: Option<String>,
+    #[command(flatten)]
+    search: SearchOptions,
     /// Only from this time on
     #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
@@ -185,6 +157,11 @@ pub(crate) struct ListOptions {
     /// Only executions with this status
     #[arg(long, value_enum)]
     status: Option<Status>,
+    #[command(flatten)]
+    search: SearchOptions,
+    /// Print only the number of executions that match
+    #[arg(long, conflicts_with_all = ["run", "host", "limit", "cursor"])]
+    count: bool,
     /// Only from this time on
     #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
@@ -227,6 +204,7 @@ impl ExecutionCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::List(options) => options.run(client, screen).await,
+            Self::Errors(options) => options.run(client, screen).await,
             Self::Logs(options) => options.run(client, screen).await,
             Self::Show(execution) => {
                 let response = client.execute(&Request::get(execution.path(&[], client).await?)).await?;
@@ -239,15 +217,8 @@ impl ExecutionCommand {
                 }
                 Ok(())
             }
-            Self::Cancel { execution, force } => {
-                let request = Request::post(execution.path(&["cancel"], client).await?).with_fresh_key()?;
-                let response = client.execute(&request.query("force", force.then_some(true))).await?;
-                let caveat = if force { "; a silent host may run it until it returns" } else { "" };
-                screen.confirmation(
-                    &response,
-                    &format!("execution {} is being cancelled{caveat}", execution.id),
-                )
-            }
+            Self::Cancel(options) => options.run(client, screen).await,
+            Self::Bulk(command) => command.run(client, screen).await,
             Self::Priority { execution, priority } => {
                 let request = Request::patch(execution.path(&[], client).await?).with_fresh_key()?;
                 let response = client.execute(&request.json(&ExecutionChange { priority })?).await?;
@@ -279,14 +250,21 @@ impl ListOptions {
             Some(run) => Some(run.find(client).await?),
             None => None,
         };
-        let request = Request::get(["api", "executions", ""])
+        let request = self
+            .search
+            .narrow(Request::get(["api", "executions", if self.count { "count" } else { "" }]))
             .query("task_id", find_any(self.task.as_ref(), client).await?)
             .query("run_id", run)
             .query("host", self.host.as_ref())
             .query("status", self.status.as_ref().map(value_name))
             .query("from", self.from)
-            .query("to", self.to)
-            .query("limit", Some(self.limit));
+            .query("to", self.to);
+        if self.count {
+            let response = client.execute(&request.slow()).await?;
+            return screen.response(&response, |found: &ExecutionCount, _| format!("{}\n", found.count));
+        }
+
+        let request = request.query("limit", Some(self.limit));
         crate::agents::host_work::note_unknown(self.host.as_deref(), client).await;
 
         // A request searches only a part of the history for a host.
@@ -306,7 +284,7 @@ impl DeadLetterFilter {
     async fn narrow(&self, client: &Client, request: Request) -> Result<Request, Failure> {
         let task = find_any(self.task.as_ref(), client).await?;
         let request = request.query("task_id", task).query("status", self.status.as_ref());
-        Ok(request.query("from", self.from).query("to", self.to))
+        Ok(self.search.narrow(request).query("from", self.from).query("to", self.to))
     }
 }
 
@@ -323,87 +301,26 @@ impl DeadLettersOptions {
     }
 }
 
-impl RetryOptions {
-    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Some(id) = &self.id else { return self.retry_all(client, screen).await };
-        let found = id.find(client).await?.to_string();
-        note_change(&found, client).await;
-        note_clean_up(&found, client).await;
-
-        let request = Request::post(["api", "executions", &found, "retry"]).with_fresh_key()?;
-        let mut request = request.query("force", self.force.then_some(true));
-        if let Some(reason) = &self.override_calendar {
-            request = request.json(&json!({ "override_calendar": reason }))?;
-        }
-        let response = client.execute(&request).await?;
-        screen.confirmation(&response, &format!("retrying execution {id}"))
-    }
-
-    /// Retries the dead letters page by page. Retried executions leave the list, and rejected ones stay.
-    async fn retry_all(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let mut retried = Vec::new();
-        let mut refused = Vec::new();
-        let mut cursor: Option<String> = None;
-        loop {
-            let request = self.filter.narrow(client, Request::post(["api", "dead-letters", "retry"])).await?;
-            let page: DeadLettersRetried<WithJson<NotRetried>> =
-                client.fetch(&request.query("cursor", cursor).with_fresh_key()?).await?;
-            retried.extend(page.retried);
-            refused.extend(page.refused);
-            cursor = page.next_cursor;
-            if cursor.is_none() {
-                break;
-            }
-        }
-        for id in retried.iter().take(CHECKED_RETRIES_MAX) {
-            note_change(id, client).await;
-        }
-        match screen.output {
-            Output::Json => screen.line(&json!({ "retried": retried, "refused": refused }).to_string()),
-            Output::Table => screen.formatted(&all_retried(&retried, &refused)),
-        }?;
-
-        // Other refusals keep their released exit status.
-        if retried.is_empty() && refused.iter().any(|one| one.code == "calendar_closed") {
-            return Err(Failure::stopped("nothing was retried: a calendar is closed")
-                .advise("repeat it later, or use `execution retry ID --override-calendar REASON`"));
-        }
-        Ok(())
-    }
-}
-
-/// Summarizes the result of `retry --all`.
-fn all_retried(retried: &[String], refused: &[WithJson<NotRetried>]) -> String {
-    let executions = |count: usize| if count == 1 { "execution" } else { "executions" };
-    let mut output = match retried.len() {
-        0 if refused.is_empty() => return "no permanently failed executions\n".into(),
-        count => format!("retrying {count} {}\n", executions(count)),
-    };
-    if !refused.is_empty() {
-        let _ = writeln!(output, "{} {} cannot be retried:", refused.len(), executions(refused.len()));
-        for one in refused {
-            let _ = writeln!(output, "  {}: {}", one.execution_id, one.detail);
-        }
-    }
-    output
-}
-
 /// `extensions` are those of the executions, or none.
 pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
     if executions.is_empty() {
         return "no executions\n".into();
     }
     let scheduled = format!("SCHEDULED ({})", zone.name());
-    let mut table =
-        Table::new(["ID", "TASK", "TRIGGER", "STATUS", &scheduled, ">LATE MS", ">ATTEMPT", "REASON"])
-            .narrowing(&[
-                Narrow::Below("REASON"),
-                Narrow::Hide("LATE"),
-                Narrow::Hide("ATTEMPT"),
-                Narrow::Hide("TRIGGER"),
-                Narrow::NoYear("SCHEDULED"),
-                Narrow::Below("ID"),
-            ]);
+    let has_titles = executions.iter().any(|execution| execution.title.is_some());
+    let mut headers = vec!["ID", "TASK", "TRIGGER", "STATUS", &scheduled, ">LATE MS", ">ATTEMPT", "REASON"];
+    if has_titles {
+        headers.insert(2, "TITLE");
+    }
+    let mut table = Table::new(headers).narrowing(&[
+        Narrow::Below("REASON"),
+        Narrow::Hide("LATE"),
+        Narrow::Hide("ATTEMPT"),
+        Narrow::Hide("TRIGGER"),
+        Narrow::NoYear("SCHEDULED"),
+        Narrow::Below("ID"),
+        Narrow::Cut("TITLE"),
+    ]);
     for (index, execution) in executions.iter().enumerate() {
         let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
         // A step's `scheduled_at` is that of its run.
@@ -411,7 +328,7 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
             execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
         // An older node reports only the lateness of the fire.
         let late = execution.start_delay_ms.or(execution.started_at.as_ref().and(execution.lateness_ms));
-        table.row([
+        let mut cells = vec![
             execution.id.clone(),
             shortened(&task_and_step(execution)),
             execution.trigger.to_string(),
@@ -420,7 +337,11 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
             or_dash(&late),
             execution.attempt.to_string(),
             shortened(summary.as_deref().unwrap_or_else(|| reason(execution))),
-        ]);
+        ];
+        if has_titles {
+            cells.insert(2, shortened(&or_dash(&execution.title)));
+        }
+        table.row(cells);
     }
     table.to_string()
 }

@@ -3,14 +3,13 @@
 use escapement_responses::executions::{Attempt, Execution, Status};
 
 /// The reason for the status: the last attempt's error if it failed, else the recorded reason, else what it
-/// is waiting for, else its title.
+/// is waiting for.
 pub(super) fn reason(execution: &Execution) -> &str {
     let Execution { status, error, reason, waiting_for, .. } = execution;
     let failed = *status == Status::Failed || *status == Status::TimedOut;
     let candidates = if failed { [error, reason, waiting_for] } else { [reason, error, waiting_for] };
     candidates
         .into_iter()
-        .chain([&execution.title])
         .flatten()
         .find(|text| !text.is_empty())
         .map_or_else(|| attempt_note(execution), String::as_str)

@@ -56,10 +56,10 @@ pub struct FailureCause {
 }
 
 /// One failed execution, and where it is in its run.
-struct Failure {
+pub(super) struct Failure {
     step: String,
     place: String,
-    row: Arc<ExecutionRow>,
+    pub(super) row: Arc<ExecutionRow>,
     is_allowed: bool,
 }
 
@@ -198,7 +198,7 @@ impl<'a> ExecutionService<'a> {
     }
 
     /// The executions that failed on their own, each with its step. A call is followed if the caller may read its task.
-    async fn failures_in(
+    pub(super) async fn failures_in(
         self,
         caller: &Caller,
         row: Arc<ExecutionRow>,
@@ -246,7 +246,17 @@ impl<'a> ExecutionService<'a> {
     /// The last lines that each of these readable executions wrote in its last attempt.
     #[boxed('a)]
     pub async fn last_lines_of(self, caller: &Caller, rows: &[Arc<ExecutionRow>]) -> Vec<Vec<String>> {
-        let read = |(position, row)| self.last_lines(caller, row).map(move |lines| (position, lines));
+        self.output_tails(caller, rows, LINES).await
+    }
+
+    /// As [`Self::last_lines_of`], with up to `count` lines of each.
+    pub(super) async fn output_tails(
+        self,
+        caller: &Caller,
+        rows: &[Arc<ExecutionRow>],
+        count: usize,
+    ) -> Vec<Vec<String>> {
+        let read = |(position, row)| self.last_lines(caller, row, count).map(move |lines| (position, lines));
         let reads: Vec<_> = rows.iter().map(|row| &**row).enumerate().map(read).collect();
         // The node that has the output may be the one that is down.
         let reads = futures::stream::iter(reads)
@@ -260,7 +270,7 @@ impl<'a> ExecutionService<'a> {
     }
 
     #[boxed('a)]
-    async fn last_lines(self, caller: &Caller, row: &ExecutionRow) -> Vec<String> {
+    async fn last_lines(self, caller: &Caller, row: &ExecutionRow, count: usize) -> Vec<String> {
         let mut lines = Vec::new();
         let mut query = LogQuery { attempt: Some(row.attempt), after: None, limit: 1_000 };
         while let Ok(page) = self.read_logs(caller, row, query).await {
@@ -270,7 +280,7 @@ impl<'a> ExecutionService<'a> {
                     .map(|line| line.text)
                     .filter(|it| !it.trim().is_empty() && progress::parse(it).is_none()),
             );
-            lines.drain(..lines.len().saturating_sub(LINES));
+            lines.drain(..lines.len().saturating_sub(count));
             let Some(next) = page.next else { break };
             query.after = Some(next);
             tokio::task::yield_now().await;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::command::{ExecutionSelection, Idempotency, Request};
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::response::Accepted;
@@ -42,30 +43,18 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         query: &ExecutionQuery,
     ) -> Result<ExecutionPage, ServiceError> {
-        caller.may_on_some_tasks(Permission::Read)?;
-        self.await_history(caller.consistency).await?;
-        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(ExecutionPage::default()) };
-        let mut found = BTreeMap::new();
-        let mut end = None;
-        for status in
-            Status::FAILURES.into_iter().filter(|status| query.status.is_none_or(|only| only == *status))
-        {
-            let query = ExecutionQuery { status: Some(status), ..*query };
-            let page = self.deps.read_models.executions(tenant, &query)?;
-            found.extend(page.items.into_iter().map(|row| (row.id, row)));
-            end = end.max(page.next);
+        let mut statuses = Status::FAILURES.to_vec();
+        statuses.retain(|status| query.status.is_none_or(|only| only == *status));
+        if statuses.is_empty() {
+            caller.may_on_some_tasks(Permission::Read)?;
+            return Ok(ExecutionPage::default());
         }
-        // Beyond the end of any one status's page the merged list may have gaps, so it is cut there.
-        let whole = match end {
-            Some(end) => found.split_off(&end),
-            None => found,
-        };
-        let more = whole.len() > query.limit;
-        let items: Vec<_> = whole.into_values().rev().take(query.limit).collect();
-        let next = if more { items.last().map(|row| row.id) } else { end };
-        let items =
-            items.into_iter().filter(|row| self.access_service().reaches_task(caller, row.task)).collect();
-        Ok(ExecutionPage { items, next })
+        if query.run.is_some() {
+            return self.executions_by_status(caller, query, &statuses).await;
+        }
+
+        let filter = query.narrow(ExecutionFilter::default(), &statuses);
+        self.search(caller, &filter, query.before, query.limit).await
     }
 
     /// Retries every execution in a page of dead letters. A request repeated with its idempotency key covers

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::incident::{self, Change, ChangedIncident, Detail, Envelope, Kind, Tracker};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::template::first_line;
@@ -12,9 +13,9 @@ use escapement_domain::words::Words as _;
 
 use super::destinations::describe;
 use super::reasons::with_rounded_durations;
-use super::rule::{APPROVAL_REQUESTED, LATE, OVERDUE};
+use super::rule::{APPROVAL_REQUESTED, LATE, OVERDUE, RECOVERED};
 use super::{IncidentReference, Message, NotificationService, Phase, Subject};
-use crate::caller::Caller;
+use crate::caller::{Caller, Consistency};
 use crate::read_models::ExecutionRow;
 
 /// Subjects that a message describes in full.
@@ -24,7 +25,7 @@ pub(super) const SUBJECTS_WITH_OUTPUT: usize = 3;
 /// The causes of a failed run that a message shows, and the lines of each if there are several.
 const CAUSES_MAX: usize = 3;
 const LINES_OF_SEVERAL: usize = 3;
-/// Failing destinations that an escalation lists.
+/// Failing destinations that an escalation lists, and tasks whose remaining failures a recovery lists.
 const NOTES_MAX: usize = 5;
 
 /// The id of a message, which every retry keeps.
@@ -144,6 +145,13 @@ fn explain_escalation(message: &mut Message, tracker: &Tracker, step: u8, now: T
         .extend(failing.take(NOTES_MAX).map(|(what, error)| format!("Messages to {what} fail: {error}")));
 }
 
+fn remaining_failures(count: u64, tasks: &str) -> String {
+    match count {
+        1 => format!("1 execution of {tasks} remains failed."),
+        _ => format!("{count} executions of {tasks} remain failed."),
+    }
+}
+
 impl NotificationService<'_> {
     /// The next message of a destination.
     pub(super) async fn compose(self, caller: &Caller, name: &str, destination: &str) -> Option<Message> {
@@ -166,7 +174,33 @@ impl NotificationService<'_> {
         if message.phase == Phase::Escalated {
             explain_escalation(&mut message, &tracker, outbox.destination().step, self.now());
         }
+        if message.event == RECOVERED {
+            self.add_remaining_failures(caller, &mut message).await;
+        }
         Some(message)
+    }
+
+    /// One success ends an incident, but retries none of the executions that have failed.
+    async fn add_remaining_failures(self, caller: &Caller, message: &mut Message) {
+        // The details of the subjects have caught up with the leader.
+        let caller = Caller { consistency: Consistency::Local, ..caller.clone() };
+        let mut notes = Vec::new();
+        let mut of_others = 0;
+        for subject in Vec::from_iter(message.all_subjects()) {
+            let Some(task) = subject.task.filter(|_| subject.failures > 0) else { continue };
+            let name = &subject.name;
+            match self.execution_service().count(&caller, &ExecutionFilter::failures_of(task)).await {
+                Ok(0) => {}
+                Ok(count) if notes.len() == NOTES_MAX => of_others += count,
+                Ok(count) => notes.push(remaining_failures(count, name)),
+                Err(error) => {
+                    tracing::warn!(%error, %task, "cannot count the failures that remain after a recovery")
+                }
+            }
+        }
+
+        notes.extend((of_others > 0).then(|| remaining_failures(of_others, "other tasks")));
+        message.notes.append(&mut notes);
     }
 
     /// Replaces the value at which an alert was raised by its current one.

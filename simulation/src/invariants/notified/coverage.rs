@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use escapement_domain::incident::ERROR_CHANGED;
 use escapement_service::notifications::Phase;
 
 use super::model::{Model, Problem};
@@ -47,7 +48,12 @@ pub(crate) fn shortfalls(evidence: &Evidence, received: &NotificationEvidence) -
         ("failures in quiet hours", problems(&began_in_quiet_hours), 1),
         ("storms in one message", accepted(&|one| !one.message.more_subjects.is_empty()), 1),
         ("escalations", accepted(&|one| one.message.phase == Phase::Escalated), 5),
-        ("reminders", accepted(&|one| one.message.phase == Phase::Reminder), 1),
+        (
+            "reminders",
+            accepted(&|one| one.message.phase == Phase::Reminder && one.message.event != ERROR_CHANGED),
+            1,
+        ),
+        ("new causes", accepted(&|one| one.message.event == ERROR_CHANGED), 1),
         ("reports of a failing destination", accepted(&|one| one.subjects().any(|of| of.task.is_none())), 1),
         ("acknowledgements", acknowledgements(false), 1),
         ("snoozes", acknowledgements(true), 1),

@@ -3,6 +3,7 @@
 //! A newer start of a task's problem may replace an unsent one. A pager keeps one state for each incident key,
 //! and any other destination one for each task. A failing destination is an incident without a task.
 
+mod causes;
 mod coverage;
 mod model;
 mod timeliness;
@@ -25,13 +26,15 @@ const NODE_SILENCE_MS: u64 = 60_000;
 
 type Check = fn(&Model<'_>, &Destination) -> Vec<String>;
 
-const CHECKS: [(&str, Check); 6] = [
+const CHECKS: [(&str, Check); 8] = [
     ("up-to-date", up_to_date),
     ("closed", closed),
     ("escalated", escalated),
     ("quiet", quiet),
     ("same-id", same_id),
     ("dead-node", dead_node),
+    ("new-cause", causes::reported),
+    ("remaining", causes::remaining),
 ];
 
 /// Checks every destination.

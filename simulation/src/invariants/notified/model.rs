@@ -11,7 +11,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_service::notifications::Subject;
 
 use crate::evidence::Evidence;
-use crate::notifications::{Acknowledgement, Destination, NotificationEvidence, Receipt};
+use crate::notifications::{Acknowledgement, Destination, ERRORS, NotificationEvidence, Receipt};
 
 /// The resolution with which periods are examined, in ms.
 pub(super) const STEP_MS: usize = 250;
@@ -26,6 +26,8 @@ pub(super) struct Problem {
     /// When the task succeeded or was deleted, in simulated ms.
     pub(super) ended: Option<u64>,
     pub(super) is_deleted: bool,
+    /// The causes among [`ERRORS`] that its failures had, in order. Any other is empty.
+    pub(super) causes: Vec<&'static str>,
 }
 
 impl Problem {
@@ -81,7 +83,7 @@ impl<'a> Model<'a> {
                 Event::TaskFailed { task, .. }
                 | Event::TaskTimedOut { task, .. }
                 | Event::TaskLost { task, .. } => {
-                    model.fail(*task, record.header.at, at);
+                    model.fail(*task, &record.event, record.header.at, at);
                     if deleted.contains(task) {
                         model.end(*task, at);
                     }
@@ -105,13 +107,25 @@ impl<'a> Model<'a> {
         model
     }
 
-    fn fail(&mut self, task: TaskId, stamp: Timestamp, at: u64) {
+    fn fail(&mut self, task: TaskId, event: &Event, stamp: Timestamp, at: u64) {
         let problems = self.problems.entry(task).or_default();
+        let error = if let Event::TaskFailed { ended, .. } = event { ended.error.as_deref() } else { None };
+        let cause = ERRORS
+            .into_iter()
+            .find(|cause| error.is_some_and(|error| error.starts_with(cause)))
+            .unwrap_or("");
         match problems.last_mut().filter(|last| last.ended.is_none()) {
-            Some(open) => open.failures.push((stamp, at)),
-            None => {
-                problems.push(Problem { task, failures: vec![(stamp, at)], ended: None, is_deleted: false })
+            Some(open) => {
+                open.failures.push((stamp, at));
+                open.causes.extend(Some(cause).filter(|cause| !open.causes.contains(cause)));
             }
+            None => problems.push(Problem {
+                task,
+                failures: vec![(stamp, at)],
+                ended: None,
+                is_deleted: false,
+                causes: vec![cause],
+            }),
         }
     }
 

@@ -21,7 +21,9 @@ use self::requests::{STORM, definition};
 use super::World;
 use super::clients::TENANTS;
 use crate::evidence::ClientRequest;
-use crate::notifications::{DESTINATIONS, ESCALATION_MS_MAX, NOTIFICATIONS, ON_CALL, Response};
+use crate::notifications::{
+    DESTINATIONS, ERRORS, ESCALATION_MS_MAX, NOTIFICATIONS, ON_CALL, RECOVERED, Response,
+};
 
 /// The name and number of the tasks that fail half of the time.
 const FLAPPING: &str = "flapping";
@@ -29,7 +31,7 @@ const FLAPPING_TASKS: usize = 4;
 /// More than a message describes in full.
 const STORM_TASKS: usize = 24;
 /// The tasks of the drill.
-const DRILL_TASKS: [&str; 5] = ["reopened", "recovered", "deleted", "acknowledged", "snoozed"];
+const DRILL_TASKS: [&str; 5] = ["reopened", RECOVERED, "deleted", "acknowledged", "snoozed"];
 /// How long the drill's quiet hours last, and then its receiver faults, in ms. Together they exceed the recovery
 /// of the cluster, an escalation delay and its tolerance.
 const DRILL_QUIET_MS: u64 = 12_000;
@@ -196,7 +198,10 @@ async fn drill(world: &Rc<World>) {
     receivers.set("ann", Response::Accepted);
     receivers.set("office-chat", Response::Accepted);
     world.pause(DRILL_REST_MS * 2 / 3).await;
-    run_once(world, "recovered", NEVER).await;
+    for cause in 1..ERRORS.len() as u64 {
+        run_once(world, RECOVERED, ALWAYS + cause).await;
+    }
+    run_once(world, RECOVERED, NEVER).await;
     for task in world.tasks_named("deleted") {
         world.insist(ClientRequest::Delete(task)).await;
     }

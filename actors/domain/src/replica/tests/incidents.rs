@@ -4,6 +4,7 @@
 //! number of its incident.
 
 mod adoption;
+mod causes;
 mod convergence;
 mod lifecycle;
 mod outboxes;

@@ -2,12 +2,15 @@
 
 use actix_web::HttpResponse;
 use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::ExecutionId;
 use escapement_responses::List;
 use escapement_responses::executions::{DeadLettersRetried, Execution, NotRetried};
+use escapement_service::ServiceError;
 use escapement_service::executions::dead_letters::Retried;
 
+use super::search::list_name;
 use super::{execution_response, filter};
-use crate::openapi::parameters::{Paging, ReadConsistency};
+use crate::openapi::parameters::{ExecutionSearch, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Parameters};
 
@@ -29,6 +32,7 @@ fn failure(parameters: &mut Parameters) -> Option<Status> {
         ("status" = Option<String>, Query, description = "Filter by status: `failed`, `timed_out` or `lost`"),
         ("from" = Option<String>, Query, description = "Earliest scheduled time (inclusive)"),
         ("to" = Option<String>, Query, description = "Latest scheduled time (exclusive)"),
+        ExecutionSearch,
         Paging,
         ReadConsistency,
     ),
@@ -38,9 +42,12 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let failure = failure(&mut parameters);
-    let (query, listing) = filter(LIST, None, failure, &mut parameters, &caller);
+    let search = parameters.search();
+    let (query, listing) = filter(&list_name(LIST, &search), None, failure, &mut parameters, &caller);
     parameters.finish()?;
-    let page = call.service.execution_service().dead_letters(&caller, &query).await?;
+
+    let search = query.narrow(search, &Status::FAILURES);
+    let page = call.service.execution_service().search(&caller, &search, query.before, query.limit).await?;
     Ok(HttpResponse::Ok().json(List {
         items: page.items.iter().map(|row| execution_response(&call, &caller, row)).collect::<Vec<_>>(),
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
@@ -76,17 +83,19 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     Ok(HttpResponse::Ok().json(retry_response(retried, next_cursor)))
 }
 
-/// Describes each rejection as the problem that a single retry would have returned.
+/// Describes a refusal as the problem that a request for the single execution would have returned.
+pub(super) fn not_retried(execution: ExecutionId, error: ServiceError) -> NotRetried {
+    let problem = Problem::from(error);
+    NotRetried {
+        execution_id: execution.to_string(),
+        status: problem.status.as_u16(),
+        code: problem.code().to_owned(),
+        detail: problem.detail().to_owned(),
+    }
+}
+
 fn retry_response(retried: Retried, next_cursor: Option<String>) -> DeadLettersRetried {
-    let refused = retried.refused.into_iter().map(|(execution, error)| {
-        let problem = Problem::from(error);
-        NotRetried {
-            execution_id: execution.to_string(),
-            status: problem.status.as_u16(),
-            code: problem.code().to_owned(),
-            detail: problem.detail().to_owned(),
-        }
-    });
+    let refused = retried.refused.into_iter().map(|(execution, error)| not_retried(execution, error));
     DeadLettersRetried {
         retried: retried.retried.iter().map(ToString::to_string).collect(),
         refused: refused.collect(),

@@ -22,6 +22,7 @@ mod overlap;
 mod rights;
 mod schedules;
 mod scopes;
+mod search;
 mod tasks;
 mod tenants;
 mod timers;

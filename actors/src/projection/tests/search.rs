@@ -1,0 +1,132 @@
+//! Searches and groups agree with the rows, wherever those are and whichever release wrote them.
+
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::{AttemptOutcome, Request};
+use escapement_domain::execution::cause::Cause;
+use escapement_domain::execution::failure;
+use escapement_domain::execution::filter::ExecutionFilter;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::workflow::WorkflowRequest;
+
+use super::*;
+
+/// Every third job succeeds, and every tenth of the others has a rare cause. Half have parameters that stay in their record.
+fn run_jobs(world: &mut World) {
+    world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("supported");
+    world.join(100);
+    for task in [1, 2] {
+        let any = |name: &str| (name.into(), Parameter { schema: "{}".into(), default: None, from: None });
+        let parameters = [any("order"), any("text")].into();
+        world.create(
+            "acme",
+            task,
+            &Definition { name: format!("t{task}"), parameters, ..world::definition() },
+        );
+    }
+
+    for (order, task) in (1..=180).flat_map(|order| [(order, TaskId(1)), (order, TaskId(2))]) {
+        world.now += 10;
+        let values = format!(r#"{{"order":{order},"text":"{}"}}"#, "x".repeat(order % 2 * 900));
+        let request = WorkflowRequest::Run { task, parameters: Sealed::in_clear(values.into_bytes()) };
+        world.client("acme", Request::Workflow(request, Since)).expect("started");
+        let error = format!("{} {order}", if order % 10 == 0 { "Rare" } else { "frequent" });
+        for open in world.open().iter().filter(|_| order % 3 > 0) {
+            world.report(open, AttemptOutcome::Failed(failure::Failure::new(&*error)));
+        }
+        world.complete_all();
+    }
+}
+
+fn numbers(projections: &Projections, narrow: &dyn Fn(&mut ExecutionFilter)) -> Vec<u64> {
+    let mut filter = ExecutionFilter::default();
+    narrow(&mut filter);
+    let [of_task, of_tenant] = [Some(TaskId(1)), None].map(|task| {
+        filter.task = task;
+        let mut step = SearchStep { needs_numbers: true, ..SearchStep::new(None, 17) };
+        let mut numbers = Vec::new();
+        loop {
+            let matches =
+                projections.search(ACME, &filter, step, &|task| task == TaskId(1)).expect("readable");
+            numbers.extend(matches.found.iter().map(|(_, number)| *number));
+            step.before = matches.next;
+            if step.before.is_none() {
+                numbers.sort_unstable();
+                return numbers;
+            }
+        }
+    });
+    assert_eq!(of_task, of_tenant);
+    of_task
+}
+
+fn group_sizes(projections: &Projections) -> Vec<u64> {
+    let counts = projections.count_causes(ACME, &ExecutionFilter::failures_of(TaskId(1))).expect("readable");
+    for group in &counts.groups {
+        assert_eq!(group.buckets.iter().sum::<u64>(), group.count);
+        assert_eq!(numbers(projections, &|it| it.cause = Some(group.cause)).len() as u64, group.count);
+    }
+    counts.groups.iter().map(|group| group.count).collect()
+}
+
+fn assert_found(projections: &Projections) {
+    assert_eq!(group_sizes(projections), [108, 12]);
+    assert_eq!(numbers(projections, &|_| {}), Vec::from_iter(1..=180));
+    assert_eq!(numbers(projections, &|it| it.error = Some("rARE 10".into())), [10, 100]);
+    for order in [1, 12, 179] {
+        assert_eq!(
+            numbers(projections, &|it| it.parameters = vec![("order".into(), order.to_string())]),
+            [order]
+        );
+    }
+    assert_eq!(numbers(projections, &|it| it.parameters = vec![("text".into(), "x".repeat(900))]).len(), 90);
+}
+
+#[test]
+fn searches_and_groups_follow_restarts_retries_and_pruning() {
+    local(async {
+        let storage = Arc::new(FakeStorage::default());
+        let mut world = World::default();
+        let open = |world: &World| {
+            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens")
+        };
+        let projections = open(&world);
+        run_jobs(&mut world);
+        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        assert_found(&projections);
+        projections.stop().await.expect("written");
+
+        // Earlier releases wrote only the task, or nothing.
+        let entries = dump(&*storage, Tree::ExecutionStatuses).expect("memory").into_iter().skip(1);
+        for ((key, entry), length) in entries.zip([0, 16, 32].into_iter().cycle()) {
+            let value = Some(entry[..length].to_vec());
+            storage
+                .write(vec![crate::ports::Write { tree: Tree::ExecutionStatuses, key, value }])
+                .expect("memory");
+        }
+        let projections = open(&world);
+        projections.wait_complete().await.expect("folded");
+        assert_found(&projections);
+
+        let mut rare = ExecutionFilter::failures_of(TaskId(1));
+        rare.cause = Some(Cause::of("Rare 0"));
+        for row in &projections.scan_executions(ACME, &rare, None, &|_| true).expect("readable").items[..2] {
+            world.retry("acme", row).expect("reopened");
+        }
+        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        assert_eq!(group_sizes(&projections), [108, 10]);
+
+        world.now += 5_000;
+        world.fail_all();
+        projections.synced(world.machine.applied()).await.expect("written");
+        assert_eq!(group_sizes(&projections), [108, 10, 2]);
+
+        projections
+            .prune(Timestamp(world.now), (Span(1_000), Span(1_000)), 1_000, |_, _| false)
+            .expect("memory");
+        assert_eq!(group_sizes(&projections), [2]);
+    });
+}

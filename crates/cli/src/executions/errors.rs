@@ -1,0 +1,85 @@
+//! `execution errors`: the failures of a task by cause.
+
+use clap::Args;
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, short_time};
+use escapement_client::table::{Sheet, visible};
+use escapement_client::zone::Zone;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_responses::failure_groups::FailureGroups;
+
+use crate::arguments::completion::task_names;
+use crate::arguments::time_input::parse_instant;
+use crate::tasks::task_ref::TaskRef;
+
+const BARS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
+const EXAMPLES: &str = "\
+Examples:
+  escapement execution errors refund
+  escapement execution list --task refund --cause 5d1c0e7a9b3f2c41
+  escapement execution retry --all --task refund --cause 5d1c0e7a9b3f2c41";
+
+/// Group the failed executions of a task by cause, the most frequent first
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) struct ErrorsOptions {
+    /// The task's name or id
+    #[arg(value_name = "TASK", add = task_names())]
+    task: TaskRef,
+    /// Only executions scheduled from this time on
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
+    /// Only executions scheduled before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+    to: Option<Timestamp>,
+}
+
+impl ErrorsOptions {
+    pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let task = self.task.find(client).await?.to_string();
+        let request = Request::get(["api", "scheduled-tasks", &task, "errors"]).slow();
+        let response = client.execute(&request.query("from", self.from).query("to", self.to)).await?;
+        screen.response(&response, describe)
+    }
+}
+
+fn describe(found: &FailureGroups, zone: Zone) -> String {
+    let mut text = match found.total {
+        0 => return "no failed executions\n".into(),
+        1 => "1 failed execution\n".into(),
+        total => format!("{total} failed executions\n"),
+    };
+    let axis = format!("{} a bar, from {}", Span(found.bucket_ms), short_time(&found.chart_from, zone));
+
+    for group in &found.groups {
+        let mut sheet = Sheet::default();
+        sheet.line("cause", &group.cause);
+        sheet.line("first", format!("{} {}", short_time(&group.first_at, zone), zone.name()));
+        sheet.line("last", format!("{} {}", short_time(&group.last_at, zone), zone.name()));
+        sheet.line("chart", format!("{}  {axis}", chart(&group.buckets)));
+        sheet.line("example", &group.execution_id);
+        sheet.text("error", &group.error);
+        sheet.text("output", group.traceback.as_deref().unwrap_or_default());
+        text += &format!("\n{} × {}\n{sheet}", group.count, visible(&group.pattern));
+    }
+
+    if found.other > 0 {
+        text += &format!("\nand {} with other causes\n", found.other);
+    }
+    text
+}
+
+fn chart(buckets: &[u64]) -> String {
+    let highest = buckets.iter().copied().fold(1, u64::max);
+    buckets.iter().map(|count| BARS[count.saturating_mul(8).div_ceil(highest) as usize]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_single_failure_is_visible_beside_thousands() {
+        assert_eq!(super::chart(&[1, 0, 2_500, 5_000]), "▁·▄█");
+    }
+}
