@@ -7,3 +7,4 @@ if (!existsSync("node_modules/typescript")) {
   execSync("npm ci --prefix . --include=dev --ignore-scripts --no-audit --no-fund", { stdio: "inherit" });
 }
 execSync("node node_modules/typescript/bin/tsc --project tsconfig.build.json", { stdio: "inherit" });
+await import("./commonjs.js");

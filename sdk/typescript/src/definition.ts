@@ -1,5 +1,6 @@
 // Builds a task definition from the options of `app.task()`.
 import type { Schemas } from "./client.js";
+import type { ErrorMatcher } from "./hooks.js";
 import { requireInteger } from "./options.js";
 import { TaskParameters, type ParameterSchema } from "./parameters.js";
 
@@ -16,6 +17,8 @@ export interface TaskOptions<Input = unknown, Output = Input>
   every?: string;
   /** The maximum number of attempts, including the first, or a retry policy. Default: 1. */
   retry?: number | Schemas["Retry"];
+  /** The errors that `retry` applies to. Others are permanent, except `JobFailure`, timeouts and crashes. Default: all. */
+  retryOn?: readonly ErrorMatcher[];
   /** Gives the types of the parameters, and the schema that the cluster enforces. */
   parameters?: ParameterSchema<Input, Output>;
 }
@@ -26,7 +29,7 @@ export function define(
   options: TaskOptions,
 ): { definition: Definition; parameters: TaskParameters } {
   const name = `${app}.${task}`;
-  const { cron, timezone, every, trigger, retry, parameters: schema, labels, ...fields } = options;
+  const { cron, timezone, every, trigger, retry, retryOn, parameters: schema, labels, ...fields } = options;
   const triggers: Schemas["Trigger"][] = trigger ? [trigger] : [];
   if (cron !== undefined) triggers.push({ type: "cron", expression: cron, timezone });
   if (every !== undefined) triggers.push({ type: "interval", every });
@@ -37,6 +40,11 @@ export function define(
   }
   if (typeof retry === "number") requireInteger(`${name}: retry`, retry, 1);
   const policy = typeof retry === "number" ? { max_attempts: retry } : retry;
+  if (retryOn !== undefined) {
+    const isValid = Array.isArray(retryOn) && retryOn.every((matcher) => typeof matcher === "string" || matcher?.prototype);
+    if (!isValid) throw new TypeError(`${name}: retryOn must be a list of error classes and codes`);
+    if (!policy) throw new TypeError(`${name}: retryOn needs retry`);
+  }
   const parameters = new TaskParameters(name, schema);
   // Otherwise `run` would be skipped while any other execution of the task is open.
   if (["timer", "manual"].includes(triggers[0]?.type ?? "timer")) fields.overlap ??= "allow";

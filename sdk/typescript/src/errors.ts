@@ -27,6 +27,11 @@ export class SyncError extends Error {
   override name = "SyncError";
 }
 
+/** The worker cannot run jobs: all of its slots hang, or its processes do not start. Let the process exit. */
+export class WorkerError extends Error {
+  override name = "WorkerError";
+}
+
 /** A token or a signature is not valid. Reject the request. */
 export class VerificationError extends Error {
   override name = "VerificationError";

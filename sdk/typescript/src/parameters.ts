@@ -1,5 +1,4 @@
 // Converts a Standard Schema into a task's `parameters`, and its values to and from JSON.
-import { isDeepStrictEqual } from "node:util";
 import type { StandardJSONSchemaV1, StandardSchemaV1 } from "@standard-schema/spec";
 import { isObject, pick, resolve, storable, type JsonSchema } from "./schema.js";
 import { COMPUTED, zodOptions } from "./zod.js";
@@ -14,18 +13,26 @@ type Issue = StandardSchemaV1.Issue & { expected?: string; errors?: Issue[][] };
 
 /** The stored default of a parameter whose default is computed. The worker replaces it. */
 const PLACEHOLDER = { computed: true };
+/** The stored default of an optional parameter that may also be `null`. The worker removes it. */
+const OMITTED = { omitted: true };
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 
 export class TaskParameters {
   /** The `parameters` of the task's definition. */
   readonly declared: Record<string, JsonSchema> | undefined;
   readonly #computed = new Map<string, () => unknown>();
+  /** The stored defaults, as JSON, that stand for a missing value. The cluster needs a value for every parameter. */
+  readonly #placeholders = new Map<string, string>();
 
   constructor(
     private readonly task: string,
     private readonly schema: ParameterSchema | undefined,
   ) {
     this.declared = schema && this.#declare(schema);
+  }
+
+  has(name: string): boolean {
+    return this.declared !== undefined && Object.hasOwn(this.declared, name);
   }
 
   #declare({ "~standard": standard }: ParameterSchema): Record<string, JsonSchema> {
@@ -41,15 +48,16 @@ export class TaskParameters {
     for (const [name, value] of Object.entries(properties)) {
       const property = resolve(value as JsonSchema, root);
       const sources = pick(property, ["default", "from"]);
-      if (Object.keys(sources).length === 0 && !(Array.isArray(required) && required.includes(name))) {
-        throw new TypeError(`${this.task}: the optional parameter ${name} needs a default, which may be null`);
-      }
+      const isOptional = Object.keys(sources).length === 0 && !(Array.isArray(required) && required.includes(name));
       const stored = storable(value as JsonSchema, root);
       const compute = computed[Number(property[COMPUTED])];
-      if (compute) {
-        this.#computed.set(name, compute);
-        const anyOf = [stored, { const: PLACEHOLDER }];
-        declared[name] = { ...pick(stored, ["title", "description"]), anyOf, ...sources, default: PLACEHOLDER };
+      if (compute) this.#computed.set(name, compute);
+      if (compute || isOptional) {
+        const omitted = [stored.type ?? "null"].flat().includes("null") ? OMITTED : null;
+        const placeholder = compute ? PLACEHOLDER : omitted;
+        this.#placeholders.set(name, JSON.stringify(placeholder));
+        const anyOf = [stored, placeholder ? { const: placeholder } : { type: "null" }];
+        declared[name] = { ...pick(stored, ["title", "description"]), anyOf, ...sources, default: placeholder };
       } else {
         declared[name] = { ...stored, ...sources };
       }
@@ -83,12 +91,17 @@ export class TaskParameters {
     return this.schema ? this.#valueOf(await this.schema["~standard"].validate(values ?? {})) : {};
   }
 
-  /** As `parse`, for values that come from the cluster as JSON. It modifies them. */
+  async issues(values: Values): Promise<readonly StandardSchemaV1.Issue[]> {
+    return (await this.schema?.["~standard"].validate(values))?.issues ?? [];
+  }
+
+  /** As `parse`, for values that come from the cluster as JSON. */
   async decode(json: unknown): Promise<unknown> {
     if (!this.schema) return {};
-    const values = (json ?? {}) as Values;
-    for (const name of this.#computed.keys()) {
-      if (isDeepStrictEqual(values[name], PLACEHOLDER)) delete values[name];
+    // A copy, because `ctx.parameters` stays JSON.
+    const values = JSON.parse(JSON.stringify(json ?? {})) as Values;
+    for (const [name, placeholder] of this.#placeholders) {
+      if (JSON.stringify(values[name]) === placeholder) delete values[name];
     }
     for (;;) {
       const result = await this.schema["~standard"].validate(values);
@@ -103,7 +116,7 @@ export class TaskParameters {
   }
 }
 
-function pathOf({ path = [] }: Issue): string[] {
+export function pathOf({ path = [] }: StandardSchemaV1.Issue): string[] {
   return path.map((part) => String(typeof part === "object" ? part.key : part));
 }
 

@@ -45,6 +45,15 @@ export interface Cluster {
   readonly timeoutMs: number;
 }
 
+/** The result of a fan-in that has succeeded. */
+export async function resultOfLastStep<Result>(cluster: Cluster, id: string): Promise<Result> {
+  const params = { path: { id }, query: { consistency: "linearizable" } };
+  const { steps } = await unwrap(cluster.client.GET("/api/runs/{id}", { params }));
+  const step = steps.find(({ name }) => name === "then")?.execution_id;
+  if (!step) throw new Error(`the result of run ${id} is no longer stored`);
+  return waitForResult(cluster, step);
+}
+
 export async function waitForResult<Result>(
   { client, timeoutMs }: Cluster,
   id: string,

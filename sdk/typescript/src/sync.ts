@@ -1,6 +1,7 @@
 // Makes the cluster's tasks match an app's declarations.
 import { paginate, unwrap, type Client, type Schemas } from "./client.js";
 import { ApiError, SyncError } from "./errors.js";
+import { isFanIn } from "./fan-in.js";
 import { rejectUnknown } from "./options.js";
 
 export interface SyncOptions {
@@ -67,7 +68,7 @@ async function ownTasks(client: Client, app: string, declared: Set<string>): Pro
   );
   for await (const task of matches) {
     // `app` is a common label, so it does not prove ownership on its own.
-    const usesQueue = task.action.type === "queue" && task.action.queue === app;
+    const usesQueue = task.action.type === "queue" ? task.action.queue === app : isFanIn(task.action);
     if (task.labels?.app === app && task.name.startsWith(prefix) && usesQueue) {
       own.push(task);
     } else if (declared.has(task.name)) {

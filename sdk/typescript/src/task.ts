@@ -1,9 +1,10 @@
 // The handle of a declared task: its timers and manual starts.
 import { paginate, unwrap, type Schemas } from "./client.js";
 import { ApiError, JobFailedError } from "./errors.js";
+import type { Hooks } from "./hooks.js";
 import { rejectUnknown } from "./options.js";
 import type { TaskParameters } from "./parameters.js";
-import { waitForResult, type Cluster, type HasResult } from "./result.js";
+import { resultOfLastStep, waitForResult, type Cluster, type HasResult, type Json } from "./result.js";
 
 const TASK = "/api/scheduled-tasks/by-name/{name}";
 const TIMERS = `${TASK}/timers`;
@@ -50,6 +51,8 @@ export interface JobOptions {
   delay?: string;
   /** From 0 (lowest) to 9, in place of the task's priority. */
   priority?: number;
+  /** Text for `ctx.headers`, up to 4 KiB in all. These take precedence over the headers of middleware. */
+  headers?: Record<string, string>;
 }
 
 export interface RunOptions extends JobOptions, WriteOptions {
@@ -80,6 +83,8 @@ export class Task<
     private readonly cluster: () => Cluster,
     readonly definition: Schemas["TaskDefinition"],
     private readonly parameters: TaskParameters,
+    private readonly hooks: Hooks,
+    private readonly warn: (text: string) => void,
   ) {
     this.name = definition.name;
   }
@@ -137,19 +142,43 @@ export class Task<
   }
 
   /**
-   * Starts an execution now. Its status is `skipped` if the task's `overlap` forbids it.
+   * Starts an execution now. Its status is `skipped`, with a warning, if the task's `overlap` forbids it.
    *
    * @example const { id } = await add.run({ a: 1, b: 2 }); // does not wait for the job
    * @example const sum = await add.run({ a: 1, b: 2 }).result({ timeout: "30s" });
    * @example const { joined } = await refresh.run({ shelf: 7 }, { key: "shelf-7", delay: "30s" });
    */
   run(parameters: Input, options: RunOptions = {}): Run<Result> {
-    const { key, delay, priority, overrideCalendar, ...write } = options;
-    const started = this.#runBody(parameters, write).then((body) =>
-      this.#runOne({ parameters: body.parameters, key, delay, priority, override_calendar: overrideCalendar }, write),
-    );
+    const started = this.#start(parameters, options);
     const result: Run<Result>["result"] = async (waiting) => this.#job((await started).id).result(waiting);
     return Object.assign(started, { result });
+  }
+
+  async #start(values: Input, options: RunOptions): Promise<Schemas["Execution"]> {
+    const { key, delay, priority, headers, overrideCalendar, ...write } = options;
+    const { parameters } = await this.#runBody(values, write);
+    const body = { parameters, key, delay, priority, headers, override_calendar: overrideCalendar };
+    const execution = await this.#enqueue([body], () => this.#runOne(body, write));
+    if (execution.status === "skipped") {
+      const remedy = 'To run every start, give the task overlap: "allow" or "queue_all", and sync it';
+      this.warn(`${this.name}: run() was skipped, and its job will not run: ${execution.reason}. ${remedy}`);
+    }
+    return execution;
+  }
+
+  /** Calls `send` inside the middleware, after adding its headers to the bodies. */
+  #enqueue<Started>(bodies: RunBody[], send: () => Promise<Started>): Promise<Started> {
+    const request = { taskName: this.name, parameters: bodies.map((body) => ({ ...body.parameters })), headers: {} };
+    return this.hooks.aroundEnqueue(request, async () => {
+      for (const body of bodies) {
+        const headers = { ...request.headers, ...body.headers };
+        const invalid = Object.entries(headers).find(([, value]) => typeof value !== "string");
+        if (invalid) throw new TypeError(`${this.name}: the header ${invalid[0]} must be a string`);
+        // An older node refuses the field.
+        body.headers = Object.keys(headers).length > 0 ? headers : undefined;
+      }
+      return send();
+    });
   }
 
   /**
@@ -160,9 +189,8 @@ export class Task<
    */
   async runMany(parameters: readonly Input[], options: RunManyOptions<Input> = {}): Promise<StartedJob<Result>[]> {
     if (this.definition.overlap !== "allow") throw new TypeError(`${this.name}: runMany needs overlap: "allow"`);
-    const { key, delay, priority, ...write } = options;
+    const { key, delay, priority, headers, ...write } = options;
     const prefix = headerOf(write)["Idempotency-Key"];
-    const keyOf = (suffix: string) => ({ idempotencyKey: prefix && `${prefix}:${suffix}` });
     const bodies: RunBody[] = [];
     for (const [index, values] of parameters.entries()) {
       bodies.push({
@@ -170,9 +198,14 @@ export class Task<
         key: typeof key === "function" ? key(values, index) : key,
         delay: typeof delay === "function" ? delay(values, index) : delay,
         priority: typeof priority === "function" ? priority(values, index) : priority,
+        headers: typeof headers === "function" ? headers(values, index) : headers,
       });
     }
+    return this.#enqueue(bodies, () => this.#runAll(bodies, prefix));
+  }
 
+  async #runAll(bodies: RunBody[], prefix: string | undefined): Promise<StartedJob<Result>[]> {
+    const keyOf = (suffix: string) => ({ idempotencyKey: prefix && `${prefix}:${suffix}` });
     const jobs: StartedJob<Result>[] = [];
     while (jobs.length < bodies.length) {
       const runs = chunkAt(bodies, jobs.length);
@@ -189,7 +222,11 @@ export class Task<
   }
 
   #job(id: string, joined = false): StartedJob<Result> {
-    return { id, joined, result: (options) => waitForResult(this.cluster(), id, options) };
+    const result: StartedJob<Result>["result"] = async (options) => {
+      const own = await waitForResult<Json<Result>>(this.cluster(), id, options);
+      return this.definition.action.type === "workflow" ? resultOfLastStep(this.cluster(), id) : own;
+    };
+    return { id, joined, result };
   }
 
   async #runBody(parameters: unknown, options: WriteOptions): Promise<Pick<RunBody, "parameters">> {
@@ -211,6 +248,7 @@ export class Task<
 
   /** Returns `undefined` if the cluster has no bulk start. */
   async #runBulk(runs: RunBody[], options: WriteOptions): Promise<Schemas["StartedExecutions"] | undefined> {
+    if (this.definition.action.type === "workflow") return undefined;
     const header = headerOf(options);
     try {
       return await this.#withId((id) => {

@@ -3,25 +3,31 @@ import { randomUUID } from "node:crypto";
 import { format, isDeepStrictEqual } from "node:util";
 import { INTERNALS, type App } from "./app.js";
 import { connect, type Schemas } from "./client.js";
-import { JobStopped, type StopReason } from "./errors.js";
+import { JobStopped, PermanentError, type StopReason } from "./errors.js";
+import type { Callee } from "./fan-in.js";
 import { durationMs } from "./options.js";
-import type { JobOptions, Task } from "./task.js";
+import { jsonBytes, refuseRun, refuseTimer, VALUES_BYTES_MAX, type RunBody, type TimerBody, type Values } from "./refusals.js";
+import { pick } from "./schema.js";
+import type { Task } from "./task.js";
 import { readJobFile, type JobFile } from "./worker/files.js";
-import { progressOf, type Context } from "./worker/job.js";
+import { progressOf, type Context, type JobContext } from "./worker/job.js";
 import type { Progress } from "./worker/messages.js";
 
 /** Ends `runDue()` if jobs keep starting each other. */
 const JOBS_PER_INSTANT_MAX = 100_000;
 const PRIORITY_DEFAULT = 5;
-const ROUTE = /^\/api\/(?:scheduled-tasks(?:\/by-name)?|(executions))\/([^/]+)(?:\/(runs?|timers)(?:\/([^/]+))?)?$/;
+const RESULT_BYTES_MAX = 16 * 1024;
+/** For a fan-in, and a task without `overlap: allow`. */
+const OPEN_JOBS_MAX = 1_000;
+const TIMERS_PER_REQUEST_MAX = 10_000;
+const IDEMPOTENCY_MS = 3_600_000;
+const ROUTE = /^\/api\/(?:scheduled-tasks(?:\/by-name)?|(executions|runs))\/([^/]+)(?:\/(runs?|timers)(?:\/([^/]+))?)?$/;
 
-type Values = Record<string, unknown>;
 type Named = { readonly name: string };
-type TimerBody = { key: string; in?: string; at?: string; max_delay?: string; parameters?: Values };
 
-export type ContextFields = Partial<Omit<Context, "signal" | "throwIfStopped" | "log" | "progress" | "addReport" | "addArtifact">>;
+export type ContextFields = Partial<Omit<JobContext, "signal" | "throwIfStopped" | "log" | "progress" | "addReport" | "addArtifact">>;
 
-export interface TestContext extends Context {
+export interface TestContext extends JobContext {
   /** The text of each call of `log`. */
   readonly logs: string[];
   readonly progressReports: Progress[];
@@ -50,6 +56,8 @@ export function testContext(fields: ContextFields = {}): TestContext {
     timerKey: null,
     retryItems: null,
     traceparent: `00-${randomUUID().replaceAll("-", "")}-0000000000000001-00`,
+    headers: {},
+    parameters: {},
     ...fields,
     signal: controller.signal,
     logs: [],
@@ -72,7 +80,7 @@ export interface TestJob {
   readonly taskName: string;
   readonly parameters: Values;
   readonly ctx: TestContext;
-  status: "queued" | "running" | "succeeded" | "failed";
+  status: "queued" | "running" | "succeeded" | "failed" | "skipped" | "cancelled";
   result: unknown;
   /** The handler's exception. */
   error?: unknown;
@@ -91,7 +99,7 @@ export interface TestTimer {
 type PendingTimer = TestTimer & { executionId: string; firstSetAt: Date };
 
 /**
- * Keeps an app's jobs and timers in memory until `close()`. Each job has one attempt, and no limits apply.
+ * Keeps an app's jobs and timers in memory until `close()`. It refuses and skips starts as a node does. Each job has one attempt.
  *
  * @example
  * const cluster = new TestCluster(app);
@@ -104,7 +112,7 @@ export class TestCluster {
   readonly #jobs = new Map<string, TestJob>();
   readonly #timers = new Map<string, PendingTimer>();
   readonly #lastWithKey = new Map<string, TestJob>();
-  readonly #responses = new Map<string, Response>();
+  readonly #responses = new Map<string, { request: string; response: Promise<Response>; expiresAt: number }>();
   #now: number;
 
   constructor(app: App, { now = new Date() }: { now?: Date } = {}) {
@@ -199,19 +207,23 @@ export class TestCluster {
   }
 
   /** Starts all jobs or none. */
-  #start(taskName: string, runs: (JobOptions & { parameters?: Values })[], isBulk: boolean): Response {
+  #start(taskName: string, runs: RunBody[], isBulk: boolean): Response {
     const declared = Object.entries(this.#declared(taskName).parameters.declared ?? {});
     const valuesOf = ({ parameters }: TestJob) =>
       declared.map(([name, schema]) => (name in parameters ? parameters[name] : schema.default));
     const keyed = new Map<string, TestJob>();
     const started = [];
-    for (const { parameters, key, delay, priority } of runs) {
+    for (const [index, run] of runs.entries()) {
+      const refusal = refuseRun(this.#declared(taskName).parameters, run, isBulk ? `/runs/${index}` : "");
+      if (refusal) return refusal;
+      const { parameters, key, delay, priority, headers } = run;
       const delayedUntil = delay === undefined ? undefined : new Date(this.#now + durationMs("delay", delay));
-      const fresh = { ...this.#newJob(taskName, parameters), key, delayedUntil, priority };
+      const fresh = { ...this.#newJob(taskName, parameters, undefined, headers), key, delayedUntil, priority };
       const slot = `${taskName}/${key}`;
       const last = key === undefined ? undefined : (keyed.get(slot) ?? this.#lastWithKey.get(slot));
       const job = last?.status === "queued" ? last : fresh;
       if (!isDeepStrictEqual(valuesOf(job), valuesOf(fresh))) return problem(409, "key_conflict", job.id);
+      if (job === fresh && !this.#admit(job)) return problem(422, "limit_reached");
       if (key !== undefined) keyed.set(slot, job);
       started.push({ job, joined: job !== fresh });
     }
@@ -223,39 +235,87 @@ export class TestCluster {
     return Response.json({ ids: started.map(({ job }) => job.id), joined: started.map(({ joined }) => joined) });
   }
 
-  #newJob(taskName: string, parameters: Values = {}, timer?: PendingTimer): TestJob {
+  /** Applies the task's `overlap`. Returns false if it has too many open jobs. */
+  #admit(job: TestJob): boolean {
+    const { definition, fanIn } = this.#declared(job.taskName);
+    const { overlap = "skip" } = definition;
+    if (overlap === "allow" && !fanIn) return true;
+    const open = this.jobs(definition).filter(({ status }) => status === "queued" || status === "running");
+    if (open.length >= OPEN_JOBS_MAX) return false;
+    if (this.#isDelayed(job) || (job.key !== undefined && open.some(({ key }) => key === job.key))) return true;
+
+    const due = open.filter((other) => !this.#isDelayed(other));
+    for (const other of overlap === "cancel_running" ? due : []) {
+      other.ctx.stop();
+      if (other.status === "queued") other.status = "cancelled";
+    }
+    const isFull = (overlap === "skip" && due.length > 0) || (overlap === "queue_one" && due.length > 1);
+    if (isFull && job.key === undefined) job.status = "skipped";
+    return true;
+  }
+
+  #newJob(taskName: string, parameters: Values = {}, timer?: PendingTimer, headers: JobContext["headers"] = {}): TestJob {
     const id = timer?.executionId ?? randomUUID();
     const scheduledAt = timer?.at ?? this.now;
-    const ctx = testContext({ executionId: id, taskName, scheduledAt, timerKey: timer?.key ?? null });
+    const ctx = testContext({ executionId: id, taskName, scheduledAt, timerKey: timer?.key ?? null, headers });
     return { id, taskName, parameters, ctx, status: "queued", result: null };
   }
 
-  #invoke(taskName: string, ctx: Context, given: Values): unknown {
-    const { parameters, handler } = this.#declared(taskName);
-    const values = { ...given };
+  async #invoke(taskName: string, given: Context & Partial<JobContext>, explicit: Values): Promise<unknown> {
+    const { parameters, handler, fanIn } = this.#declared(taskName);
+    const values = { ...explicit };
     for (const [name, schema] of Object.entries(parameters.declared ?? {})) {
-      if (!(name in values) && schema.from === "/scheduled_at") values[name] = ctx.scheduledAt;
+      if (!(name in values)) values[name] = schema.from === "/scheduled_at" ? given.scheduledAt : schema.default;
     }
-    return handler(ctx, throughJson(values));
+    const ctx = Object.assign(given, { headers: given.headers ?? {}, parameters: throughJson(values) as Values });
+    if (!fanIn) return handler?.(ctx);
+
+    const results = await this.#callFor(fanIn.each, ctx.parameters.items as unknown[], ctx);
+    return (await this.#callFor(fanIn.last, [results], ctx))[0];
   }
 
-  /** Returns whether the job succeeded. */
+  /** Runs a job for each value, also after a failure. */
+  async #callFor({ task, target, shared }: Callee, values: unknown[], run: JobContext): Promise<unknown[]> {
+    const jobs = [];
+    for (const value of values) {
+      const job = this.#newJob(task.definition.name, { ...pick(run.parameters, shared), [target]: value }, undefined, run.headers);
+      requireSize(`the values of ${job.taskName}`, job.parameters, VALUES_BYTES_MAX);
+      this.#jobs.set(job.id, job);
+      jobs.push(job);
+      await this.#run(job);
+    }
+    const failed = jobs.find((job) => job.status !== "succeeded");
+    if (failed) throw failed.error;
+    return jobs.map((job) => job.result);
+  }
+
+  /** Returns false if the job failed. */
   async #run(job: TestJob): Promise<boolean> {
     job.status = "running";
     try {
-      job.result = throughJson(await this.#invoke(job.taskName, job.ctx, job.parameters));
+      const result = throughJson(await this.#invoke(job.taskName, job.ctx, job.parameters));
+      requireSize("the job's result", result, RESULT_BYTES_MAX);
+      job.result = result;
       job.status = "succeeded";
     } catch (error) {
       job.error = error;
-      job.status = "failed";
+      job.status = job.ctx.signal.reason?.reason === "cancelled" ? "cancelled" : "failed";
     }
-    return job.status === "succeeded";
+    return job.status !== "failed";
   }
 
   async #respondOnce(request: Request): Promise<Response> {
     const key = request.headers.get("idempotency-key");
-    const response = (key && this.#responses.get(key)) || (await this.#respond(request));
-    if (key) this.#responses.set(key, response);
+    if (!key) return this.#respond(request);
+    const text = `${request.method} ${request.url} ${await request.clone().text()}`;
+    let first = this.#responses.get(key);
+    if (!first || first.expiresAt < this.#now) {
+      first = { request: text, response: this.#respond(request), expiresAt: this.#now + IDEMPOTENCY_MS };
+      this.#responses.set(key, first);
+    }
+    if (first.request !== text) return problem(422, "idempotency_key_reused");
+    const response = await first.response;
+    if (!response.ok) this.#responses.delete(key);
     return response.clone();
   }
 
@@ -268,7 +328,8 @@ export class TestCluster {
       const job = this.#jobs.get(name);
       // Code that waits for a result cannot also call `runDue()`.
       if (job?.status === "queued") await this.#run(job);
-      return job ? Response.json(executionOf(job)) : problem(404, "not_found");
+      if (!job) return problem(404, "not_found");
+      return Response.json(executions === "runs" ? { steps: [{ name: "then", execution_id: job.id }] } : executionOf(job));
     }
     if (this.#app[INTERNALS].tasks.has(name)) {
       switch (`${request.method} ${operation ?? "task"}${key ? "/KEY" : ""}`) {
@@ -281,11 +342,16 @@ export class TestCluster {
         case "GET timers":
           return Response.json({ items: this.#pending(name).map(timerOf) });
         case "POST timers/KEY": {
+          const refusal = this.#refuseTimers(name, body, true);
+          if (refusal) return refusal;
           const replaced = body.filter((timer: TimerBody) => this.#setTimer(name, timer).isReplaced).length;
           return Response.json({ created: body.length - replaced, replaced });
         }
         case "PUT timers/KEY": {
-          const { timer, isReplaced } = this.#setTimer(name, { ...body, key: decodeURIComponent(key ?? "") });
+          body.key = decodeURIComponent(key ?? "");
+          const refusal = this.#refuseTimers(name, [body], false);
+          if (refusal) return refusal;
+          const { timer, isReplaced } = this.#setTimer(name, body);
           return Response.json(timerOf(timer), { status: isReplaced ? 200 : 201 });
         }
         case "GET timers/KEY": {
@@ -299,14 +365,17 @@ export class TestCluster {
     throw new Error(`TestCluster does not serve ${request.method} ${pathname}`);
   }
 
+  #refuseTimers(taskName: string, timers: TimerBody[], isBulk: boolean): Response | undefined {
+    const { definition, parameters } = this.#declared(taskName);
+    if (definition.trigger.type !== "timer") return problem(409, "wrong_trigger");
+    if (timers.length > TIMERS_PER_REQUEST_MAX) return problem(422, "invalid");
+    return timers.map((timer, index) => refuseTimer(parameters, timer, isBulk ? `/${index}` : "")).find(Boolean);
+  }
+
   #setTimer(taskName: string, { key, in: delay, at, max_delay, parameters = {} }: TimerBody) {
-    if (this.#declared(taskName).definition.trigger.type !== "timer") {
-      throw new TypeError(`${taskName} has another trigger, so it cannot have timers`);
-    }
     const previous = this.#timers.get(`${taskName}/${key}`);
     const firstSetAt = previous?.firstSetAt ?? this.now;
     const requested = at === undefined ? this.#now + durationMs("delay", delay ?? "") : Date.parse(at);
-    if (Number.isNaN(requested)) throw new TypeError(`at must be an RFC 3339 time, got "${at}"`);
     const latest = max_delay === undefined ? Infinity : firstSetAt.getTime() + durationMs("maxDelay", max_delay);
     const due = new Date(Math.max(this.#now, Math.min(requested, latest)));
     const timer = { key, taskName, at: due, parameters, firstSetAt, executionId: randomUUID() };
@@ -325,6 +394,10 @@ function throughJson(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value) ?? "null");
 }
 
+function requireSize(subject: string, value: unknown, bytesMax: number): void {
+  if (jsonBytes(value) > bytesMax) throw new PermanentError(`${subject} must have at most ${bytesMax} bytes of JSON`);
+}
+
 function problem(status: number, code: string, execution_id?: string): Response {
   return Response.json({ status, code, execution_id }, { status });
 }
@@ -338,5 +411,6 @@ function executionOf(job: TestJob): Partial<Schemas["Execution"]> {
   const { id, taskName, parameters, ctx, status, result, error, key, priority } = job;
   const start = { parameters, key, priority, delayed_until: job.delayedUntil?.toISOString() };
   const task = { task_id: taskName, task_name: taskName, scheduled_at: ctx.scheduledAt.toISOString() };
-  return { id, ...task, ...start, status, result, error: status === "failed" ? String(error) : null, attempts: [] };
+  const reason = status === "skipped" ? "an earlier execution of the task had not ended" : null;
+  return { id, ...task, ...start, status, reason, result, error: status === "failed" ? String(error) : null, attempts: [] };
 }

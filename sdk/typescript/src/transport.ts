@@ -2,6 +2,7 @@
 //
 // Invariant: a request that may have taken effect is repeated only if it is a read or has an idempotency key.
 import { setTimeout as sleep } from "node:timers/promises";
+import { canDispatch, dispatch } from "./dispatch.js";
 import { ApiError, ConnectionError } from "./errors.js";
 
 /** Stands for the chosen node in the URL of a request. It is never contacted. */
@@ -23,7 +24,7 @@ export interface Timeouts {
   retryMs: number;
 }
 
-interface Outgoing {
+export interface Outgoing {
   method: string;
   path: string;
   headers: Headers | Record<string, string>;
@@ -33,10 +34,13 @@ interface Outgoing {
 }
 
 /** `content` is the body, unless that is a stream or absent. */
-interface Reply {
-  response: Response;
+export interface Reply<Head = ResponseHead> {
+  response: Head;
   content?: ArrayBuffer;
 }
+
+type ResponseHead = Pick<Response, "ok" | "status" | "statusText" | "text"> & { headers: Pick<Headers, "get"> };
+type Send<Head> = (url: string, request: Outgoing, timeoutMs: number) => Promise<Reply<Head> | ConnectionError>;
 
 export class Transport {
   readonly #addresses: readonly string[];
@@ -50,27 +54,32 @@ export class Transport {
     const { method, headers, signal } = request;
     const [path, body] = [request.url.slice(ANY_NODE.length), request.body && (await request.arrayBuffer())];
     const isRepeatable = ["GET", "HEAD"].includes(method) || headers.has("idempotency-key");
-    const { response, content } = await this.#deliver({ method, path, headers, body, signal, isRepeatable }, timeouts);
+    const { response, content } = await this.#deliver({ method, path, headers, body, signal, isRepeatable }, timeouts, send);
     if (content) return new Response(content, response);
     if (response.body) streamedRequests.set(response.body, request);
     return response;
   }
 
-  /** Posts JSON with an idempotency key. It avoids the streams of a `Request` and a `Response`, a third of a call's time. */
+  /** Posts JSON with an idempotency key. It avoids the streams of `fetch`, which take most of a call's time. */
   async post(path: string, headers: Record<string, string>, body: string | null, timeouts: Timeouts): Promise<unknown> {
-    const reply = await this.#deliver({ method: "POST", path, headers, body, isRepeatable: true }, timeouts);
+    const request = { method: "POST", path, headers, body, isRepeatable: true };
+    const reply = await this.#deliver<ResponseHead>(request, timeouts, canDispatch() ? dispatch : send);
     const text = await textOf(reply);
     if (reply.response.ok) return JSON.parse(text);
     throw new ApiError(reply.response.status, problemOf(text || reply.response.statusText));
   }
 
-  async #deliver(request: Outgoing, { timeoutMs, retryMs }: Timeouts): Promise<Reply> {
+  async #deliver<Head extends ResponseHead>(
+    request: Outgoing,
+    { timeoutMs, retryMs }: Timeouts,
+    sendOnce: Send<Head>,
+  ): Promise<Reply<Head>> {
     const deadline = performance.now() + retryMs;
     const count = this.#addresses.length;
     const first = this.#current;
     for (let tries = 1; ; tries++) {
       const node = (first + tries - 1) % count;
-      const outcome = await send(this.#addresses[node] + request.path, request, timeoutMs);
+      const outcome = await sendOnce(this.#addresses[node] + request.path, request, timeoutMs);
       const response = outcome instanceof ConnectionError ? undefined : outcome.response;
       if (!(outcome instanceof ConnectionError || TRANSIENT_STATUSES.has(outcome.response.status))) return outcome;
       if (this.#current === node) this.#current = (node + 1) % count;
@@ -86,7 +95,7 @@ export class Transport {
   }
 }
 
-async function send(url: string, request: Outgoing, timeoutMs: number): Promise<Reply | ConnectionError> {
+async function send(url: string, request: Outgoing, timeoutMs: number): Promise<Reply<Response> | ConnectionError> {
   const { method, headers, body, signal } = request;
   signal?.throwIfAborted();
   const controller = new AbortController();
@@ -133,7 +142,7 @@ function codeOf(value: unknown): string {
   return typeof value === "object" && value !== null && "code" in value ? String(value.code) : "";
 }
 
-function retryDelay(response: Response | undefined, round: number): number {
+function retryDelay(response: ResponseHead | undefined, round: number): number {
   const seconds = Number(response?.headers.get("retry-after")) || 0;
   const backoff = Math.min(RETRY_DELAY_MS_MIN * 2 ** round, RETRY_DELAY_MS_MAX);
   return Math.max(seconds * 1_000, backoff * (0.5 + Math.random() / 2));

@@ -25,7 +25,7 @@ export function declarationTests() {
     assert.throws(() => app.task("b", { cron: "@daily", every: "1h" }, noop), /only one of/);
     assert.throws(() => app.task("b", { timezone: "UTC" }, noop), /timezone needs cron/);
     assert.throws(() => app.task("b", { labels: { app: "x" } }, noop), /labels.app/);
-    assert.throws(() => app.task("b", { parameters: z.object({ n: z.int().optional() }) }, noop), /n needs a default/);
+    assert.throws(() => app.task("b", { retryOn: [Error] }, noop), /retryOn needs retry/);
     await assert.rejects(app.work({ concurrency: 0 }), /concurrency must be/);
     // @ts-expect-error The option is dryRun.
     await assert.rejects(app.sync({ dry_run: true }), /unknown option: dry_run/);

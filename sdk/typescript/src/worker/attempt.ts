@@ -1,17 +1,20 @@
 // Holds the lease of one attempt, and completes it.
 //
-// A job that fails after a timeout or a lost lease is not reported, and one that fails after a shutdown is reported as
-// interrupted. An interruption therefore uses up none of the task's retries.
+// A job that fails after a lost lease is not reported, and one that fails after a shutdown is reported as interrupted.
+// An interruption therefore uses up none of the task's retries.
 //
-// Most jobs end before their first heartbeat and write nothing, so an attempt starts with nothing but one timer.
+// After a timeout, heartbeats continue until the job has ended, which holds its retry back.
+//
+// Most jobs end within milliseconds and write nothing, so an attempt has no timer until `watch` is called.
 import type { Schemas } from "../client.js";
 import { ApiError, type StopReason } from "../errors.js";
 import type { Exchange } from "./exchange.js";
 import { encodeForm, type JobFile } from "./files.js";
 import { ERROR_BYTES_MAX } from "./job.js";
-import { STOP_REASONS, type FromLeaseThread, type Report } from "./messages.js";
+import type { FromLeaseThread, Report } from "./messages.js";
 import { truncate } from "./output.js";
 import { isPermanent, pause, RETRY_DELAY_MS, retryDelay } from "./retry.js";
+import type { JobFlag } from "./shared.js";
 import { Uploads } from "./uploads.js";
 
 /** Bounds how long a cancellation takes to arrive. */
@@ -24,6 +27,8 @@ interface Environment {
   exchange: Exchange;
   leaseMs: number;
   post: (message: FromLeaseThread) => void;
+  /** Called once, when the attempt no longer needs its slot. */
+  release: (job: number) => void;
 }
 
 export class Attempt {
@@ -34,15 +39,21 @@ export class Attempt {
   #isReleased = false;
   #heartbeat: NodeJS.Timeout | undefined;
   #expiry: NodeJS.Timeout | undefined;
-  #expiresAt = 0;
+  #expiresAt: number;
 
   constructor(
-    private readonly job: number,
+    readonly job: number,
     private readonly execution: Schemas["LeasedJob"],
-    private readonly stopFlag: Int32Array,
+    private readonly flag: JobFlag,
+    private readonly receivedAt: number,
     private readonly environment: Environment,
   ) {
-    this.#extend(performance.now(), execution.lease_ms);
+    this.#expiresAt = receivedAt + execution.lease_ms;
+  }
+
+  /** Starts the heartbeats, unless they have started. */
+  watch(): void {
+    if (!this.#heartbeat && !this.#isReleased) this.#extend(this.receivedAt, this.execution.lease_ms);
   }
 
   get uploads(): Uploads {
@@ -52,7 +63,7 @@ export class Attempt {
   stop(reason: StopReason): void {
     if (this.#reason || !this.#isJobRunning) return;
     this.#reason = reason;
-    Atomics.store(this.stopFlag, 0, STOP_REASONS.indexOf(reason));
+    if (!this.flag.stop(reason)) void this.finish({ outcome: "not_started" });
     this.environment.post({ type: "stop", job: this.job });
     if (reason !== "cancelled") this.#warn(`stopping the job: ${reason}`);
   }
@@ -60,27 +71,49 @@ export class Attempt {
   /** Returns a job that was not passed to the application's thread. False means that the node does not support it. */
   async handBack(): Promise<boolean> {
     if (isInvalid(await this.#complete({ outcome: "not_started" }))) return false;
-    this.#clearTimers();
+    this.#release();
     return true;
   }
 
+  /** `finish` for a job with nothing to report but its success, without the cost of promises. */
+  succeed(): void {
+    if (this.#reason || this.#uploads) return void this.finish({ outcome: "succeeded" });
+    this.#isJobRunning = false;
+    const { exchange } = this.environment;
+    const failuresBefore = exchange.nodes.failures;
+    const retry = async () => {
+      const rejection = await this.#complete({ outcome: "succeeded" }, failuresBefore);
+      if (rejection) await this.#recover({ outcome: "succeeded" }, rejection);
+      this.#release();
+    };
+    exchange.succeed(this.execution, () => this.#release(), retry);
+  }
+
   async finish(jobReport: Report, files?: JobFile[]): Promise<void> {
+    // A job that is stopped before its start is finished by `stop`, and again when its turn comes.
+    if (!this.#isJobRunning) return;
     this.#isJobRunning = false;
     // The result matters more than the output, so it keeps half of the remaining time.
     if (this.#uploads) await this.#uploads.close((this.#expiresAt - performance.now()) / 2);
     let report = this.#reportOf(jobReport);
     // An attempt that is handed back, lost or timed out keeps no files.
-    if (files && (report?.outcome === "succeeded" || report?.outcome === "failed")) {
+    if (files && this.#reason !== "timeout" && (report?.outcome === "succeeded" || report?.outcome === "failed")) {
       const problem = await this.#completeWithFiles(report, files);
       if (problem) this.#warn(problem);
       report = problem ? failedWithoutFiles(report, problem) : undefined;
     }
     const rejection = report && (await this.#complete(report));
     if (report && rejection) await this.#recover(report, rejection);
+    this.#release();
+  }
+
+  #release(): void {
     this.#clearTimers();
+    this.environment.release(this.job);
   }
 
   #reportOf(report: Report): Report | undefined {
+    if (this.#reason === "timeout") return { outcome: "failed", error: "timed out", failure: { class: "timeout" } };
     if (report.outcome === "succeeded" || !this.#reason) return report;
     if (this.#reason === "shutdown") return report.outcome === "failed" ? { outcome: "interrupted" } : report;
     if (this.#reason !== "cancelled") return undefined;
@@ -88,6 +121,8 @@ export class Attempt {
   }
 
   async #recover({ outcome }: Report, rejection: ApiError): Promise<void> {
+    // The cluster waits for this report only if a retry follows.
+    if (this.#reason === "timeout") return;
     if (outcome === "interrupted" || outcome === "not_started") {
       return this.#warn(`cannot hand the job back, so it waits for its lease to expire: ${rejection.message}`);
     }
@@ -100,9 +135,8 @@ export class Attempt {
   }
 
   /** Retries beyond the local end of the lease: a new leader renews it, and the cluster rejects a stale report. */
-  async #complete(report: Report): Promise<ApiError | undefined> {
+  async #complete(report: Report, failuresBefore = this.environment.exchange.nodes.failures): Promise<ApiError | undefined> {
     const { exchange } = this.environment;
-    const failuresBefore = exchange.nodes.failures;
     for (let failures = 0; ; failures++) {
       try {
         await exchange.complete(this.execution, report);
@@ -111,6 +145,10 @@ export class Attempt {
         if (isPermanent(error) && isInvalid(error) && report.failure?.class === "permanent") {
           this.#warn(`cannot report a permanent failure, so the job may be retried: ${error.message}`);
           return this.#complete({ ...report, failure: undefined });
+        }
+        // An older node takes a job back only without the reason.
+        if (isPermanent(error) && isInvalid(error) && report.outcome === "not_started" && report.error) {
+          return this.#complete({ outcome: "not_started" });
         }
         if (isPermanent(error)) {
           // A completion that is repeated after a lost response finds the attempt ended.
@@ -152,7 +190,10 @@ export class Attempt {
       this.#extend(sentAt, extension.lease_ms);
       if (extension.cancel) this.stop("cancelled");
     } catch (error) {
-      if (isPermanent(error)) this.#expire();
+      if (isPermanent(error) && !this.#isReleased) {
+        this.#expire();
+        this.#clearTimers();
+      }
       if (!this.#isReleased) this.#heartbeat = setTimeout(() => void this.#sendHeartbeat(), RETRY_DELAY_MS);
     }
   }
@@ -175,7 +216,7 @@ export class Attempt {
 
   #expire(): void {
     this.stop(this.#reasonAtExpiry);
-    this.#clearTimers();
+    if (this.#reason !== "timeout") this.#clearTimers();
   }
 
   #clearTimers(): void {

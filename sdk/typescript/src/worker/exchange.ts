@@ -31,8 +31,9 @@ type Exchanged = Partial<Pick<Outcome, "heartbeat" | "output">>;
 interface Pending {
   /** The report as JSON, which is encoded once because its size is needed. */
   json: string;
-  sendAlone(): Promise<Exchanged>;
-  resolve(outcome: Exchanged | Promise<Exchanged>): void;
+  bytes: number;
+  sendAlone(): void;
+  resolve(outcome: Exchanged): void;
   reject(error: unknown): void;
 }
 
@@ -108,6 +109,15 @@ export class Exchange {
     });
   }
 
+  /** A faster `complete` for a plain success. After any problem it calls `retry`, which must use `complete`. */
+  succeed({ id, lease_token }: Lease, resolve: () => void, retry: () => void): void {
+    if (this.#unsupportedUntil > 0 && performance.now() < this.#unsupportedUntil) return retry();
+    // A UUID and a number need no escaping.
+    const json = `{"id":"${id}","completion":{"outcome":"succeeded","lease_token":"${lease_token}"}}`;
+    this.#queues.completion.push({ json, bytes: json.length, sendAlone: retry, resolve, reject: retry });
+    this.#scheduleFlush();
+  }
+
   /** Bypasses the batches, so that it delays no other report. */
   async completeWithFiles({ id, traceparent }: Lease, { body, headers }: Form): Promise<void> {
     const timeoutMs = this.settings.connection.timeoutMs + Math.ceil(body.length / UPLOAD_BYTES_PER_MS_MIN);
@@ -123,7 +133,9 @@ export class Exchange {
     const sendAlone = () => post({ target: id, body: JSON.stringify(body), timeoutMs: this.#timeoutMs(part) });
     if (performance.now() < this.#unsupportedUntil) return sendAlone();
     return new Promise((resolve, reject) => {
-      this.#queues[part].push({ json: JSON.stringify({ id, [part]: body }), sendAlone, resolve, reject });
+      const json = JSON.stringify({ id, [part]: body });
+      const bytes = Buffer.byteLength(json);
+      this.#queues[part].push({ json, bytes, sendAlone: () => resolve(sendAlone()), resolve, reject });
       this.#scheduleFlush();
     });
   }
@@ -178,7 +190,7 @@ export class Exchange {
       } catch (error) {
         if (isPermanent(error)) {
           if (UNSUPPORTED_STATUSES.includes(error.status)) this.#unsupportedUntil = performance.now() + UNSUPPORTED_MS;
-          for (const pending of batch) pending.resolve(pending.sendAlone());
+          for (const pending of batch) pending.sendAlone();
           return [];
         }
         if (max === 0) {
@@ -201,8 +213,8 @@ function failoverMs({ connection, leaseMs }: Settings): number {
 function takeBatch(queue: Pending[]): Pending[] {
   let count = 0;
   let bytes = 0;
-  for (const { json } of queue) {
-    bytes += Buffer.byteLength(json);
+  for (const pending of queue) {
+    bytes += pending.bytes;
     if (count === LEASES_PER_REQUEST_MAX || (count > 0 && bytes > BATCH_BYTES_MAX)) break;
     count += 1;
   }

@@ -1,11 +1,16 @@
-// Runs one handler on the application's thread.
+// Runs one handler on the application's thread, or in a process of the pool.
 import { format, inspect } from "node:util";
 import type { Schemas } from "../client.js";
 import { JobFailure, JobStopped, PermanentError } from "../errors.js";
+import type { Callee } from "../fan-in.js";
+import { isRetried, type ErrorMatcher } from "../hooks.js";
+import type { TaskParameters } from "../parameters.js";
 import { currentJob } from "./capture.js";
 import { readJobFile, type FileSource, type JobFile } from "./files.js";
-import { STOP_REASONS, type Progress, type Report, type ToLeaseThread } from "./messages.js";
+import type { Progress, Report, Update } from "./messages.js";
 import { JobOutput, truncate } from "./output.js";
+import type { JobInput } from "./packing.js";
+import type { JobFlag } from "./shared.js";
 
 export const ERROR_BYTES_MAX = 4 * 1024;
 const PROGRESS_BYTES_MAX = 1024;
@@ -46,7 +51,33 @@ export interface Context {
   addArtifact(pathOrBytes: FileSource, name?: string): void;
 }
 
-export type Handler = (ctx: Context, parameters: unknown) => unknown;
+/** The context that handlers and middleware get. */
+export interface JobContext extends Context {
+  /** The headers of the job's start. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** The job's values as JSON, before the schema has parsed them. */
+  readonly parameters: Readonly<Record<string, unknown>>;
+}
+
+export interface DeclaredTask {
+  definition: Schemas["TaskDefinition"];
+  parameters: TaskParameters;
+  /** Includes the middleware, and the parsing of the values. A fan-in has none. */
+  handler?: (ctx: JobContext) => unknown;
+  retryOn?: readonly ErrorMatcher[];
+  fanIn?: { each: Callee; last: Callee };
+}
+
+export type Tasks = ReadonlyMap<string, DeclaredTask>;
+
+export interface JobHost {
+  tasks: Tasks;
+  captureOutput: boolean;
+  post: (message: Update) => void;
+  warn: (text: string) => void;
+  /** Without a report, the job succeeded and has posted nothing that its completion could overtake. */
+  finish: (job: number, report?: Report, files?: JobFile[]) => void;
+}
 
 const GET_SIGNAL = Symbol("getSignal");
 /** A getter in an object literal would give each context a hidden class of its own, which costs more than an empty job. */
@@ -62,18 +93,19 @@ export class Job {
   /** Created on first use, because it costs more than an empty job. */
   #lazyController: AbortController | undefined;
   #files: JobFile[] | undefined;
+  #output: JobOutput | undefined;
+  #hasProgress = false;
   #hasEnded = false;
 
   constructor(
-    private readonly job: number,
-    private readonly leased: Schemas["LeasedJob"],
-    private readonly readStopFlag: () => number,
-    private readonly post: (message: ToLeaseThread) => void,
-    private readonly warn: (text: string) => void,
+    readonly job: number,
+    private readonly input: JobInput,
+    private readonly flag: JobFlag,
+    private readonly host: JobHost,
   ) {}
 
   get taskName(): string {
-    return this.leased.task_name ?? this.leased.task_id;
+    return this.input.taskName;
   }
 
   get #controller(): AbortController {
@@ -82,7 +114,7 @@ export class Job {
 
   /** Aborts the job's signal if the lease thread has set the stop flag. */
   checkStopFlag(): void {
-    const reason = STOP_REASONS[this.readStopFlag()];
+    const reason = this.flag.reason;
     if (reason) this.#controller.abort(new JobStopped(reason));
   }
 
@@ -91,29 +123,51 @@ export class Job {
     this.#controller.abort(new JobStopped("lease_lost"));
   }
 
-  async run(handler: Handler | undefined, captureOutput: boolean): Promise<void> {
-    const { job, taskName } = this;
-    const { traceparent, parameters } = this.leased;
-    if (!handler) this.warn(`this worker has no handler for ${taskName}, and hands its job back`);
+  write(stream: "stdout" | "stderr", chunk: string | Uint8Array): void {
+    if (this.#hasEnded) return;
+    this.#output ??= new JobOutput((line) => this.host.post({ type: "line", job: this.job, line }));
+    this.#output.write(stream, chunk);
+  }
+
+  logError(error: unknown): void {
+    this.write("stderr", `${inspect(error)}\n`);
+  }
+
+  /** It is not `async`, because `AsyncLocalStorage` makes each promise cost about as much as the rest of an empty job. */
+  run(): void {
+    const { host, input, taskName } = this;
     // The attempt may have ended while another job blocked the event loop.
-    this.checkStopFlag();
-    if (!handler || this.#lazyController?.signal.aborted) {
-      return this.post({ type: "finish", job, report: { outcome: "not_started" } });
-    }
-    const output = new JobOutput((line) => this.post({ type: "line", job, line }));
-    const scope = { traceparent, output: captureOutput ? output : undefined };
-    let report: Report;
+    if (!this.flag.start() || this.#lazyController?.signal.aborted) return host.finish(this.job, { outcome: "not_started" });
+    const task = host.tasks.get(taskName);
+    if (!task?.handler) return this.#handBack(`this worker has no handler for ${taskName}`);
+    const unknown = input.extras.explicit_parameters?.find((name) => !task.parameters.has(name));
+    if (unknown !== undefined) return this.#handBack(`this worker's ${taskName} has no parameter \`${unknown}\``);
+
+    const scope = { traceparent: input.traceparent, output: host.captureOutput ? this : undefined };
+    const fail = (error: unknown) => {
+      this.logError(error);
+      const report = failureOf(error);
+      this.#end(isRetried(error, task.retryOn) ? report : { ...report, failure: { class: "permanent" } });
+    };
     try {
-      report = { outcome: "succeeded", result: await currentJob.run(scope, handler, this.#context(output), parameters) };
+      const returned = currentJob.run(scope, task.handler, this.#context());
+      Promise.resolve(returned).then((result) => this.#end({ outcome: "succeeded", result }), fail);
     } catch (error) {
-      output.write("stderr", `${inspect(error)}\n`);
-      report = failureOf(error);
+      fail(error);
     }
-    output.close();
+  }
+
+  #handBack(error: string): void {
+    this.host.warn(`${error}, so it hands execution ${this.input.id} back. Deploy the current code`);
+    this.host.finish(this.job, { outcome: "not_started", error });
+  }
+
+  #end(report: Report): void {
+    this.#output?.close();
     this.#hasEnded = true;
-    // Not batched, because the next job may block the event loop.
-    const isPlain = report.outcome === "succeeded" && report.result === undefined && !this.#files;
-    this.post(isPlain ? job : { type: "finish", job, report: asJson(report), files: this.#files });
+    const hasExtras = this.#files || this.#output || this.#hasProgress;
+    const isPlain = report.outcome === "succeeded" && report.result === undefined && !hasExtras;
+    this.host.finish(this.job, isPlain ? undefined : asJson(report), this.#files);
   }
 
   #addFile(kind: JobFile["kind"], source: FileSource, name: string | undefined): void {
@@ -122,29 +176,33 @@ export class Job {
     (this.#files ??= []).push(file);
   }
 
-  #context(output: JobOutput): Context {
-    const { leased } = this;
-    const context: Omit<Context, "signal"> & { [GET_SIGNAL]: () => AbortSignal } = {
-      executionId: leased.id,
+  #context(): JobContext {
+    const { input } = this;
+    const context: Omit<JobContext, "signal"> & { [GET_SIGNAL]?: () => AbortSignal } = {
+      executionId: input.id,
       taskName: this.taskName,
-      attempt: leased.attempt,
-      fencingToken: Number(leased.lease_token),
-      scheduledAt: new Date(leased.scheduled_at),
-      timerKey: leased.timer_key ?? null,
-      retryItems: leased.retry_items,
-      traceparent: leased.traceparent,
-      [GET_SIGNAL]: () => this.#controller.signal,
+      attempt: input.attempt,
+      fencingToken: input.fencingToken,
+      scheduledAt: new Date(input.scheduledAtMs),
+      timerKey: input.timerKey,
+      retryItems: input.extras.retry_items ?? null,
+      traceparent: input.traceparent,
+      headers: input.extras.headers ?? {},
+      parameters: input.extras.parameters ?? {},
       throwIfStopped: () => {
         this.checkStopFlag();
         this.#lazyController?.signal.throwIfAborted();
       },
-      log: (...values) => output.write("stdout", `${format(...values)}\n`),
+      log: (...values) => this.write("stdout", `${format(...values)}\n`),
       progress: (percent, message) => {
-        this.post({ type: "progress", job: this.job, progress: progressOf(percent, message) });
+        this.#hasProgress = true;
+        this.host.post({ type: "progress", job: this.job, progress: progressOf(percent, message) });
       },
       addReport: (source, name) => this.#addFile("junit", source, name),
       addArtifact: (source, name) => this.#addFile("artifact", source, name),
     };
+    // V8 does not optimize a computed key in a literal.
+    context[GET_SIGNAL] = () => this.#controller.signal;
     return Object.defineProperty(context, "signal", SIGNAL_PROPERTY) as typeof context & Context;
   }
 }

@@ -1,22 +1,40 @@
 // The worker's side on the application's thread: starts the lease thread, runs its jobs, and shuts down.
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { hostname } from "node:os";
+import { availableParallelism, hostname } from "node:os";
+import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
-import type { Connection, Schemas } from "../client.js";
+import type { Connection } from "../client.js";
 import { ApiError } from "../errors.js";
+import type { Hooks } from "../hooks.js";
 import { rejectUnknown, requireInteger } from "../options.js";
 import { captureStandardStreams } from "./capture.js";
-import { Job, type Handler } from "./job.js";
-import type { FromLeaseThread, Settings, ToLeaseThread } from "./messages.js";
+import entryPath from "./entry.cjs";
+import type { Tasks } from "./job.js";
+import { LoopRunner } from "./loop.js";
+import { CLEANUP_MS, IN_POOL, SIGNALS, STOP_HOOKS_MS_MAX } from "./messages.js";
+import type { FromLeaseThread, Runner, Settings, Supervisor, ToLeaseThread } from "./messages.js";
+import { unpack } from "./packing.js";
+import { ProcessPool } from "./pool.js";
+import { JobFlag, Successes } from "./shared.js";
 
-/** How long interrupted jobs have to clean up. */
-const CLEANUP_MS = 3_000;
-const SIGNALS = ["SIGTERM", "SIGINT"];
+/** How long a shutdown waits for the reports of killed processes. */
+const REPORT_MS = 1_500;
 
 export interface WorkOptions {
-  /** How many jobs run at once. Default: 10. */
+  /** Where handlers run. Child processes run one job at a time, and can be killed. Default: `event-loop`. */
+  pool?: "event-loop" | "processes";
+  /** For `processes`: the path or URL of a module that exports the app with its tasks, and does not call `work()`. */
+  module?: string | URL;
+  /** For `processes`: replaces a process after this many jobs. */
+  maxJobsPerProcess?: number;
+  /** For `processes`: replaces a process whose resident memory exceeds this after a job. */
+  maxMemoryMib?: number;
+  /** How many jobs run at once. Default: 10, or the number of CPUs with `processes`. */
   concurrency?: number;
-  /** The name shown in attempts. Default: `HOST-PID`. */
+  /** A job hangs if it still runs this long after it was stopped. The worker fails when all do. Default: 30,000. */
+  hangMs?: number;
+  /** The name shown in attempts, which must differ between workers. Default: `HOST-PID-RANDOM`. */
   name?: string;
   /** How long an attempt survives without a heartbeat. Default: 30,000. */
   leaseMs?: number;
@@ -28,25 +46,32 @@ export interface WorkOptions {
   signal?: AbortSignal;
   /** Copy a job's writes to `console` and the standard streams into its output. Default: true. */
   captureOutput?: boolean;
-  /** Receives the worker's own warnings. Default: `console.warn`. */
+  /** Receives the worker's own warnings. Default: the app's `onWarning`. */
   onWarning?: (text: string) => void;
 }
 
-export async function work(
-  connection: Connection,
-  queue: string,
-  tasks: ReadonlyMap<string, { handler: Handler }>,
-  options: WorkOptions,
-) {
+interface AppState {
+  queue: string;
+  tasks: Tasks;
+  hooks: Hooks;
+  warn: (text: string) => void;
+}
+
+export async function work(connection: Connection, { queue, tasks, hooks, warn }: AppState, options: WorkOptions) {
   const {
-    concurrency = 10,
-    name = `${hostname()}-${process.pid}`,
+    pool = "event-loop",
+    module,
+    maxJobsPerProcess,
+    maxMemoryMib,
+    concurrency = pool === "processes" ? availableParallelism() : 10,
+    hangMs = 30_000,
+    name = `${hostname()}-${process.pid}-${randomUUID().slice(0, 4)}`,
     leaseMs = 30_000,
     pollMs = 5_000,
     graceMs = 25_000,
     signal,
     captureOutput = true,
-    onWarning = (text: string) => console.warn(`escapement: ${text}`),
+    onWarning = warn,
     ...rest
   } = options;
   rejectUnknown(rest);
@@ -54,54 +79,92 @@ export async function work(
   requireInteger("leaseMs", leaseMs, 1_000, 3_600_000);
   requireInteger("pollMs", pollMs, 100, 60_000);
   requireInteger("graceMs", graceMs, 0);
+  requireInteger("hangMs", hangMs, 100);
+  checkPoolOptions(options);
   if (signal?.aborted) return;
-  if (captureOutput) captureStandardStreams();
 
-  const workerData: Settings = { connection, queue, name, concurrency, leaseMs, pollMs };
+  const successes = new Successes().memory;
+  const settings = { connection, queue, name, concurrency, leaseMs, pollMs, hangMs, hasPool: !!module, successes };
+  const lifetime = { signal, graceMs, warn: onWarning };
+  if (module) {
+    const url = String(module).startsWith("file:") ? String(module) : pathToFileURL(String(module)).href;
+    const child = { app: queue, module: url, captureOutput, maxJobsPerProcess, maxMemoryMib };
+    return supervise(settings, lifetime, (supervisor) => new ProcessPool(concurrency, child, supervisor));
+  }
+
+  if (captureOutput) captureStandardStreams();
+  await hooks.startProcess();
+  // A stop hook may wait for a resource that a hanging job holds, and must not keep the worker from failing.
+  let timer: NodeJS.Timeout | undefined;
+  try {
+    await supervise(settings, lifetime, (supervisor) => new LoopRunner(tasks, captureOutput, settings, supervisor));
+  } finally {
+    const timeout = new Promise((resolve) => (timer = setTimeout(resolve, STOP_HOOKS_MS_MAX, true)));
+    const isLate = await Promise.race([hooks.stopProcess(onWarning), timeout]);
+    clearTimeout(timer);
+    if (isLate) onWarning(`the hooks of onProcessStop did not end within ${STOP_HOOKS_MS_MAX} ms`);
+  }
+}
+
+function checkPoolOptions({ pool = "event-loop", module, maxJobsPerProcess, maxMemoryMib }: WorkOptions): void {
+  if (IN_POOL in globalThis) throw new TypeError("a pool's module must not call work(): move that call to another file");
+  if (!["event-loop", "processes"].includes(pool)) throw new TypeError(`pool must be "event-loop" or "processes", got "${pool}"`);
+  if (pool === "processes" && !module) throw new TypeError('pool: "processes" needs module, the file that exports the app');
+  for (const [name, value] of Object.entries({ module, maxJobsPerProcess, maxMemoryMib })) {
+    if (value === undefined) continue;
+    if (pool !== "processes") throw new TypeError(`${name} needs pool: "processes"`);
+    if (name !== "module") requireInteger(name, value as number, 1);
+  }
+}
+
+async function supervise(
+  settings: Settings,
+  { signal, graceMs, warn }: { signal: AbortSignal | undefined; graceMs: number; warn: Supervisor["warn"] },
+  createRunner: (supervisor: Supervisor) => Runner,
+): Promise<void> {
+  if (signal?.aborted) return;
   // The application's loaders and preloaded modules must not run a second time.
-  const thread = new Worker(new URL("./thread.js", import.meta.url), { workerData, execArgv: [] });
+  const thread = new Worker(entryPath("thread"), { workerData: settings, execArgv: [] });
   const post = (message: ToLeaseThread) => thread.postMessage(message);
-  const jobs = new Map<number, Job>();
-  let refusal: ApiError | undefined;
+  let failure: Error | undefined;
   let timer: NodeJS.Timeout | undefined;
 
+  const onSignal = () => drain(graceMs);
   const stopListening = () => {
-    signal?.removeEventListener("abort", drain);
-    for (const event of SIGNALS) process.off(event, drain);
+    signal?.removeEventListener("abort", onSignal);
+    for (const event of SIGNALS) process.off(event, onSignal);
   };
-  const drain = () => {
+  const drain = (limitMs: number) => {
     // A second signal then ends the process at once.
     stopListening();
     post({ type: "drain" });
+    runner.drain?.();
     timer ??= setTimeout(() => {
       post({ type: "interrupt" });
-      timer = setTimeout(() => void thread.terminate(), CLEANUP_MS);
-    }, graceMs);
+      timer = setTimeout(() => void thread.terminate(), CLEANUP_MS + (settings.hasPool ? REPORT_MS : 0));
+    }, limitMs);
   };
-  if (signal) signal.addEventListener("abort", drain);
-  else for (const event of SIGNALS) process.on(event, drain);
+  const fail = (error: Error, limitMs = graceMs) => {
+    failure ??= error;
+    drain(limitMs);
+  };
+  const runner = createRunner({ post, warn, fail });
+  if (signal) signal.addEventListener("abort", onSignal);
+  else for (const event of SIGNALS) process.on(event, onSignal);
 
   thread.on("message", (message: FromLeaseThread) => {
     switch (message.type) {
       case "start":
-        for (const [index, leased] of (JSON.parse(message.jobs) as Schemas["LeasedJob"][]).entries()) {
-          const number = message.firstJob + index;
-          const job = new Job(number, leased, () => Atomics.load(message.stopFlags, index), post, onWarning);
-          jobs.set(number, job);
-          // Each job gets its own turn of the event loop, so that it can report before the next one blocks.
-          setImmediate(async () => {
-            await job.run(tasks.get(job.taskName)?.handler, captureOutput);
-            jobs.delete(number);
-          });
-        }
-        return;
+        return unpack(message.jobs).forEach((input, index) => {
+          runner.start(message.firstJob + index, input, new JobFlag(message.flags, index));
+        });
       case "stop":
-        return jobs.get(message.job)?.checkStopFlag();
+        post({ type: "responsive" });
+        return runner.stop(message.job);
       case "warning":
-        return onWarning(message.text);
+        return warn(message.text);
       case "refused":
-        refusal = new ApiError(message.status, message.problem);
-        return drain();
+        return fail(new ApiError(message.status, message.problem));
       case "drained":
         return void thread.terminate();
     }
@@ -111,8 +174,7 @@ export async function work(
   } finally {
     clearTimeout(timer);
     stopListening();
-    for (const job of jobs.values()) job.abandon();
+    await runner.close();
   }
-  if (jobs.size > 0) onWarning(`jobs that ignore ctx.signal are still running: ${jobs.size}`);
-  if (refusal) throw refusal;
+  if (failure) throw failure;
 }
