@@ -75,9 +75,11 @@ class Operations:
         return Call("GET", "/api/agents/{name}", {"name": name}, query={"consistency": consistency})
 
     @Operation
-    def drain_agent(self, name: str, *, idempotency_key: str | None = None) -> Call[m.Agent]:
+    def drain_agent(self, name: str, body: m.WantedDrain | None = None, *,
+        idempotency_key: str | None = None) -> Call[m.Agent]:
         """Drains an agent: it finishes its current attempts and takes no new ones."""
-        return Call("POST", "/api/agents/{name}/drain", {"name": name}, headers={"Idempotency-Key": idempotency_key})
+        return Call("POST", "/api/agents/{name}/drain", {"name": name}, headers={"Idempotency-Key": idempotency_key},
+            body=body)
 
     @Operation
     def label_agent(self, name: str, body: m.WantedAgentLabels, *, idempotency_key: str | None = None) -> Call[m.Agent]:
@@ -213,6 +215,37 @@ class Operations:
         return Call("PUT", "/api/breakers/{key}", {"key": key}, headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
+    def list_bulk_operations(self, *, consistency: str | None = None) -> Call[m.ListBulkOperation]:
+        """Lists the running and the latest ended bulk operations, newest first."""
+        return Call("GET", "/api/bulk-operations", query={"consistency": consistency})
+
+    @Operation
+    def start_bulk_operation(self, *, action: str, task_id: str | None = None, status: str | None = None,
+        from_: str | None = None, to: str | None = None, param: list[str] | None = None, error: str | None = None,
+        cause: str | None = None, idempotency_key: str | None = None) -> Call[m.BulkOperation]:
+        """Starts to retry or cancel all executions that match a filter. The cluster continues after the response."""
+        return Call("POST", "/api/bulk-operations", query={"action": action, "task_id": task_id, "status": status,
+            "from": from_, "to": to, "param": param, "error": error, "cause": cause},
+            headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def get_bulk_operation(self, id: str, *, consistency: str | None = None) -> Call[m.BulkOperation]:
+        """Returns the progress of a bulk operation."""
+        return Call("GET", "/api/bulk-operations/{id}", {"id": id}, query={"consistency": consistency})
+
+    @Operation
+    def get_bulk_outcomes(self, id: str, *, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.BulkOutcomes]:
+        """Names the executions that a bulk operation has acted on or refused, one batch at a time, from the latest."""
+        return Call("GET", "/api/bulk-operations/{id}/outcomes", {"id": id}, query={"cursor": cursor,
+            "consistency": consistency})
+
+    @Operation
+    def stop_bulk_operation(self, id: str, *, idempotency_key: str | None = None) -> Call[m.BulkOperation]:
+        """Stops a bulk operation, unless it has ended. What it has retried or cancelled stays so."""
+        return Call("POST", "/api/bulk-operations/{id}/stop", {"id": id}, headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
     def list_calendars(self, *, limit: int | None = None, cursor: str | None = None,
         consistency: str | None = None) -> Call[m.ListCalendar]:
         """Lists calendars by name."""
@@ -321,11 +354,12 @@ class Operations:
 
     @Operation
     def list_dead_letters(self, *, task_id: str | None = None, status: str | None = None, from_: str | None = None,
-        to: str | None = None, limit: int | None = None, cursor: str | None = None,
-        consistency: str | None = None) -> Call[m.ListExecution]:
+        to: str | None = None, param: list[str] | None = None, error: str | None = None, cause: str | None = None,
+        limit: int | None = None, cursor: str | None = None, consistency: str | None = None) -> Call[m.ListExecution]:
         """Lists permanently failed executions (`failed`, `timed_out` or `lost`) with their reasons, newest first."""
         return Call("GET", "/api/dead-letters", query={"task_id": task_id, "status": status, "from": from_, "to": to,
-            "limit": limit, "cursor": cursor, "consistency": consistency})
+            "param": param, "error": error, "cause": cause, "limit": limit, "cursor": cursor,
+            "consistency": consistency})
 
     @Operation
     def retry_dead_letters(self, *, task_id: str | None = None, status: str | None = None, from_: str | None = None,
@@ -370,13 +404,23 @@ class Operations:
             "follow": follow}, headers={"Last-Event-ID": last_event_id}, accept="text/event-stream")
 
     @Operation
-    def list_executions(self, *, task_id: str | None = None, run_id: str | None = None, number: int | None = None,
-        id_prefix: str | None = None, status: m.Status | None = None, from_: str | None = None, to: str | None = None,
-        limit: int | None = None, cursor: str | None = None, consistency: str | None = None) -> Call[m.ListExecution]:
-        """Lists executions, newest first."""
-        return Call("GET", "/api/executions", query={"task_id": task_id, "run_id": run_id, "number": number,
-            "id_prefix": id_prefix, "status": status, "from": from_, "to": to, "limit": limit, "cursor": cursor,
-            "consistency": consistency})
+    def list_executions(self, *, task_id: str | None = None, run_id: str | None = None, host: str | None = None,
+        number: int | None = None, id_prefix: str | None = None, status: m.Status | None = None,
+        from_: str | None = None, to: str | None = None, param: list[str] | None = None, error: str | None = None,
+        cause: str | None = None, limit: int | None = None, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.ListExecution]:
+        """Lists executions, newest first, and by descending number within one scheduled time."""
+        return Call("GET", "/api/executions", query={"task_id": task_id, "run_id": run_id, "host": host,
+            "number": number, "id_prefix": id_prefix, "status": status, "from": from_, "to": to, "param": param,
+            "error": error, "cause": cause, "limit": limit, "cursor": cursor, "consistency": consistency})
+
+    @Operation
+    def count_matching_executions(self, *, task_id: str | None = None, status: str | None = None,
+        from_: str | None = None, to: str | None = None, param: list[str] | None = None, error: str | None = None,
+        cause: str | None = None, consistency: str | None = None) -> Call[m.ExecutionCount]:
+        """Counts the retained executions that match a filter."""
+        return Call("GET", "/api/executions/count", query={"task_id": task_id, "status": status, "from": from_,
+            "to": to, "param": param, "error": error, "cause": cause, "consistency": consistency})
 
     @Operation
     def count_executions(self) -> Call[m.Counts]:
@@ -736,15 +780,16 @@ class Operations:
         return Call("PUT", "/api/pools/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
-    def list_queues(self, *, limit: int | None = None, cursor: str | None = None,
-        consistency: str | None = None) -> Call[m.ListQueue]:
+    def list_queues(self, *, limit: int | None = None, cursor: str | None = None, consistency: str | None = None,
+        all: bool | None = None) -> Call[m.ListQueue]:
         """Lists the queues that have waiting or running executions, or are paused."""
-        return Call("GET", "/api/queues", query={"limit": limit, "cursor": cursor, "consistency": consistency})
+        return Call("GET", "/api/queues", query={"limit": limit, "cursor": cursor, "consistency": consistency,
+            "all": all})
 
     @Operation
-    def get_queue(self, name: str, *, consistency: str | None = None) -> Call[m.Queue]:
+    def get_queue(self, name: str, *, consistency: str | None = None, details: bool | None = None) -> Call[m.Queue]:
         """Returns a queue. An unknown queue is reported as empty."""
-        return Call("GET", "/api/queues/{name}", {"name": name}, query={"consistency": consistency})
+        return Call("GET", "/api/queues/{name}", {"name": name}, query={"consistency": consistency, "details": details})
 
     @Operation
     def pause_queue(self, name: str, *, idempotency_key: str | None = None) -> Call[m.Queue]:
@@ -821,10 +866,11 @@ class Operations:
     @Operation
     def list_tasks(self, *, limit: int | None = None, cursor: str | None = None, state: m.State | None = None,
         kind: m.Kind | None = None, label: str | None = None, name: str | None = None, id: str | None = None,
-        search: str | None = None, calendar: str | None = None, consistency: str | None = None) -> Call[m.ListTask]:
+        search: str | None = None, calendar: str | None = None, host: str | None = None,
+        consistency: str | None = None) -> Call[m.ListTask]:
         """Lists tasks in the order of their creation."""
         return Call("GET", "/api/scheduled-tasks", query={"limit": limit, "cursor": cursor, "state": state,
-            "kind": kind, "label": label, "name": name, "id": id, "search": search, "calendar": calendar,
+            "kind": kind, "label": label, "name": name, "id": id, "search": search, "calendar": calendar, "host": host,
             "consistency": consistency})
 
     @Operation
@@ -957,6 +1003,13 @@ class Operations:
         """Cancels a backfill: its remaining occurrences do not run, and its unfinished executions are cancelled."""
         return Call("DELETE", "/api/scheduled-tasks/{id}/backfills/{backfill}", {"id": id, "backfill": backfill},
             headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def get_task_errors(self, id: str, *, from_: str | None = None, to: str | None = None,
+        consistency: str | None = None) -> Call[m.FailureGroups]:
+        """Groups the permanently failed executions of a task by cause, ignoring the numbers and ids in their errors."""
+        return Call("GET", "/api/scheduled-tasks/{id}/errors", {"id": id}, query={"from": from_, "to": to,
+            "consistency": consistency})
 
     @Operation
     def list_task_events(self, id: str, *, limit: int | None = None, cursor: str | None = None) -> Call[m.ListEvent]:
@@ -1115,6 +1168,13 @@ class Operations:
         body of an HTTP call, or in the arguments, variables and standard input of a program."""
         return Call("PUT", "/api/secrets/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key},
             body=body)
+
+    @Operation
+    def find_start(self, *, idempotency_key: str, from_: str, to: str | None = None,
+        cursor: str | None = None) -> Call[m.FoundStart]:
+        """Finds the execution of an earlier start, also after its idempotency key has expired."""
+        return Call("GET", "/api/starts", query={"idempotency_key": idempotency_key, "from": from_, "to": to,
+            "cursor": cursor})
 
     @Operation
     def statistics(self, *, from_: str | None = None, to: str | None = None, step: str | None = None,

@@ -12,9 +12,10 @@ Acknowledgement = TypedDict("Acknowledgement", {"until": NotRequired[str | None]
 AfterTrigger = TypedDict("AfterTrigger", {"condition": NotRequired["AfterCondition"], "tasks": list[str],
     "type": Literal['after']})
 Agent = TypedDict("Agent", {"attempts": "list[AgentAttempt]", "changed_at": str, "condition": "AgentCondition",
-    "facts": dict[str, str], "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str],
-    "last_result": "AgentResult | None", "name": str, "node": bool, "online": bool, "problems": dict[str, str],
-    "programs": list[str] | None, "running": int, "slots": int})
+    "drain_reason": NotRequired[str | None], "drained_until": NotRequired[str | None], "facts": dict[str, str],
+    "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str], "last_result": "AgentResult | None",
+    "name": str, "node": bool, "online": bool, "problems": dict[str, str], "programs": list[str] | None, "running": int,
+    "slots": int})
 AgentAttempt = TypedDict("AgentAttempt", {"execution_id": str, "task_id": str, "unreachable": bool})
 AgentInput = TypedDict("AgentInput", {"executable": bool, "optional": bool, "path": str})
 AgentInputs = TypedDict("AgentInputs", {"items": "list[AgentInput]", "links": dict[str, str],
@@ -73,6 +74,11 @@ BuiltinAction = TypedDict("BuiltinAction", {"operation": "Operation", "parameter
 BulkItemResult = TypedDict("BulkItemResult", {"code": NotRequired[str | None], "detail": NotRequired[str | None],
     "errors": NotRequired["list[FieldError]"], "id": NotRequired[str | None], "index": int, "status": int,
     "version": NotRequired[int | None]})
+BulkOperation = TypedDict("BulkOperation", {"action": str, "done": int, "filter": dict[str, Any],
+    "finished_at": str | None, "id": str, "left": int, "reasons": "list[BulkRefusals]", "refused": int,
+    "requested_by": str, "started_at": str, "state": str, "stop_reason": str | None, "total": int})
+BulkOutcomes = TypedDict("BulkOutcomes", {"done": list[str], "next_cursor": str | None, "refused": "list[NotRetried]"})
+BulkRefusals = TypedDict("BulkRefusals", {"count": int, "example": "NotRetried"})
 BulkResult = TypedDict("BulkResult", {"created": int, "failed": int, "items": "list[BulkItemResult]"})
 BulkRunRequest = TypedDict("BulkRunRequest", {"override_calendar": NotRequired[str | None], "runs": "list[RunRequest]"})
 BulkTimer = TypedDict("BulkTimer", {"at": NotRequired[str | None], "in": NotRequired[str | None], "key": str,
@@ -149,15 +155,17 @@ Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "duration_ms": NotRequired[int | None], "error": str | None, "failed_steps": NotRequired[list[str]],
     "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
     "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
-    "matrix": dict[str, Any] | None, "missing_watermarks": NotRequired[list[str]], "number": NotRequired[int | None],
+    "matrix": dict[str, Any] | None, "missing_watermarks": NotRequired[list[str]],
+    "narrowed_to": NotRequired[list[str]], "number": NotRequired[int | None],
     "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
     "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
-    "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
-    "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
-    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None})
+    "retry_items": list[Any] | None, "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str,
+    "scheduled_at": str, "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None],
+    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
+    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
+    "trigger": "TriggeredBy", "waiting_for": str | None})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
+ExecutionCount = TypedDict("ExecutionCount", {"count": int})
 ExecutionRetry = TypedDict("ExecutionRetry", {"override_calendar": NotRequired[str | None]})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
     "state": str, "task_id": str, "timezone": str, "waits_for": "list[Wait]"})
@@ -166,6 +174,10 @@ FailingTask = TypedDict("FailingTask", {"acknowledged_by": str | None, "acknowle
 Failure = TypedDict("Failure", {"class": str, "code": int | None})
 FailureCause = TypedDict("FailureCause", {"count": int, "error": str, "execution_id": str,
     "is_allowed": NotRequired[bool], "output": list[str], "places": list[str], "step": str | None, "summary": str})
+FailureGroup = TypedDict("FailureGroup", {"buckets": list[int], "cause": str, "count": int, "error": str,
+    "execution_id": str, "first_at": str, "last_at": str, "pattern": str, "traceback": str | None})
+FailureGroups = TypedDict("FailureGroups", {"bucket_ms": int, "chart_from": str, "groups": "list[FailureGroup]",
+    "other": int, "total": int})
 FieldError = TypedDict("FieldError", {"detail": str, "pointer": str})
 Figures = TypedDict("Figures", {"counts": dict[str, int], "cpu_seconds": float | None, "duration_ms": "Spread | None",
     "executions": int, "lateness_ms": "Spread | None", "peak_memory_bytes": int | None, "retries": int,
@@ -181,6 +193,7 @@ FormerCompletion = TypedDict("FormerCompletion", {"error": NotRequired[Any], "fa
     "failure": NotRequired["FormerCompletionFailure"], "lease_token": NotRequired[Any], "outcome": NotRequired[Any],
     "result": NotRequired[Any], "retry_after": NotRequired[Any]})
 FormerCompletionFailure = TypedDict("FormerCompletionFailure", {"class": NotRequired[Any], "code": NotRequired[Any]})
+FoundStart = TypedDict("FoundStart", {"certain": bool, "execution_id": str | None, "next_cursor": str | None})
 Grant = TypedDict("Grant", {"labels": dict[str, str], "name": str, "role": str, "subject": str, "updated_at": str,
     "updated_by": str})
 Health = TypedDict("Health", {"status": str})
@@ -224,17 +237,20 @@ Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "duration_ms": NotRequired[int | None], "error": str | None, "failed_steps": NotRequired[list[str]],
     "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
     "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
-    "matrix": dict[str, Any] | None, "missing_watermarks": NotRequired[list[str]], "number": NotRequired[int | None],
+    "matrix": dict[str, Any] | None, "missing_watermarks": NotRequired[list[str]],
+    "narrowed_to": NotRequired[list[str]], "number": NotRequired[int | None],
     "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
     "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
-    "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
-    "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
-    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None, "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
+    "retry_items": list[Any] | None, "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str,
+    "scheduled_at": str, "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None],
+    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
+    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
+    "trigger": "TriggeredBy", "waiting_for": str | None, "explicit_parameters": NotRequired[list[str]],
+    "headers": NotRequired[dict[str, str]], "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
     "traceparent": str})
-LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
-    "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
+LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"],
+    "explicit_parameters": NotRequired[list[str]], "headers": NotRequired[dict[str, str]], "id": str, "lease_ms": int,
+    "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
     "timer_key": str | None, "traceparent": str})
 LegalHold = TypedDict("LegalHold", {"name": str, "placed_at": str, "placed_by": str, "reason": str,
@@ -255,6 +271,8 @@ ListApproval = TypedDict("ListApproval", {"items": "list[Approval]", "next_curso
 ListArtifact = TypedDict("ListArtifact", {"items": "list[Artifact]", "next_cursor": NotRequired[str | None]})
 ListBackfill = TypedDict("ListBackfill", {"items": "list[Backfill]", "next_cursor": NotRequired[str | None]})
 ListBreaker = TypedDict("ListBreaker", {"items": "list[Breaker]", "next_cursor": NotRequired[str | None]})
+ListBulkOperation = TypedDict("ListBulkOperation", {"items": "list[BulkOperation]",
+    "next_cursor": NotRequired[str | None]})
 ListCalendar = TypedDict("ListCalendar", {"items": "list[Calendar]", "next_cursor": NotRequired[str | None]})
 ListChangedOccurrence = TypedDict("ListChangedOccurrence", {"items": "list[ChangedOccurrence]",
     "next_cursor": NotRequired[str | None]})
@@ -379,9 +397,15 @@ Publication = TypedDict("Publication", {"actor": NotRequired[Any], "at": NotRequ
     "previous_hash": NotRequired[Any], "seq": NotRequired[Any], "tenant": NotRequired[Any], "type": NotRequired[Any]})
 Published = TypedDict("Published", {"at": str, "complete": bool, "executions": list[str], "id": str, "matched": int,
     "name": str, "warnings": NotRequired[list[str]]})
-Queue = TypedDict("Queue", {"drained": bool, "name": str, "open": int, "paused": bool, "running": int, "waiting": int})
+Queue = TypedDict("Queue", {"delayed": NotRequired[int], "demand": NotRequired[int], "drained": bool,
+    "held": NotRequired[int], "history": NotRequired["list[QueueTraffic] | None"],
+    "last_minute": NotRequired["QueueTraffic"], "name": str, "oldest_age_ms": NotRequired[int], "open": int,
+    "paused": bool, "ready": NotRequired[int], "retrying": NotRequired[int], "running": int, "waiting": int,
+    "workers": NotRequired["list[QueueWorker] | None"]})
 QueueAction = TypedDict("QueueAction", {"payload": NotRequired[Any], "queue": str, "type": Literal['queue']})
 QueueChannel = TypedDict("QueueChannel", {"queue": str, "type": Literal['queue']})
+QueueTraffic = TypedDict("QueueTraffic", {"added": int, "failed": int, "since": str, "succeeded": int})
+QueueWorker = TypedDict("QueueWorker", {"id": str, "running": int})
 Quota = TypedDict("Quota", {"fires_per_minute": NotRequired[int | None], "open_executions": NotRequired[int | None],
     "stored_bytes": NotRequired[int | None], "tasks": NotRequired[int | None], "tenant": str, "used": "QuotaUse"})
 QuotaBounds = TypedDict("QuotaBounds", {"fires_per_minute": NotRequired[int | None],
@@ -412,12 +436,14 @@ RevokedToken = TypedDict("RevokedToken", {"expires_at": str | None, "jti": str, 
 Rollback = TypedDict("Rollback", {"version": int})
 RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "parameters": NotRequired[dict[str, Any] | None],
     "rule": str, "start": NotRequired[str | None], "timezone": NotRequired[str], "type": Literal['rrule']})
-Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at": str | None, "id": str,
+Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at": str | None,
+    "host_grid": NotRequired["list[RunHostGrid]"], "host_steps": NotRequired[list[str]], "id": str,
     "retry_from": NotRequired[str | None], "started_at": str | None, "status": "RunStanding", "steps": "list[Step]",
     "task_id": str})
-RunRequest = TypedDict("RunRequest", {"delay": NotRequired[str | None], "key": NotRequired[str | None],
-    "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
-    "priority": NotRequired[int | None]})
+RunHostGrid = TypedDict("RunHostGrid", {"hosts": list[str], "reason": NotRequired[str | None], "statuses": list[str]})
+RunRequest = TypedDict("RunRequest", {"delay": NotRequired[str | None], "headers": NotRequired[dict[str, str] | None],
+    "key": NotRequired[str | None], "on": NotRequired[list[str] | None], "override_calendar": NotRequired[str | None],
+    "parameters": NotRequired[dict[str, Any] | None], "priority": NotRequired[int | None]})
 RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None],
     "override_calendar": NotRequired[str | None]})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
@@ -485,7 +511,8 @@ TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": N
 TaskFigures = TypedDict("TaskFigures", {"figures": "Figures", "task_id": str, "task_name": str | None})
 TaskHold = TypedDict("TaskHold", {"calendar": NotRequired[str | None], "reason": str, "until": NotRequired[str | None]})
 TaskHosts = TypedDict("TaskHosts", {"batch": NotRequired[list[Any] | None], "if_offline": NotRequired["IfOffline"],
-    "match": NotRequired[dict[str, str]], "names": NotRequired[list[str] | None], "run": NotRequired["RunOn"],
+    "match": NotRequired[dict[str, str]], "names": NotRequired[list[str] | None],
+    "order": NotRequired["HostOrder | None"], "run": NotRequired["RunOn"],
     "stop_after_failures": NotRequired[int | None], "wait": NotRequired[str | None]})
 TaskLoan = TypedDict("TaskLoan", {"host": str, "recalled": bool, "unreported": int, "until": str})
 TaskPlan = TypedDict("TaskPlan", {"change": "Change", "task": "TaskDefinition", "warnings": list[str]})
@@ -545,6 +572,7 @@ WantedApiKey = TypedDict("WantedApiKey", {"calls": NotRequired[list[str]], "expi
     "host_labels": NotRequired[dict[str, str]], "labels": NotRequired[dict[str, str]], "name": str,
     "queues": NotRequired[list[str]], "roles": list[str]})
 WantedDecision = TypedDict("WantedDecision", {"comment": NotRequired[str | None], "digest": NotRequired[str | None]})
+WantedDrain = TypedDict("WantedDrain", {"reason": NotRequired[str | None], "until": NotRequired[str | None]})
 WantedGrant = TypedDict("WantedGrant", {"labels": dict[str, str], "role": str, "subject": str})
 WantedJoinToken = TypedDict("WantedJoinToken", {"expires": NotRequired[str | None],
     "labels": NotRequired[dict[str, str]], "names": NotRequired[list[str]], "uses": NotRequired[int | None]})
@@ -559,15 +587,16 @@ WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | No
     "call": NotRequired["StepCall | None"], "description": NotRequired[str],
     "exclude": NotRequired[list[dict[str, Any]]], "expression": NotRequired[str | None], "finally": NotRequired[bool],
     "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]],
-    "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "resources": NotRequired[dict[str, int]],
-    "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"],
-    "workspace": NotRequired["StepWorkspace | None"]})
+    "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "reboots": NotRequired[bool],
+    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None],
+    "when": NotRequired["StepWhen"], "workspace": NotRequired["StepWorkspace | None"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
 ImagePull: TypeAlias = Literal['missing', 'always', 'never']
 StepAction: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | ContainerAction)
 IfOffline: TypeAlias = Literal['wait', 'skip', 'fail']
+HostOrder: TypeAlias = Literal['by_step', 'by_host']
 RunOn: TypeAlias = Literal['one', 'each']
 StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always', 'none_failed']
 StepWorkspace: TypeAlias = Literal['shared', 'own', 'none']
