@@ -615,6 +615,90 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/bulk-operations": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the running and the latest ended bulk operations, newest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_bulk_operations"];
+        put?: never;
+        /**
+         * Starts to retry or cancel all executions that match a filter. The cluster continues after the response.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["start_bulk_operation"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/bulk-operations/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the progress of a bulk operation.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_bulk_operation"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/bulk-operations/{id}/outcomes": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Names the executions that a bulk operation has acted on or refused, one batch at a time, from the latest.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_bulk_outcomes"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/bulk-operations/{id}/stop": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Stops a bulk operation, unless it has ended. What it has retried or cancelled stays so.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["stop_bulk_operation"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/calendars": {
         parameters: {
             query?: never;
@@ -1090,10 +1174,30 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Lists executions, newest first.
+         * Lists executions, newest first, and by descending number within one scheduled time.
          * @description Requires `tasks.read` (granted by the role `viewer`).
          */
         get: operations["list_executions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/count": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Counts the retained executions that match a filter.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["count_matching_executions"];
         put?: never;
         post?: never;
         delete?: never;
@@ -2644,6 +2748,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/{id}/errors": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Groups the permanently failed executions of a task by cause, ignoring the numbers and ids in their errors.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_task_errors"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/{id}/events": {
         parameters: {
             query?: never;
@@ -3088,6 +3212,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/starts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Finds the execution of an earlier start, also after its idempotency key has expired.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["find_start"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/statistics": {
         parameters: {
             query?: never;
@@ -3489,6 +3633,10 @@ export interface components {
             changed_at: string;
             /** @description Its condition. */
             condition: components["schemas"]["AgentCondition"];
+            /** @description Why it is drained. */
+            drain_reason?: string | null;
+            /** @description When its drain ends automatically. */
+            drained_until?: string | null;
             /** @description What it reports about itself. Facts never make a selector match. */
             facts: {
                 [key: string]: string;
@@ -4144,6 +4292,69 @@ export interface components {
              */
             version?: number | null;
         };
+        /** @description The retry or cancellation of all executions that match a filter. */
+        BulkOperation: {
+            /** @description `retry` or `cancel`. */
+            action: string;
+            /**
+             * Format: int64
+             * @description Those that it has retried or cancelled.
+             */
+            done: number;
+            /** @description Its filter, by the names of the query parameters. */
+            filter: Record<string, unknown>;
+            /** @description When it ended. */
+            finished_at: string | null;
+            /**
+             * Format: uuid
+             * @description Its id.
+             */
+            id: string;
+            /**
+             * Format: int64
+             * @description Those that it has not reached, or that no longer matched when it did.
+             */
+            left: number;
+            /** @description The refusals by their kind. */
+            reasons: components["schemas"]["BulkRefusals"][];
+            /**
+             * Format: int64
+             * @description Those that were refused.
+             */
+            refused: number;
+            /** @description Who requested it. */
+            requested_by: string;
+            /** @description When it was accepted. */
+            started_at: string;
+            /** @description `running`, `completed` or `stopped`. */
+            state: string;
+            /** @description Why it was stopped. */
+            stop_reason: string | null;
+            /**
+             * Format: int64
+             * @description The executions that matched: the sum of `done`, `refused` and `left`.
+             */
+            total: number;
+        };
+        /** @description The executions in one batch of a bulk operation. */
+        BulkOutcomes: {
+            /** @description Those that were retried or cancelled. */
+            done: string[];
+            /** @description The cursor of the batch before it. */
+            next_cursor: string | null;
+            /** @description Those that were refused, each with the problem that a request for it alone would have returned. */
+            refused: components["schemas"]["NotRetried"][];
+        };
+        /** @description A bulk operation's refusals of one kind. */
+        BulkRefusals: {
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            count: number;
+            /** @description The first of them. */
+            example: components["schemas"]["NotRetried"];
+        };
         /** @description The result of a bulk request. */
         BulkResult: {
             /** @description The number of tasks created. */
@@ -4441,7 +4652,7 @@ export interface components {
         CompletionOutcome: "succeeded" | "failed" | "interrupted" | "not_started";
         /** @description The completion of an attempt. */
         CompletionReport: {
-            /** @description Why it failed. */
+            /** @description Why it failed, or was not started. */
             error?: string | null;
             /** @description The items that failed. The next attempt receives them as `retry_items`. */
             failed_items?: unknown[] | null;
@@ -4921,6 +5132,8 @@ export interface components {
             matrix: Record<string, unknown> | null;
             /** @description For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks. */
             missing_watermarks?: string[];
+            /** @description The hosts to which `on` narrowed its start. Absent in steps and leases. */
+            narrowed_to?: string[];
             /**
              * Format: int64
              * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
@@ -4944,6 +5157,8 @@ export interface components {
             result: unknown;
             /** @description The items last reported as failed. They are passed to the next attempt. */
             retry_items: unknown[] | null;
+            /** @description For a step of a task with `order: by_host`: the host on whose behalf it runs. `host` is where it runs. */
+            rollout_host?: string | null;
             /**
              * Format: int32
              * @description The attempt of its workflow's run to which the step belongs, from 1.
@@ -4963,7 +5178,10 @@ export interface components {
              * @description Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
              */
             start_delay_ms?: number | null;
-            /** @description When its first attempt was granted. */
+            /**
+             * @description When its first attempt started; for a workflow, that of its first step. An attempt that its host did not accept, or
+             *     that its worker returned without running it, does not count.
+             */
             started_at: string | null;
             /** @description The status. */
             status: components["schemas"]["Status"];
@@ -4999,6 +5217,14 @@ export interface components {
              * @description The priority, from 0 (lowest) to 9.
              */
             priority: number;
+        };
+        /** @description The executions that match a filter. */
+        ExecutionCount: {
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            count: number;
         };
         /** @description The options of a retry. */
         ExecutionRetry: {
@@ -5079,6 +5305,55 @@ export interface components {
             step: string | null;
             /** @description One line that names the step, the hosts or items, and the error. */
             summary: string;
+        };
+        /** @description Failures whose errors differ only in numbers and ids. */
+        FailureGroup: {
+            /** @description How many ended in each of 24 buckets. */
+            buckets: number[];
+            /** @description Selects them as the filter `cause`. */
+            cause: string;
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            count: number;
+            /** @description The example's error. */
+            error: string;
+            /**
+             * Format: uuid
+             * @description The last one, as an example.
+             */
+            execution_id: string;
+            /** @description When the first one ended. */
+            first_at: string;
+            /** @description When the last one ended. */
+            last_at: string;
+            /** @description The main line of their errors, with `<*>` in place of numbers and ids. */
+            pattern: string;
+            /** @description The last 40 lines of the example's output. Null if there are none, or if their node does not respond. */
+            traceback: string | null;
+        };
+        /** @description The executions of a task that are `failed`, `timed_out` or `lost`, by cause. */
+        FailureGroups: {
+            /**
+             * Format: int64
+             * @description The length of a bucket.
+             */
+            bucket_ms: number;
+            /** @description The start of every group's first bucket. */
+            chart_from: string;
+            /** @description Up to 50 groups, the largest first. */
+            groups: components["schemas"]["FailureGroup"][];
+            /**
+             * Format: int64
+             * @description How many are in none of the groups.
+             */
+            other: number;
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            total: number;
         };
         /** @description A validation error for one field. */
         FieldError: {
@@ -5243,6 +5518,15 @@ export interface components {
              */
             retry_after?: unknown;
         };
+        /** @description The result of a search for a start. */
+        FoundStart: {
+            /** @description Whether the result is final. False without a `next_cursor` means that events of the range may have been pruned. */
+            certain: boolean;
+            /** @description The execution that it became or joined, which may have been pruned since. For a bulk start, the first. */
+            execution_id: string | null;
+            /** @description Continues an unfinished search. */
+            next_cursor: string | null;
+        };
         /**
          * @description What happens to a local time that a clock change skips.
          * @enum {string}
@@ -5382,6 +5666,11 @@ export interface components {
             /** @description `published`, `duplicate` or `ignored`. */
             status: string;
         };
+        /**
+         * @description The order in which the hosts of a workflow go through its steps.
+         * @enum {string}
+         */
+        HostOrder: "by_step" | "by_host";
         /** @description Calls a URL. */
         HttpAction: {
             /**
@@ -5466,7 +5755,7 @@ export interface components {
             execution_id: string | null;
             /**
              * @description `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent`, `unreachable`, `duplicate`,
-             *     `blocked`, `shard` or `memory`.
+             *     `blocked`, `shard`, `memory` or `declined`.
              * @example failure
              */
             kind: string;
@@ -5630,6 +5919,15 @@ export interface components {
         /** @description An execution leased to a worker. */
         Leased: components["schemas"]["Execution"] & {
             /**
+             * @description The parameters that are not merely defaults, and that its task still declares. A worker that does not know one of them
+             *     hands the job back. Absent if there are none.
+             */
+            explicit_parameters?: string[];
+            /** @description The headers of its start, or of its run. Absent if there are none. */
+            headers?: {
+                [key: string]: string;
+            };
+            /**
              * Format: int64
              * @description The lease duration in milliseconds from the time of this response, for workers that do not trust their
              *     clock.
@@ -5649,6 +5947,15 @@ export interface components {
             /** Format: int32 */
             attempt: number;
             execution?: components["schemas"]["Execution"] | null;
+            /**
+             * @description The parameters that are not merely defaults, and that its task still declares. A worker that does not know one of them
+             *     hands the job back. Absent if there are none.
+             */
+            explicit_parameters?: string[];
+            /** @description The headers of its start, or of its run. Absent if there are none. */
+            headers?: {
+                [key: string]: string;
+            };
             id: string;
             /** Format: int64 */
             lease_ms: number;
@@ -5779,6 +6086,10 @@ export interface components {
                 changed_at: string;
                 /** @description Its condition. */
                 condition: components["schemas"]["AgentCondition"];
+                /** @description Why it is drained. */
+                drain_reason?: string | null;
+                /** @description When its drain ends automatically. */
+                drained_until?: string | null;
                 /** @description What it reports about itself. Facts never make a selector match. */
                 facts: {
                     [key: string]: string;
@@ -6101,6 +6412,55 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description A page of a list. */
+        List_BulkOperation: {
+            /** @description The items on this page. */
+            items: {
+                /** @description `retry` or `cancel`. */
+                action: string;
+                /**
+                 * Format: int64
+                 * @description Those that it has retried or cancelled.
+                 */
+                done: number;
+                /** @description Its filter, by the names of the query parameters. */
+                filter: Record<string, unknown>;
+                /** @description When it ended. */
+                finished_at: string | null;
+                /**
+                 * Format: uuid
+                 * @description Its id.
+                 */
+                id: string;
+                /**
+                 * Format: int64
+                 * @description Those that it has not reached, or that no longer matched when it did.
+                 */
+                left: number;
+                /** @description The refusals by their kind. */
+                reasons: components["schemas"]["BulkRefusals"][];
+                /**
+                 * Format: int64
+                 * @description Those that were refused.
+                 */
+                refused: number;
+                /** @description Who requested it. */
+                requested_by: string;
+                /** @description When it was accepted. */
+                started_at: string;
+                /** @description `running`, `completed` or `stopped`. */
+                state: string;
+                /** @description Why it was stopped. */
+                stop_reason: string | null;
+                /**
+                 * Format: int64
+                 * @description The executions that matched: the sum of `done`, `refused` and `left`.
+                 */
+                total: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
         List_Calendar: {
             /** @description The items on this page. */
             items: (components["schemas"]["CalendarDefinition"] & {
@@ -6269,6 +6629,8 @@ export interface components {
                 matrix: Record<string, unknown> | null;
                 /** @description For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks. */
                 missing_watermarks?: string[];
+                /** @description The hosts to which `on` narrowed its start. Absent in steps and leases. */
+                narrowed_to?: string[];
                 /**
                  * Format: int64
                  * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
@@ -6292,6 +6654,8 @@ export interface components {
                 result: unknown;
                 /** @description The items last reported as failed. They are passed to the next attempt. */
                 retry_items: unknown[] | null;
+                /** @description For a step of a task with `order: by_host`: the host on whose behalf it runs. `host` is where it runs. */
+                rollout_host?: string | null;
                 /**
                  * Format: int32
                  * @description The attempt of its workflow's run to which the step belongs, from 1.
@@ -6311,7 +6675,10 @@ export interface components {
                  * @description Milliseconds from when it was due, which is after its delay, to `started_at`. Absent for steps and backfills.
                  */
                 start_delay_ms?: number | null;
-                /** @description When its first attempt was granted. */
+                /**
+                 * @description When its first attempt started; for a workflow, that of its first step. An attempt that its host did not accept, or
+                 *     that its worker returned without running it, does not count.
+                 */
                 started_at: string | null;
                 /** @description The status. */
                 status: components["schemas"]["Status"];
@@ -6464,6 +6831,15 @@ export interface components {
             /** @description The items on this page. */
             items: (components["schemas"]["Execution"] & {
                 /**
+                 * @description The parameters that are not merely defaults, and that its task still declares. A worker that does not know one of them
+                 *     hands the job back. Absent if there are none.
+                 */
+                explicit_parameters?: string[];
+                /** @description The headers of its start, or of its run. Absent if there are none. */
+                headers?: {
+                    [key: string]: string;
+                };
+                /**
                  * Format: int64
                  * @description The lease duration in milliseconds from the time of this response, for workers that do not trust their
                  *     clock.
@@ -6580,7 +6956,10 @@ export interface components {
                 execution_id: string;
                 /** @description The end time. */
                 finished_at: string | null;
-                /** @description Its host, if its step runs on each host or an agent ran its latest attempt. */
+                /**
+                 * @description Its host, if its step runs on each host or an agent ran its latest attempt.
+                 *     With `order: by_host`, the host on whose behalf it runs.
+                 */
                 host?: string | null;
                 /**
                  * Format: int32
@@ -6734,18 +7113,39 @@ export interface components {
         List_Queue: {
             /** @description The items on this page. */
             items: {
+                /** @description The executions that wait for the end of their delay. They are not in `waiting`. */
+                delayed?: number;
+                /** @description The sum of `ready` and `running`: the worker slots that the queue can use. Scale workers by it. */
+                demand?: number;
                 /** @description Whether the queue is paused and has no running attempts. */
                 drained: boolean;
+                /** @description The executions that wait for a hold, an enforced calendar or an earlier execution. They are not in `waiting`. */
+                held?: number;
+                /** @description With `details`: the traffic of up to 60 minutes, oldest first. A node that has restarted may know fewer. */
+                history?: components["schemas"]["QueueTraffic"][] | null;
+                /** @description The traffic of the last 60 seconds. */
+                last_minute?: components["schemas"]["QueueTraffic"];
                 /** @description The name. */
                 name: string;
+                /**
+                 * Format: int64
+                 * @description How long the oldest of `waiting` has waited; 0 if there is none.
+                 */
+                oldest_age_ms?: number;
                 /** @description The sum of `waiting` and `running`. */
                 open: number;
                 /** @description Whether the queue is paused and grants no leases. */
                 paused: boolean;
+                /** @description The waiting executions that pools, limits, rates, breakers and a pause would let start now. */
+                ready?: number;
+                /** @description The executions that wait for their next attempt. They are not in `waiting`. */
+                retrying?: number;
                 /** @description The number of attempts held by workers. */
                 running: number;
                 /** @description The number of waiting executions. */
                 waiting: number;
+                /** @description With `details`: the workers that hold or wait for its executions, by name. */
+                workers?: components["schemas"]["QueueWorker"][] | null;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -7083,7 +7483,10 @@ export interface components {
             execution_id: string;
             /** @description The end time. */
             finished_at: string | null;
-            /** @description Its host, if its step runs on each host or an agent ran its latest attempt. */
+            /**
+             * @description Its host, if its step runs on each host or an agent ran its latest attempt.
+             *     With `order: by_host`, the host on whose behalf it runs.
+             */
             host?: string | null;
             /**
              * Format: int32
@@ -7863,18 +8266,39 @@ export interface components {
         };
         /** @description A queue. */
         Queue: {
+            /** @description The executions that wait for the end of their delay. They are not in `waiting`. */
+            delayed?: number;
+            /** @description The sum of `ready` and `running`: the worker slots that the queue can use. Scale workers by it. */
+            demand?: number;
             /** @description Whether the queue is paused and has no running attempts. */
             drained: boolean;
+            /** @description The executions that wait for a hold, an enforced calendar or an earlier execution. They are not in `waiting`. */
+            held?: number;
+            /** @description With `details`: the traffic of up to 60 minutes, oldest first. A node that has restarted may know fewer. */
+            history?: components["schemas"]["QueueTraffic"][] | null;
+            /** @description The traffic of the last 60 seconds. */
+            last_minute?: components["schemas"]["QueueTraffic"];
             /** @description The name. */
             name: string;
+            /**
+             * Format: int64
+             * @description How long the oldest of `waiting` has waited; 0 if there is none.
+             */
+            oldest_age_ms?: number;
             /** @description The sum of `waiting` and `running`. */
             open: number;
             /** @description Whether the queue is paused and grants no leases. */
             paused: boolean;
+            /** @description The waiting executions that pools, limits, rates, breakers and a pause would let start now. */
+            ready?: number;
+            /** @description The executions that wait for their next attempt. They are not in `waiting`. */
+            retrying?: number;
             /** @description The number of attempts held by workers. */
             running: number;
             /** @description The number of waiting executions. */
             waiting: number;
+            /** @description With `details`: the workers that hold or wait for its executions, by name. */
+            workers?: components["schemas"]["QueueWorker"][] | null;
         };
         /** @description Waits in a queue until an external worker leases it. */
         QueueAction: {
@@ -7897,6 +8321,24 @@ export interface components {
              * @enum {string}
              */
             type: "queue";
+        };
+        /** @description The executions that entered and left a queue in one minute. */
+        QueueTraffic: {
+            /** @description Started, or retried manually. */
+            added: number;
+            /** @description Failed, timed out or lost, with no attempt left. */
+            failed: number;
+            /** @description The start of the minute. */
+            since: string;
+            /** @description Succeeded. */
+            succeeded: number;
+        };
+        /** @description A worker of a queue. */
+        QueueWorker: {
+            /** @description Its self-chosen name. */
+            id: string;
+            /** @description The executions of this queue that it holds. */
+            running: number;
         };
         /** @description A tenant's quota and usage. */
         Quota: components["schemas"]["QuotaBounds"] & {
@@ -8201,6 +8643,17 @@ export interface components {
             cleaned_up_by?: string | null;
             /** @description When its last execution ended; null while it runs. */
             finished_at: string | null;
+            /** @description All hosts that the run has reached, grouped by their statuses. Unsuccessful hosts come first. */
+            host_grid?: {
+                /** @description Their names. */
+                hosts: string[];
+                /** @description Why they failed, were skipped or cancelled, or are unreachable. */
+                reason?: string | null;
+                /** @description For each of `host_steps`, the status of their executions; `none` if they have none. */
+                statuses: string[];
+            }[];
+            /** @description The columns of `host_grid`: the steps that have an item for each host. */
+            host_steps?: string[];
             /**
              * Format: uuid
              * @description The run's id: the `run_id` of all its executions, and the id of the first.
@@ -8236,11 +8689,23 @@ export interface components {
         RunRequest: {
             /** @description How long the job waits before it is queued, such as `30s`. At most `366d`. */
             delay?: string | null;
+            /** @description Up to 32 strings by name, with 4,096 bytes of JSON in all. Only leases of the job, its steps and its calls return them. */
+            headers?: {
+                [key: string]: string;
+            } | null;
             /**
              * @description Up to 256 bytes. While a job of the task waits with this key, a start with the same values returns that job. While
              *     one runs, the next waits for it.
              */
             key?: string | null;
+            /**
+             * @description Narrows the task's `hosts` to those with one of these names, if any, and with all of these labels. A name that is
+             *     not among the task's hosts is an error.
+             * @example [
+             *       "zone=eu"
+             *     ]
+             */
+            on?: string[] | null;
             /** @description Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead. */
             override_calendar?: string | null;
             /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
@@ -8889,6 +9354,7 @@ export interface components {
             };
             /** @description The names that a host may have. A node is named `node-ID`. Default: any. */
             names?: string[] | null;
+            order?: components["schemas"]["HostOrder"] | null;
             /** @description Whether the least busy matching host runs the action, or each of them. Default: `one`. */
             run?: components["schemas"]["RunOn"];
             /**
@@ -9485,6 +9951,13 @@ export interface components {
             /** @description The `digest` of the approval as it was reviewed. If the approval has another, the request is refused. */
             digest?: string | null;
         };
+        /** @description The end and the reason of a drain. They replace those of an earlier one. */
+        WantedDrain: {
+            /** @description A human-readable explanation. */
+            reason?: string | null;
+            /** @description When the agent is undrained automatically. If omitted, it stays drained until it is undrained. */
+            until?: string | null;
+        };
         /** @description A role on the tasks that have certain labels. */
         WantedGrant: {
             /**
@@ -9642,6 +10115,8 @@ export interface components {
             max_parallel?: number | null;
             /** @description The steps that must end first. A request may have a single name. */
             needs?: string[];
+            /** @description Whether its program reboots its host. It then succeeds when the host is back with a new boot id. Default: false. */
+            reboots?: boolean;
             /** @description Shares of pools that the step, or each item of its matrix, holds while it runs. */
             resources?: {
                 [key: string]: number;
@@ -10103,7 +10578,12 @@ export interface operations {
             };
             cookie?: never;
         };
-        requestBody?: never;
+        /** @description The end time and the reason */
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["WantedDrain"] | null;
+            };
+        };
         responses: {
             /** @description The agent */
             200: {
@@ -10123,7 +10603,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The host is a node */
+            /** @description Validation failed, or the host is a node */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -11028,6 +11508,208 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    list_bulk_operations: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All of them */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_BulkOperation"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    start_bulk_operation: {
+        parameters: {
+            query: {
+                /** @description `retry` or `cancel` */
+                action: string;
+                /** @description Filter by task */
+                task_id?: string;
+                /** @description For `retry`: `failed`, `timed_out` or `lost`. For `cancel`: `queued`, `running` or `retrying`. By default all three */
+                status?: string;
+                /** @description Earliest scheduled time (inclusive) */
+                from?: string;
+                /** @description Latest scheduled time (exclusive) */
+                to?: string;
+                /** @description `NAME=VALUE`: only executions with this value of a parameter. Up to 8, which must all match */
+                param?: string[];
+                /** @description Only executions whose error contains this text, ignoring the case of ASCII letters */
+                error?: string;
+                /** @description Only failed executions with this `cause`, from the errors of a task */
+                cause?: string;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The operation, with the number of its executions */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BulkOperation"];
+                };
+            };
+            /** @description Not every node supports bulk operations yet */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The tenant has too many running operations */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_bulk_operation: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The operation */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The operation */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BulkOperation"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_bulk_outcomes: {
+        parameters: {
+            query?: {
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The operation */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One batch */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BulkOutcomes"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Its events have been pruned */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    stop_bulk_operation: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The operation */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The operation */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BulkOperation"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     list_calendars: {
         parameters: {
             query?: {
@@ -11723,6 +12405,12 @@ export interface operations {
                 from?: string;
                 /** @description Latest scheduled time (exclusive) */
                 to?: string;
+                /** @description `NAME=VALUE`: only executions with this value of a parameter. Up to 8, which must all match */
+                param?: string[];
+                /** @description Only executions whose error contains this text, ignoring the case of ASCII letters */
+                error?: string;
+                /** @description Only failed executions with this `cause`, from the errors of a task */
+                cause?: string;
                 /** @description Page size, 1 to 1000 (default 100) */
                 limit?: number;
                 /** @description The `next_cursor` of the previous page */
@@ -11985,6 +12673,8 @@ export interface operations {
                 task_id?: string;
                 /** @description Filter by run */
                 run_id?: string;
+                /** @description Only the executions and steps of this host. A page may be empty and still have a `next_cursor` */
+                host?: string;
                 /** @description With `task_id` alone: the run that has this number */
                 number?: number;
                 /** @description Alone: the executions whose id begins with this, up to `limit` */
@@ -11995,6 +12685,12 @@ export interface operations {
                 from?: string;
                 /** @description Latest scheduled time (exclusive) */
                 to?: string;
+                /** @description `NAME=VALUE`: only executions with this value of a parameter. Up to 8, which must all match */
+                param?: string[];
+                /** @description Only executions whose error contains this text, ignoring the case of ASCII letters */
+                error?: string;
+                /** @description Only failed executions with this `cause`, from the errors of a task */
+                cause?: string;
                 /** @description Page size, 1 to 1000 (default 100) */
                 limit?: number;
                 /** @description The `next_cursor` of the previous page */
@@ -12015,6 +12711,44 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["List_Execution"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    count_matching_executions: {
+        parameters: {
+            query?: {
+                /** @description Filter by task */
+                task_id?: string;
+                /** @description Filter by statuses, separated by commas */
+                status?: string;
+                /** @description Earliest scheduled time (inclusive) */
+                from?: string;
+                /** @description Latest scheduled time (exclusive) */
+                to?: string;
+                /** @description `NAME=VALUE`: only executions with this value of a parameter. Up to 8, which must all match */
+                param?: string[];
+                /** @description Only executions whose error contains this text, ignoring the case of ASCII letters */
+                error?: string;
+                /** @description Only failed executions with this `cause`, from the errors of a task */
+                cause?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The count */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ExecutionCount"];
                 };
             };
             default: components["responses"]["Problem"];
@@ -14397,6 +15131,8 @@ export interface operations {
                 cursor?: string;
                 /** @description `linearizable`, or `local` to read this node's state */
                 consistency?: string;
+                /** @description Also the queues whose executions are all delayed, held or retrying, or ended in the last hour */
+                all?: boolean;
             };
             header?: never;
             path?: never;
@@ -14421,6 +15157,8 @@ export interface operations {
             query?: {
                 /** @description `linearizable`, or `local` to read this node's state */
                 consistency?: string;
+                /** @description Adds `history` and `workers`. Other nodes are asked for their idle workers, unless `consistency` is `local` */
+                details?: boolean;
             };
             header?: never;
             path: {
@@ -14968,6 +15706,8 @@ export interface operations {
                 search?: string;
                 /** @description Only tasks that reference this calendar */
                 calendar?: string;
+                /** @description Only tasks whose `hosts`, or those of a step, select this host */
+                host?: string;
                 /** @description `linearizable`, or `local` to read this node's state */
                 consistency?: string;
             };
@@ -16024,6 +16764,46 @@ export interface operations {
                 content?: never;
             };
             /** @description Task not found, or it has no such unfinished backfill */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_task_errors: {
+        parameters: {
+            query?: {
+                /** @description Earliest scheduled time (inclusive) */
+                from?: string;
+                /** @description Latest scheduled time (exclusive) */
+                to?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The groups */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FailureGroups"];
+                };
+            };
+            /** @description Not found */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -17179,6 +17959,36 @@ export interface operations {
                 };
                 content: {
                     "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    find_start: {
+        parameters: {
+            query: {
+                /** @description The `Idempotency-Key` of the start */
+                idempotency_key: string;
+                /** @description A time before it was first sent, by the cluster's clock */
+                from: string;
+                /** @description A time after it can last have arrived, which shortens the search */
+                to?: string;
+                /** @description The `next_cursor` of the previous response */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The result of the search */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FoundStart"];
                 };
             };
             default: components["responses"]["Problem"];

@@ -9,6 +9,8 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "PUT /api/alerts/{name}",
   "DELETE /api/api-keys/{name}",
   "PUT /api/breakers/{key}",
+  "POST /api/bulk-operations",
+  "POST /api/bulk-operations/{id}/stop",
   "DELETE /api/calendars/{name}",
   "PUT /api/calendars/{name}",
   "PUT /api/cluster/memory",
