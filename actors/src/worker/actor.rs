@@ -338,7 +338,7 @@ async fn extend_external(
         match external.lock().extend(replica, open, heartbeat.token, received, dependencies.clock.now()) {
             Some(lease) => HeartbeatResponse::Until {
                 lease_millis: u64::try_from(lease.as_millis()).unwrap_or(u64::MAX),
-                cancel: open.cancelling.is_some() || open.has_overrun(),
+                cancel: open.cancelling.is_some() || open.has_overrun() && !lease.is_zero(),
             },
             None => HeartbeatResponse::Stale,
         }

@@ -14,6 +14,10 @@ use escapement_domain::lease::OVERRUN_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::Timestamp;
 
+/// How long after a timeout heartbeats return an expired lease instead of `cancel`. The SDKs of release 0.3.0 pass whichever they
+/// see first on to the job, as the reason to stop.
+const TIMEOUT_NOTICE: Duration = Duration::from_secs(1);
+
 /// An attempt: the execution, and its fencing token.
 pub(super) type AttemptKey = (ExecutionId, u64);
 
@@ -84,8 +88,7 @@ impl ExternalLeases {
         }
         lease.until = lease.until.max(now + length);
 
-        // Until the response can say `cancel`, only the end of the lease stops the worker.
-        let end = if open.has_overrun() { limit } else { lease.times_out };
+        let end = if open.has_overrun() && lease.times_out + TIMEOUT_NOTICE <= now { limit } else { lease.times_out };
         Some(length.min(end.saturating_sub(now)))
     }
 
