@@ -131,7 +131,7 @@ impl ClientRequest {
     /// The maximum number of log entries that may apply it, or `None` for a bulk that is split into parts.
     #[must_use]
     pub fn entries(&self) -> Option<usize> {
-        (!matches!(self, Self::CreateAll(_))).then_some(1)
+        (!matches!(self, Self::CreateAll(_) | Self::Start(_, StartCall::Bulk(_)))).then_some(1)
     }
 }
 

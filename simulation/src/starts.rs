@@ -39,6 +39,8 @@ pub enum StartCall {
         /// Whether its occurrences are caught up.
         backfills: bool,
     },
+    /// Retry all its failed executions, or cancel all its open ones.
+    Bulk(escapement_domain::bulk_operation::BulkAction),
 }
 
 /// The options of a job.

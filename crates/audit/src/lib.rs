@@ -18,6 +18,7 @@ mod archive;
 pub mod backtest;
 pub mod backup;
 mod blocks;
+pub mod bulk_operation;
 mod change;
 mod checkpoint;
 mod deadline;

@@ -36,6 +36,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::alerter::evaluate_alerts_periodically;
+use super::bulk_operations::advance_while_leading;
 use super::callbacks::NodeCallbacks;
 use super::disk_handover::DiskHandover;
 use super::formats::FormatNegotiator;
@@ -474,6 +475,7 @@ impl Core {
         tokio::task::spawn_local(TestResultService::record_history(service.clone()));
         Notifier::start(service.clone(), leadership.clone());
         tokio::task::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
+        tokio::task::spawn_local(advance_while_leading(service.clone(), leadership.clone()));
         Ok(Node {
             id,
             machine,

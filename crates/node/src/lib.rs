@@ -9,6 +9,7 @@
 
 mod alerter;
 pub mod assembly;
+mod bulk_operations;
 mod callbacks;
 pub mod clock;
 mod disk_handover;

@@ -272,7 +272,9 @@ fn check_present(
             let outcomes = effects.iter().map(|record| &record.event).filter(|event| settles_job(event));
             jobs.len() == started.len() && outcomes.filter_map(Event::execution).eq(started.iter().copied())
         }
-        (ClientRequest::Start(_, StartCall::Override(_)), ClientResponse::Changed) => !effects.is_empty(),
+        (ClientRequest::Start(_, StartCall::Override(_) | StartCall::Bulk(_)), ClientResponse::Changed) => {
+            !effects.is_empty()
+        }
         (ClientRequest::Start(task, StartCall::Undo { .. }), ClientResponse::Changed) => {
             let mut segments =
                 checker.histories.get(&(tenant, *task)).into_iter().flat_map(|it| &it.segments);

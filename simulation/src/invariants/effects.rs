@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::bulk_operation::{BulkAction, BulkEvent};
 use escapement_domain::event::{Event, PlacementEvent, RunEvent};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
@@ -46,6 +47,7 @@ pub(super) fn effects(evidence: &Evidence) -> Effects<'_> {
         | Event::Timer(..)
         | Event::Workflow(WorkflowEvent::ApprovalDecided { .. } | WorkflowEvent::WorkflowResumed { .. }, _)
         | Event::BulkCommitted { .. } => !record.header.correlation_id.is_empty(),
+        event if matches!(BulkEvent::of(event), Some(BulkEvent::Started(_))) => true,
         // The scheduler's own events on an execution inherit the correlation id of its requester.
         Event::TaskCancelRequested { .. } | Event::TaskCancelled { .. } => record.header.command.is_some(),
         Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
@@ -157,6 +159,7 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
             ClientRequest::Timer((requested, name), TimerCall::Cancel),
             Event::Timer(TimerEvent::Cancelled { task, key, .. }, _),
         ) => (requested, name) == (task, key),
+        (ClientRequest::Start(task, StartCall::Bulk(action)), event) => bulk_may_cause(*task, *action, event),
         (ClientRequest::Start(task, call), event) => {
             event.task() == Some(*task) && start_may_cause(*task, call, event)
         }
@@ -165,6 +168,18 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
             **name == *EVENT && found.text() == Some(&format!("{{\"{}\":{side}.0}}", FILTER_FIELD.0))
         }
         _ => false,
+    }
+}
+
+fn bulk_may_cause(requested: TaskId, action: BulkAction, event: &Event) -> bool {
+    match event {
+        Event::TaskReopened { task, .. } => (*task, action) == (requested, BulkAction::Retry),
+        Event::Chain(RunEvent::RunTakenUp { .. })
+        | Event::Workflow(WorkflowEvent::WorkflowResumed { .. }, _) => action == BulkAction::Retry,
+        Event::TaskCancelRequested { task, cause, .. } | Event::TaskCancelled { task, cause, .. } => {
+            (*task, action, *cause) == (requested, BulkAction::Cancel, CancelCause::Requested)
+        }
+        _ => matches!(BulkEvent::of(event), Some(BulkEvent::Started(started)) if started.action == action),
     }
 }
 

@@ -3,9 +3,11 @@
 
 use std::rc::Rc;
 
+use escapement_domain::bulk_operation::BulkAction;
 use escapement_domain::change::{ChangeEvent, Subject};
 use escapement_domain::codec::VERSION;
 use escapement_domain::event::Event;
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::definition::Definition;
@@ -58,6 +60,7 @@ async fn operate(world: Rc<World>) -> Option<()> {
     for _ in 0..APPLICATIONS {
         spawn_local(run_application(world.clone(), tasks.clone()));
     }
+    spawn_local(operate_in_bulk(world.clone(), tasks.clone()));
 
     // The window is this minute or the next, so the calendar also opens or closes by itself at every full minute.
     for minutes in [1, 0, 1].into_iter().cycle().take_while(|_| world.healed().is_none()) {
@@ -117,6 +120,22 @@ async fn run_application(world: Rc<World>, tasks: Vec<TaskId>) {
         let request = world.context.draw(|rng| world.random_start(rng, &tasks));
         send(&world, GUARDED_TENANT, request.unwrap_or(ClientRequest::Publish(0))).await;
         world.pause(world.context.draw(|rng| rng.between(1, 2 * PAUSE_MS))).await;
+    }
+}
+
+/// Retries or cancels all executions of a task, sometimes twice at once.
+async fn operate_in_bulk(world: Rc<World>, tasks: Vec<TaskId>) {
+    while world.healed().is_none() {
+        let request = world.context.draw(|rng| {
+            let action = if rng.per_mille(600) { BulkAction::Retry } else { BulkAction::Cancel };
+            let any = rng.pick(&tasks);
+            let task =
+                rng.pick(&[any, tasks[GuardedTask::Job as usize], tasks[GuardedTask::Leased as usize]]);
+            ClientRequest::Start(task, StartCall::Bulk(action))
+        });
+        let copies = world.context.draw(|rng| rng.between(1, 2));
+        join_all((0..copies).map(|_| send(&world, GUARDED_TENANT, request.clone()))).await;
+        world.pause(world.context.draw(|rng| rng.between(1_000, 4_000))).await;
     }
 }
 
@@ -286,6 +305,11 @@ pub(super) async fn serve(
         }
         StartCall::Override(execution) => {
             drop(service.execution_service().override_calendars(caller, execution, REASON).await?)
+        }
+        StartCall::Bulk(action) => {
+            let mut filter = ExecutionFilter::default();
+            filter.task = Some(task);
+            service.execution_service().start_bulk(caller, action, &filter).await?;
         }
         StartCall::Hold => drop(tasks.hold_task(caller, task, PauseTerms::NONE).await?),
         StartCall::Undo { change, backfills } => {

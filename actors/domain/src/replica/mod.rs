@@ -79,6 +79,7 @@ pub mod slots;
 pub mod snapshot;
 mod snapshot_executions;
 mod snapshot_parts;
+mod snapshot_timers;
 mod stages;
 mod starts;
 mod tasks;

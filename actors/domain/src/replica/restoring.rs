@@ -65,12 +65,13 @@ impl Replica {
     }
 
     /// Revokes open work as the entry at `index`, and returns the records. With `skip_catch_up`, the rest of
-    /// backfills and of undispatched events are dropped too.
+    /// backfills, bulk operations and undispatched events are dropped too.
     pub fn revoke_open_work(&mut self, index: u64, stamp: Stamp, skip_catch_up: bool) -> Vec<Record> {
         let mut records = Vec::new();
         let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
         if skip_catch_up {
             step.end_backfills_and_dispatches();
+            step.stop_restored_bulk_operations();
         }
         step.restart_monitors();
         step.lose_every_worker();

@@ -19,6 +19,7 @@ use super::backlog::Backlogs;
 use super::bloom_index::BloomIndex;
 use super::budget::Budget;
 use super::bulk::Bulk;
+use super::bulk_operations::BulkOperations;
 use super::calendars::{Calendars, CalendarsSnapshot};
 use super::calls::CallAuthors;
 use super::chains::{self, Chains, WorkflowRun, Workflows};
@@ -41,6 +42,7 @@ use super::shards::Shards;
 use super::slots::{CHUNK, Chunk, Slots};
 use super::snapshot_executions::{read_executions, write_executions};
 use super::snapshot_parts::{PART_BYTES, PartWriter, read_part, read_part_if};
+use super::snapshot_timers::{TIMERS_PER_PART, read_timers, write_timers};
 use super::starts::Holds;
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
@@ -55,10 +57,8 @@ use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TenantId};
 use crate::quota::Quota;
 use crate::record::Hash;
 use crate::task::sealed::Sealed;
-use crate::timer::{PendingTimers, Timer};
+use crate::timer::PendingTimers;
 use crate::timestamp::{Span, Timestamp};
-
-const TIMERS_PER_PART: usize = 1_024;
 
 /// A consistent copy of the state that shares its tasks with it.
 #[derive(Clone, Debug)]
@@ -75,6 +75,7 @@ pub struct Snapshot {
     bulks: BTreeMap<CommandId, Bulk>,
     backfills: BTreeMap<CommandId, Backfill>,
     catch_ups: CatchUps,
+    bulk_operations: BulkOperations,
     publications: Vec<(CommandId, Arc<Publication>)>,
     calendars: Calendars,
     chains: chains::ChainsSnapshot,
@@ -169,6 +170,8 @@ struct Header {
     call_authors: CallAuthors,
     #[serde(with = "Since::<24>")]
     catch_ups: CatchUps,
+    #[serde(with = "Since::<24>")]
+    bulk_operations: BulkOperations,
 }
 
 /// Why a snapshot cannot be restored.
@@ -226,6 +229,7 @@ impl Replica {
             memory: self.memory.clone(),
             holds: self.holds.clone(),
             catch_ups: self.catch_ups.clone(),
+            bulk_operations: self.bulk_operations.clone(),
             call_authors: self.call_authors.clone(),
             deletions: self.deletions.clone(),
             turns: self.turns,
@@ -316,6 +320,7 @@ impl Replica {
             memory: header.memory,
             holds: header.holds,
             catch_ups: header.catch_ups,
+            bulk_operations: header.bulk_operations,
             call_authors: header.call_authors,
             deadlines: Deadlines::restore(header.deadlines),
             shards: if header.has_shards { Shards::restore(reader)? } else { Shards::default() },
@@ -409,6 +414,7 @@ impl Snapshot {
             memory: self.memory.clone(),
             holds: self.holds.clone(),
             catch_ups: self.catch_ups.clone(),
+            bulk_operations: self.bulk_operations.clone(),
             call_authors: self.call_authors.clone(),
             deletions: self.deletions.clone(),
         };
@@ -518,24 +524,6 @@ fn read_hooks(count: u64, reader: &mut dyn Read) -> Result<Hooks, SnapshotError>
         hooks.insert(id, stored);
     }
     Ok(hooks)
-}
-
-/// The parts have a fixed size, because the chunks in memory differ between replicas.
-fn write_timers(task: TaskKey, pending: &PendingTimers, writer: &mut PartWriter<'_>) -> io::Result<()> {
-    let mut timers = pending.by_key().peekable();
-    while timers.peek().is_some() {
-        writer.put(&(task, Vec::from_iter(timers.by_ref().take(TIMERS_PER_PART))))?;
-    }
-    Ok(())
-}
-
-fn read_timers(parts: u64, reader: &mut dyn Read) -> Result<BTreeMap<TaskKey, Vec<Timer>>, SnapshotError> {
-    let mut all = BTreeMap::<TaskKey, Vec<Timer>>::new();
-    for _ in 0..parts {
-        let (task, timers): (TaskKey, Vec<Timer>) = read_part("snapshot timers", reader)?;
-        all.entry(task).or_default().extend(timers);
-    }
-    Ok(all)
 }
 
 fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned), SnapshotError> {

@@ -119,6 +119,7 @@ impl Problem {
         let unprocessable = |code, title| Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail);
         match rejection {
             RejectionExtension::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
+            RejectionExtension::NoSuchBulkOperation(_) => Self::not_found(detail),
             RejectionExtension::Start(rejection, _) => Self::of_start(rejection, detail),
             _ => unprocessable("rejected", "Request rejected"),
         }

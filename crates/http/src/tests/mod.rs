@@ -4,6 +4,7 @@ mod agent_administration;
 mod agent_protocol;
 mod applying;
 mod bulk;
+mod bulk_operations;
 mod calendars;
 #[cfg(target_os = "linux")]
 mod cost;

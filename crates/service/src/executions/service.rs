@@ -359,13 +359,7 @@ impl<'a> ExecutionService<'a> {
         if !allowed && caller.idempotency.is_none() {
             return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
         }
-        let reopening = Reopening {
-            cause: self.workflow_service().cause_of(&row)?,
-            run: self.workflow_service().recalled_run_of(caller, &row, as_of).await?.map(Box::new),
-            skip: self.workflow_service().recalled_skip(&row, is_forced),
-            workflow: self.workflow_service().recalled_workflow(caller, &row, None).await?,
-            ..reopening(&row, as_of)?
-        };
+        let reopening = self.prepare_retry(caller, &row, is_forced, as_of).await?;
         let committed = self
             .execute(
                 caller,
@@ -376,6 +370,23 @@ impl<'a> ExecutionService<'a> {
             )
             .await?;
         self.task_service().recorded_execution(caller, committed.index, id).await
+    }
+
+    /// Loads what the state no longer holds of an ended execution.
+    pub(super) async fn prepare_retry(
+        self,
+        caller: &Caller,
+        row: &ExecutionRow,
+        is_forced: bool,
+        as_of: u64,
+    ) -> Result<Reopening, ServiceError> {
+        Ok(Reopening {
+            cause: self.workflow_service().cause_of(row)?,
+            run: self.workflow_service().recalled_run_of(caller, row, as_of).await?.map(Box::new),
+            skip: self.workflow_service().recalled_skip(row, is_forced),
+            workflow: self.workflow_service().recalled_workflow(caller, row, None).await?,
+            ..reopening(row, as_of)?
+        })
     }
 
     /// Returns the task of an open execution that the caller may cancel or reprioritize. Neither is possible

@@ -4,6 +4,7 @@
 //! and *lost* check for their ways; and turns, which *alone* checks.
 
 mod backfills;
+mod bulk;
 mod coverage;
 mod holds;
 mod jobs;
@@ -18,6 +19,7 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut holds = holds::HoldChecker::default();
     let mut jobs = jobs::JobChecker::default();
     let mut backfills = backfills::BackfillChecker::default();
+    let mut bulk = bulk::BulkChecker::default();
 
     let mut found = Vec::new();
     for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
@@ -25,6 +27,7 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
             holds.read(evidence, &models, record),
             jobs.read(evidence, &models, record),
             backfills.read(record),
+            bulk.read(record),
         ];
         for (invariant, why) in checked.into_iter().filter_map(Result::err) {
             let detail = format!("{} in record {}: {why}", record.event.name(), record.header.sequence);
@@ -33,5 +36,6 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
         models.follow(record);
     }
     found.extend(backfills.unfinished());
+    found.extend(bulk.unfinished());
     found
 }
