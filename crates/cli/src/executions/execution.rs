@@ -312,7 +312,7 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
     if has_titles {
         headers.insert(2, "TITLE");
     }
-    let mut table = Table::new(headers).narrowing(&[
+    let narrowing: &'static [Narrow] = &[
         Narrow::Below("REASON"),
         Narrow::Hide("LATE"),
         Narrow::Hide("ATTEMPT"),
@@ -320,7 +320,9 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
         Narrow::NoYear("SCHEDULED"),
         Narrow::Below("ID"),
         Narrow::Cut("TITLE"),
-    ]);
+    ];
+    // The last step needs the column of titles.
+    let mut table = Table::new(headers).narrowing(&narrowing[..narrowing.len() - usize::from(!has_titles)]);
     for (index, execution) in executions.iter().enumerate() {
         let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
         // A step's `scheduled_at` is that of its run.
