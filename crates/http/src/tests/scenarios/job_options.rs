@@ -141,7 +141,7 @@ fn headers_reach_retries_steps_and_calls_and_only_leases_show_them() {
     let start = json!({ "headers": { "user": "zebra" } });
 
     let job = api.post(RUN, &start).expect(202);
-    cancel(&api, text(&job, "id").as_ref());
+    api.send("POST", &path(&job, "cancel"), None);
     let retried = api.send("POST", &path(&job, "retry"), None).expect(202);
     api.post("/api/scheduled-tasks/by-name/flow/run", &start).expect(202);
     for _ in 0..3 {
@@ -167,7 +167,7 @@ fn a_lease_names_the_given_parameters_that_are_still_declared() {
         (json!({ "shelf": 2 }), json!(["shelf"])),
     ] {
         let job = api.post(RUN, &json!({ "parameters": values })).expect(202);
-        cancel(&api, text(&job, "id").as_ref());
+        api.send("POST", &path(&job, "cancel"), None);
         api.send("POST", &path(&job, "retry"), None).expect(202);
         assert_eq!(take(&api).expect("a job")["explicit_parameters"], names);
     }
