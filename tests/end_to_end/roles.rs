@@ -15,6 +15,7 @@ use crate::harness::definitions::{
 use crate::harness::description::{calls, path_of};
 use crate::harness::external_worker::{lease, queued, succeed};
 use crate::harness::program::run_cli;
+use crate::harness::wait::until;
 
 /// A marker in all of the tenant's data that must not leak.
 const HIDDEN: &str = "for-acme-alone";
@@ -237,11 +238,11 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("POST", "/api/runs/{id}/retry", "operator", 404, ""),
     ("GET", "/api/dead-letters", "viewer", 200, ""),
     ("POST", "/api/dead-letters/retry", "operator", 200, ""),
-    ("POST", "/api/bulk-operations", "editor", 400, ""),
+    ("POST", "/api/bulk-operations", "operator", 202, ""),
     ("GET", "/api/bulk-operations", "viewer", 200, ""),
     ("GET", "/api/bulk-operations/{id}", "viewer", 404, ""),
     ("GET", "/api/bulk-operations/{id}/outcomes", "viewer", 404, ""),
-    ("POST", "/api/bulk-operations/{id}/stop", "editor", 404, ""),
+    ("POST", "/api/bulk-operations/{id}/stop", "operator", 404, ""),
     ("GET", "/api/workers", "viewer", 200, ""),
     ("POST", "/api/workers/{queue}/lease", "operator", 200, r#"{"worker": "w", "max": 5}"#),
     ("POST", "/api/workers/{queue}/exchange", "operator", 200, r#"{"worker": "w", "max": 5}"#),
@@ -264,11 +265,15 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/cluster/backup", "cluster-admin", 403, ""),
 ];
 
+const START_BULK: (&str, &str) = ("POST", "/api/bulk-operations");
+
 /// The highest role that is insufficient for an endpoint, if any.
 fn too_low((_, pattern, least, ..): &EndpointAccess) -> Option<&'static str> {
     match *least {
         // An editor may retry its own dead letters, and gets a per-item rejection for the others.
-        "operator" if *pattern == "/api/dead-letters/retry" => Some("viewer"),
+        "operator" if *pattern == "/api/dead-letters/retry" || pattern.contains("/bulk-operations") => {
+            Some("viewer")
+        }
         // An editor may acknowledge the incidents of its own tasks, and this incident does not exist.
         "operator" if pattern.contains("/incidents/") => Some("viewer"),
         // An editor may delete and operate its own tasks, and no task has this name.
@@ -324,6 +329,9 @@ impl TenantResources {
         }
         if *pattern == "/api/events/stream" {
             path += "?after=0&follow=false";
+        }
+        if (*method, *pattern) == START_BULK {
+            path += "?action=cancel";
         }
         let body = body.replace("{token}", &self.token);
         api.send(method, &path, &[], Some(&body))
@@ -431,6 +439,10 @@ fn no_endpoint_lets_a_limited_key_exceed_its_scope() {
     let before = changes_in_log(&acme).len();
     for endpoint in ENDPOINTS.iter().filter(|(_, _, least, ..)| *least != ANYBODY) {
         let (method, pattern, ..) = endpoint;
+        // It is audited even if it selects nothing, so it is checked below.
+        if (*method, *pattern) == START_BULK {
+            continue;
+        }
         let reply = resources.call(&key, endpoint);
         let refused = matches!(reply.status, 403 | 404 | 422);
         let is_json = reply.header("Content-Type").is_some_and(|kind| kind.starts_with("application/json"));
@@ -445,6 +457,12 @@ fn no_endpoint_lets_a_limited_key_exceed_its_scope() {
     }
     let since = changes_in_log(&acme).split_off(before);
     assert!(since.iter().all(|event| event["type"] == "ApiKeyUsed"), "nothing was changed: {since:?}");
+    for action in ["retry", "cancel"] {
+        let started = key.post(&format!("/api/bulk-operations?action={action}"), &Value::Null).expect(202);
+        let path = format!("/api/bulk-operations/{}", text(&started, "id"));
+        until("the operation completes", || key.get(&path)["state"] == "completed");
+        assert_eq!(key.get(&path)["total"], 0);
+    }
 
     let qa = json!({ "labels": { "team": "qa", "device": "phone" } });
     let own = key.create_id(&with(queued("own", "devices"), qa.clone()));

@@ -36,7 +36,7 @@ pub(super) fn check_logs<'a>(
         let of = effects.get(&operation.number.to_string()).map_or(&[][..], Vec::as_slice);
         // A bulk takes effect with its first entry. The rest of a large one is applied after the response.
         let first = of.first().map(|record| record.header.log_index);
-        let is_all = matches!(operation.wish, ClientRequest::CreateAll(_));
+        let is_all = operation.wish.entries().is_none();
         let decides = |record: &&&Record| !is_all || Some(record.header.log_index) == first;
         found.extend(of.iter().filter(decides).filter_map(|record| check_write(evidence, operation, record)));
         let seen = match done {
