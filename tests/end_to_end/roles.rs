@@ -189,7 +189,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("POST", "/api/events", "operator", 202, r#"{"name": "build.finished"}"#),
     ("GET", "/api/events/stream", "viewer", 200, ""),
     ("GET", "/api/executions", "viewer", 200, ""),
-    ("GET", "/api/starts", "viewer", 400, ""),
+    ("GET", "/api/starts", "viewer", 200, ""),
     ("GET", "/api/executions/count", "viewer", 200, ""),
     ("GET", "/api/scheduled-tasks/{id}/errors", "viewer", 404, ""),
     ("GET", "/api/executions/status", "viewer", 200, ""),
@@ -329,6 +329,9 @@ impl TenantResources {
         }
         if *pattern == "/api/events/stream" {
             path += "?after=0&follow=false";
+        }
+        if *pattern == "/api/starts" {
+            path += "?idempotency_key=unused&from=2026-01-01T00:00:00Z";
         }
         if (*method, *pattern) == START_BULK {
             path += "?action=cancel";
