@@ -1,7 +1,8 @@
 //! Bulk operations: retrying or cancelling every execution that matches a filter.
 //!
-//! The state holds a filter and a cursor, never the executions. The leader finds them in its read models, by descending
-//! id, and proposes them in batches.
+//! The state holds a filter and a cursor, never the executions. The leader finds them in its read models, and proposes
+//! them in batches. Retries go by ascending id, so that an older job does not overwrite the work of a newer one.
+//! Cancellations go by descending id, so that none releases a job that is about to be cancelled.
 //!
 //! Invariant: a batch takes effect in the command that moves the cursor past it, so an operation acts on an execution at
 //! most once, whoever proposes the batch and however often.
@@ -87,7 +88,7 @@ pub struct BulkOperation {
     pub correlation_id: Arc<str>,
     /// When it was accepted.
     pub started_at: Timestamp,
-    /// Only executions with a lower id remain. `None` before the first batch.
+    /// Only executions beyond this id remain. `None` before the first batch.
     pub cursor: Option<ExecutionId>,
     /// The sequence of its latest [`BulkEvent::Advanced`] that names executions.
     pub last_batch: Option<u64>,

@@ -79,6 +79,35 @@ impl Indexes<'_> {
         stored.retain(|(id, _)| *id >= start && !id.is_step() && memory.get(self.tenant, *id).is_none());
         Ok(Stretch { stored, in_memory, start })
     }
+
+    /// The id at which the oldest `limit` ended candidates of some source end; `None` if every source has fewer.
+    pub(super) fn last_of_oldest(
+        &self,
+        core: &Core,
+        range: Range<ExecutionId>,
+        limit: usize,
+    ) -> Result<Option<ExecutionId>, Failure> {
+        let memory = &core.models.read().executions;
+        let is_wanted = |row: &ExecutionRow| is_candidate(self.filter, row);
+        let in_memory = memory.newest_with_status(
+            self.tenant,
+            range.clone(),
+            Some(Status::Failed),
+            &is_wanted,
+            usize::MAX,
+        );
+        let mut last = in_memory.iter().nth_back(limit - 1).map(|row| row.id);
+
+        for prefix in &self.prefixes {
+            let [low, high] =
+                [range.start, last.unwrap_or(range.end)].map(|id| keys::with_execution(prefix.clone(), id));
+            if low < high {
+                let pairs = core.storage.scan(self.tree, &low, &high, limit, false)?;
+                last = pairs.get(limit - 1).and_then(|(key, _)| keys::last_execution(key)).or(last);
+            }
+        }
+        Ok(last)
+    }
 }
 
 /// Visits the stored rows with these ascending ids. The closer together they are, the more rows each scan reads.

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::sync::Arc;
 
 use escapement_domain::execution::filter::ExecutionFilter;
@@ -162,6 +163,17 @@ impl Projections {
         step: SearchStep,
         reaches: &dyn Fn(TaskId) -> bool,
     ) -> Result<Matches, Failure> {
+        self.search_range(tenant, filter, id_range(filter), step, reaches)
+    }
+
+    fn search_range(
+        &self,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        mut range: Range<ExecutionId>,
+        step: SearchStep,
+        reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<Matches, Failure> {
         if filter.task.is_some_and(|task| !reaches(task)) {
             return Ok(Matches::default());
         }
@@ -169,7 +181,6 @@ impl Projections {
         let has_rows = indexes.tree == Tree::Executions;
         let needs_rows = step.needs_numbers || filter.is_search() || filter.task.is_none();
         let limit = step.candidates.clamp(1, if has_rows { SCANNED_ROWS_MAX } else { STRETCH_MAX });
-        let mut range = id_range(filter);
         range.end = step.before.map_or(range.end, |before| before.min(range.end));
 
         let pruned = self.log().begin(tenant).sequence;
@@ -217,6 +228,32 @@ impl Projections {
             self.search(tenant, filter, SearchStep::new(before, STRETCH_MAX), reaches)?;
         let mut items = self.unresolved_rows(tenant, &found)?;
         items.retain(|row| filter.admits(row.status));
+        Ok(ExecutionPage { items, next })
+    }
+
+    /// As [`Self::scan_executions`] for ended executions, by ascending id. A page examines about `candidates` executions
+    /// of each status, and its `next` is the following page's `after`.
+    ///
+    /// # Errors
+    /// As [`Self::search`].
+    pub fn scan_oldest(
+        &self,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        after: Option<ExecutionId>,
+        candidates: usize,
+        reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<ExecutionPage, Failure> {
+        let mut range = id_range(filter);
+        range.start = after.map_or(range.start, |after| ExecutionId(after.0 + 1).max(range.start));
+        let next = indexes(tenant, filter).last_of_oldest(self.core(), range.clone(), candidates.max(1))?;
+
+        // The page is searched to its end, so a change of status since its bound was chosen cannot hide an execution.
+        let step = SearchStep::new(next.map(|last| ExecutionId(last.0 + 1)), usize::MAX);
+        let matches = self.search_range(tenant, filter, range, step, reaches)?;
+        let mut items = self.unresolved_rows(tenant, &matches.found)?;
+        items.retain(|row| filter.admits(row.status));
+        items.reverse();
         Ok(ExecutionPage { items, next })
     }
 

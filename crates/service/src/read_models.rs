@@ -111,6 +111,20 @@ pub trait ReadModels: Send + Sync + 'static {
     ) -> Result<ExecutionPage, HistoryError> {
         Err(HistoryError::Incomplete)
     }
+    /// See [`Projections::scan_oldest`].
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn scan_oldest(
+        &self,
+        _tenant: TenantId,
+        _filter: &ExecutionFilter,
+        _after: Option<ExecutionId>,
+        _candidates: usize,
+        _reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<ExecutionPage, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
     /// See [`Projections::rows_of`].
     ///
     /// # Errors
@@ -400,6 +414,18 @@ impl ReadModels for Projections {
         reaches: &dyn Fn(TaskId) -> bool,
     ) -> Result<ExecutionPage, HistoryError> {
         Projections::scan_executions(self, tenant, filter, before, reaches)
+            .map_err(|failure| failed(&failure))
+    }
+
+    fn scan_oldest(
+        &self,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        after: Option<ExecutionId>,
+        candidates: usize,
+        reaches: &dyn Fn(TaskId) -> bool,
+    ) -> Result<ExecutionPage, HistoryError> {
+        Projections::scan_oldest(self, tenant, filter, after, candidates, reaches)
             .map_err(|failure| failed(&failure))
     }
 

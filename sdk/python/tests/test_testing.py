@@ -6,6 +6,7 @@ from datetime import UTC, date, datetime, timedelta
 import pytest
 
 from escapement import ApiError, App, Cancelled, Job, JobFailed, Timer, TimerFired
+from escapement._errors import error_text
 from escapement.testing import TestCluster, TestContext
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
@@ -122,3 +123,8 @@ def test_jobs_run_by_their_delay_and_priority():
         fake.advance("1s")
         assert ran == [3, 2, 1]
         assert not refresh.with_options(key="a").run(4)["joined"]
+
+
+def test_the_error_of_an_exception_group_names_its_first_member():
+    group = ExceptionGroup("outer", [ExceptionGroup("inner", [KeyError("cents")])])
+    assert error_text(group) == "ExceptionGroup: outer (1 sub-exception): KeyError: 'cents'"

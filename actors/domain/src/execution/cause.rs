@@ -9,10 +9,13 @@ use serde::{Deserialize, Serialize};
 
 /// Stands for a number or an id in a pattern.
 const PLACEHOLDER: &str = "<*>";
-const PATTERN_BYTES_MAX: usize = 200;
+/// The connection errors of Python's `requests` name their reason after about 270 bytes.
+const PATTERN_BYTES_MAX: usize = 400;
 const PYTHON_TRACEBACK: &str = "Traceback (most recent call last):";
 /// A number of up to three digits after one of these words tells causes apart.
 const CODE_WORDS: [&str; 5] = ["code", "status", "http", "errno", "signal"];
+/// So does one after these texts, as Python's `urllib`, `requests` and `httpx` print an HTTP status.
+const CODE_PREFIXES: [&str; 4] = ["HTTP Error ", "HTTPError: ", "Client error '", "Server error '"];
 const CODE_DIGITS_MAX: usize = 3;
 /// Values with one of these between them are one value, such as a time, an address or a list.
 const SEPARATORS: [&str; 9] = ["", ".", ":", "-", "/", "+", ",", ", ", " "];
@@ -78,9 +81,10 @@ pub fn headline(error: &str) -> &str {
         text = error.trim_start();
     }
 
-    let (first, mut rest) = text.split_once('\n').unwrap_or((text, ""));
-    if first.trim_end().ends_with(':') {
-        rest = rest.trim_start().split_once('\n').map_or("", |(_, rest)| rest);
+    let (mut line, mut rest) = text.split_once('\n').unwrap_or((text, ""));
+    while line.trim_end().ends_with(':') {
+        rest = rest.trim_start();
+        (line, rest) = rest.split_once('\n').unwrap_or((rest, ""));
     }
     text[..text.len() - rest.len()].trim_end()
 }
@@ -149,7 +153,8 @@ fn push_word(pattern: &mut String, word: &str, previous_word: &str) {
     let is_code = word.len() <= CODE_DIGITS_MAX
         && word.bytes().all(|byte| byte.is_ascii_digit())
         && !pattern.ends_with('/')
-        && CODE_WORDS.iter().any(|known| known.eq_ignore_ascii_case(previous_word));
+        && (CODE_WORDS.iter().any(|known| known.eq_ignore_ascii_case(previous_word))
+            || CODE_PREFIXES.iter().any(|known| pattern.ends_with(*known)));
     if is_code {
         return pattern.push_str(word);
     }
@@ -218,6 +223,22 @@ mod tests {
     fn names_and_codes_stay() {
         for error in ["", "exit code 3", "KeyError: 'cents'", "S3Error: [Errno 111]", "django.http.Http404"] {
             assert_eq!(pattern_of(error), error);
+        }
+    }
+
+    #[test]
+    fn the_errors_of_common_libraries_differ_by_their_reason() {
+        let connection = "requests.exceptions.ConnectionError: HTTPSConnectionPool(host='api.example.com', port=443): \
+            Max retries exceeded with url: /v1/refunds (Caused by NewConnectionError('<urllib3.connection.\
+            HTTPSConnection object at 0x7f3a2c1d9e50>: Failed to establish a new connection: ";
+        for (start, one, other) in [
+            (connection, "[Errno 111] Connection refused", "[Errno -2] Name or service not known"),
+            ("requests.exceptions.HTTPError: ", "404 Client Error", "429 Client Error"),
+            ("urllib.error.HTTPError: HTTP Error ", "404", "503"),
+            ("httpx.HTTPStatusError: Server error '", "500", "503"),
+            ("Error: \nInvalid `prisma.user.create()` invocation:\n\n", "Unique constraint", "Timed out"),
+        ] {
+            assert_ne!(pattern_of(&format!("{start}{one}")), pattern_of(&format!("{start}{other}")));
         }
     }
 

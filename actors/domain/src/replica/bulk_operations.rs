@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use crate::bulk_operation::{
-    BATCH_MAX, BatchOutcome, BulkEnd, BulkEvent, BulkOperation, BulkRequest, BulkStep, ENDED_MAX,
+    BATCH_MAX, BatchOutcome, BulkAction, BulkEnd, BulkEvent, BulkOperation, BulkRequest, BulkStep, ENDED_MAX,
     RUNNING_MAX, Refusal, RefusalGroup,
 };
 use crate::codec::Since;
@@ -125,7 +125,13 @@ impl ApplyContext<'_> {
         next: Option<ExecutionId>,
     ) -> Result<(), Rejection> {
         check_limit("executions in one batch", steps.len(), BATCH_MAX)?;
-        debug_assert!(operation.cursor.is_none() || next < operation.cursor, "the cursor only descends");
+        debug_assert!(
+            operation.cursor.zip(next).is_none_or(|(cursor, next)| match operation.action {
+                BulkAction::Retry => next > cursor,
+                BulkAction::Cancel => next < cursor,
+            }),
+            "the cursor never returns"
+        );
 
         // A calendar that is about to be planned is no reason to refuse an execution: the leader repeats the batch.
         for step in steps {

@@ -72,7 +72,23 @@ fn group_sizes(projections: &Projections) -> Vec<u64> {
     counts.groups.iter().map(|group| group.count).collect()
 }
 
+fn oldest_failures(projections: &Projections) -> Vec<u64> {
+    let filter = ExecutionFilter::failures_of(TaskId(1));
+    let mut numbers = Vec::new();
+    let mut after = None;
+    loop {
+        let page = projections.scan_oldest(ACME, &filter, after, 20, &|_| true).expect("readable");
+        assert!(page.items.len() <= 40, "20 from memory and 20 from the index");
+        numbers.extend(page.items.iter().map(|row| row.number.expect("numbered").get()));
+        after = page.next;
+        if after.is_none() {
+            return numbers;
+        }
+    }
+}
+
 fn assert_found(projections: &Projections) {
+    assert_eq!(oldest_failures(projections), Vec::from_iter((1..=180_u64).filter(|order| order % 3 > 0)));
     assert_eq!(group_sizes(projections), [108, 12]);
     assert_eq!(numbers(projections, &|_| {}), Vec::from_iter(1..=180));
     assert_eq!(numbers(projections, &|it| it.error = Some("rARE 10".into())), [10, 100]);

@@ -61,6 +61,23 @@ async fn a_bulk_retry_covers_only_the_failures_that_it_counted() {
 }
 
 #[actix_web::test]
+async fn a_bulk_retry_keeps_the_order_of_its_jobs_across_batches() {
+    let (api, task) = api_with_task().await;
+    api.node.worker(Programs::Any);
+    let mut failed = Vec::new();
+    for _ in 0..4 {
+        let job = run(&api, &task).await;
+        api.node.fail(job);
+        failed.push(job.to_string());
+    }
+
+    let operation = api.send_as_admin(post(RETRY)).await.expect(202);
+    assert_eq!(finish(&api, &operation).await, json!(["completed", 4, 0, 0]));
+    let last_batch = api.get(&path_of(&operation, "/outcomes")).await.expect(200);
+    assert_eq!(last_batch["done"], json!([failed[2], failed[3]]));
+}
+
+#[actix_web::test]
 async fn executions_beyond_the_requesters_rights_are_counted_and_named() {
     let (api, task) = api_with_task().await;
     let jobs = [run(&api, &task).await, run(&api, &task).await, run(&api, &task).await];

@@ -32,6 +32,8 @@ const BATCH_BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * 1024;
 const BATCH_MIN: usize = 2;
 /// The places of a batch that are kept for the rest of its last run.
 const BATCH_RESERVE: usize = 32;
+/// Executions of each status that one turn of a retry examines.
+const RETRY_CANDIDATES_MAX: usize = 2_048;
 /// Bytes of a refusal's text.
 const REASON_BYTES_MAX: usize = 512;
 
@@ -42,7 +44,7 @@ struct Batch {
     steps: Vec<BulkStep>,
     log_indexes: Vec<u64>,
     bytes: usize,
-    lowest: Option<ExecutionId>,
+    last: Option<ExecutionId>,
     scheduled_at: Option<Timestamp>,
 }
 
@@ -57,7 +59,7 @@ impl Batch {
         self.steps.insert(position, step);
         self.log_indexes.insert(position, row.log_index);
         self.bytes += bytes;
-        self.lowest = Some(row.id);
+        self.last = Some(row.id);
         self.scheduled_at = Some(row.scheduled_at);
     }
 }
@@ -148,9 +150,14 @@ impl<'a> ExecutionService<'a> {
         let reader = caller.clone();
         let filter = operation.filter.clone();
         let cursor = operation.cursor;
+        let is_retry = operation.action == BulkAction::Retry;
         let scan = self.offload(caller.tenant(), move |service| {
             let reaches = |task| service.access_service().reaches_task(&reader, task);
-            service.deps.read_models.scan_executions(tenant, &filter, cursor, &reaches)
+            if is_retry {
+                service.deps.read_models.scan_oldest(tenant, &filter, cursor, RETRY_CANDIDATES_MAX, &reaches)
+            } else {
+                service.deps.read_models.scan_executions(tenant, &filter, cursor, &reaches)
+            }
         });
 
         let mut page = scan.await?;
@@ -190,8 +197,8 @@ impl<'a> ExecutionService<'a> {
             if batch.steps.len() >= limit || batch.bytes + bytes > BATCH_BYTES_MAX {
                 let full = std::mem::take(&mut batch);
                 handled += full.steps.len();
-                self.submit_batch(&caller, &operation, full.steps, full.lowest).await?;
-                operation.cursor = full.lowest;
+                self.submit_batch(&caller, &operation, full.steps, full.last).await?;
+                operation.cursor = full.last;
             }
             batch.add(row, step, bytes);
 

@@ -96,4 +96,12 @@ class Cancelled(BaseException):
 def error_text(error: BaseException) -> str:
     """The `error` of an attempt that raised this exception."""
     message = str(error) if isinstance(error, Failure) else "".join(traceback.format_exception_only(error))
+
+    # Every `TaskGroup` has the same message, and failures are grouped by their first line.
+    member = error
+    while isinstance(member, BaseExceptionGroup):
+        member = member.exceptions[0]
+    if member is not error:
+        line, _, notes = message.partition("\n")
+        message = f"{line}: {error_text(member)}\n{notes}"
     return message.strip() or "failed"
