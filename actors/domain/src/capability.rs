@@ -164,6 +164,8 @@ capabilities! {
     LeaseRules = 24,
     /// A new cause of failures is reported while an incident is open.
     NewCauses = 24,
+    /// Errors name the limit that the values of a call exceed, and say that a narrowed start has no host.
+    StartRemedies = 24,
 }
 
 impl Capability {

@@ -21,6 +21,7 @@ use super::executions::{decode, is_indexed};
 use super::handle::Projections;
 use super::listing::ExecutionPage;
 use super::parameters::{parameters_in, resolve};
+use super::reason::Reason;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::Tree;
@@ -69,6 +70,9 @@ impl ExecutionRow {
     pub fn error_text(&self) -> Cow<'_, str> {
         let error = self.error.as_deref().unwrap_or_default();
         match &self.reason {
+            Some(Reason::GivenUp(cause)) if self.status == Status::TimedOut && error.is_empty() => {
+                cause.timeout_explanation().into()
+            }
             Some(reason) if self.status == Status::Lost || error.is_empty() && self.status.is_failure() => {
                 reason.explanation()
             }

@@ -240,6 +240,12 @@ impl LeasedAttempt {
         }
     }
 
+    /// Whether the job is open after a failure. A cancelled one may be retried manually at any time.
+    fn is_retried(&self) -> bool {
+        let ledger = self.world.home(&self.caller.principal.tenant).ledger.borrow();
+        ledger.state().execution(self.leased.start.execution).is_some_and(|open| open.failures > 0)
+    }
+
     /// Sends a heartbeat, and returns whether the attempt is cancelled. A stale lease expires at once.
     async fn heartbeat(&mut self) -> bool {
         let sent = self.world.context.now();
@@ -264,6 +270,10 @@ impl LeasedAttempt {
         match heartbeat_response {
             Some(Ok(_)) if self.leased.trouble == Some(Trouble::IgnoresTimeout) => {
                 self.lease_expires_at = sent + LEASE_MS;
+                false
+            }
+            // Like a thread that cannot be killed, it works on for as long as its last heartbeat allows.
+            Some(Err(_)) if self.leased.trouble == Some(Trouble::IgnoresTimeout) && self.is_retried() => {
                 false
             }
             Some(Ok(extension)) => {

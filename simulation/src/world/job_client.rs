@@ -36,6 +36,8 @@ pub(super) async fn trouble_workers(world: Rc<World>) {
             let payload = Behaviour { takes_ms, fails_per_mille: 0 }.text().map(|text| format!("\"{text}\""));
             Definition {
                 overlap: Overlap::Allow,
+                // Behind the backlog, a retry would start long after the attempt before it.
+                priority: if name == SLOW_JOB { 9 } else { Definition::PRIORITY },
                 timeout: Span::seconds(timeout),
                 retry: Retry { max_attempts: 2, initial_delay: Span(100), ..Retry::DEFAULT },
                 ..Definition::new(name, Trigger::Manual, Action::Queue { queue: QUEUE.into(), payload })

@@ -304,6 +304,19 @@ impl GiveUpCause {
         }
     }
 
+    /// The message for an execution that timed out without an error.
+    #[must_use]
+    pub fn timeout_explanation(self) -> &'static str {
+        match self {
+            // These say only why no retry followed.
+            Self::AttemptsUsedUp | Self::NotRetried => "the last attempt timed out (timeout)",
+            Self::OutcomeUnknown => {
+                "the attempt timed out, and it may run at most once (delivery: at_most_once)"
+            }
+            _ => self.explanation(),
+        }
+    }
+
     /// A human-readable message.
     #[must_use]
     pub fn explanation(self) -> &'static str {

@@ -114,10 +114,13 @@ impl Replica {
                 options.moves_watermarks = moves_watermarks;
             });
         }
+        let is_inherited = |name: &str, value: &str| {
+            caller.as_ref().is_some_and(|it| self.passes_default(it.step, name, value))
+        };
         // A retry gives all of its values, and keeps the names from its start.
         if occurrence.is_some()
             && self.may_lease_values(task)
-            && let Some(names) = parameters::given_defaults(&parameters, given.as_ref())
+            && let Some(names) = parameters::given_defaults(&parameters, given.as_ref(), &is_inherited)
         {
             extension.change(|options| options.given_defaults = Some(names));
         }

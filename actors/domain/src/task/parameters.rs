@@ -87,15 +87,20 @@ pub(crate) fn values_and_cost(
     (Sealed::in_clear(Json::Object(values).to_string().into_bytes()), cost)
 }
 
-/// The parameters whose given values equal their defaults, unless there are none.
+/// The parameters whose given values equal their defaults, unless there are none. `is_inherited` takes a name and a value, and
+/// excludes the defaults of a caller.
 pub(crate) fn given_defaults(
     parameters: &BTreeMap<String, Parameter>,
     given: Option<&Json>,
+    is_inherited: &dyn Fn(&str, &str) -> bool,
 ) -> Option<Arc<BTreeSet<Arc<str>>>> {
     let mut names = BTreeSet::new();
     for (name, parameter) in parameters {
         if parameter.default.is_some()
-            && given?.field(name).is_some_and(|it| parameter.is_default(&it.to_string()))
+            && given?
+                .field(name)
+                .map(Json::to_string)
+                .is_some_and(|it| parameter.is_default(&it) && !is_inherited(name, &it))
         {
             names.insert(name.as_str().into());
         }

@@ -20,7 +20,7 @@ use crate::planted::Defect;
 use crate::timestamp::{Span, Timestamp};
 
 /// A name that no host can have.
-const NO_HOST: &str = "(none)";
+pub(crate) const NO_HOST: &str = "(none)";
 
 /// The part of a definition that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -146,3 +146,23 @@ fn searches_and_groups_follow_restarts_retries_and_pruning() {
         assert_eq!(group_sizes(&projections), [2]);
     });
 }
+
+#[test]
+fn a_timeout_without_an_error_is_found_as_a_timeout() {
+    local(async {
+        let storage = Arc::new(FakeStorage::default());
+        let mut world = World::default();
+        let projections =
+            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");
+        world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("supported");
+        world.join(1);
+        world.create("acme", 1, &world::definition());
+        world.client("acme", Request::RunTask { task: TaskId(1) }).expect("started");
+        let open = world.open();
+        world.report(&open[0], AttemptOutcome::TimedOut);
+
+        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        assert_eq!(numbers(&projections, &|it| it.error = Some("timed out".into())), [1]);
+        assert_eq!(group_sizes(&projections), [1]);
+    });
+}

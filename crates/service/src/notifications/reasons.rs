@@ -21,7 +21,7 @@ pub(super) fn reason(record: &Record) -> String {
         }
         Event::TaskTimedOut { ended, cause, .. } => {
             let error = ended.as_ref().and_then(|ended| ended.error.as_ref());
-            error.map_or_else(|| cause.explanation().to_owned(), ToString::to_string)
+            error.map_or_else(|| cause.timeout_explanation().to_owned(), ToString::to_string)
         }
         Event::TaskLost { cause: RequeueCause::TooManyLosses { losses, .. }, .. } => {
             format!(

@@ -59,8 +59,11 @@ impl Dependents {
         })
     }
 
+    /// A job that workers hand back counts even in the moment in which one holds it.
     fn waiting(&self) -> impl Iterator<Item = &Arc<Execution>> {
-        self.open.iter().filter(|open| open.status() != Status::Running)
+        self.open
+            .iter()
+            .filter(|open| open.status() != Status::Running || open.options().hand_backs.is_some())
     }
 
     fn deletion_warnings(&self) -> Vec<String> {
@@ -190,7 +193,7 @@ impl Check<'_> {
         let timers =
             Vec::from_iter(dependents.timers.iter().map(|timer| (timer_name(timer), timer.parameters())));
         let count = dependents.timer_count;
-        if let Some((parameter, found)) = self.misfits(&changed, timers, count) {
+        for (parameter, found) in self.misfits(&changed, timers, count) {
             let fate = if parameter.is_removed { "lose their value" } else { "fail without a valid value" };
             warnings.push(format!(
                 "the parameter `{}` changes while timers are pending ({count}), which {fate}: {found}",
@@ -198,25 +201,37 @@ impl Check<'_> {
             ));
         }
 
-        let jobs = Vec::from_iter(dependents.waiting().map(|open| (open.id.to_string(), open.parameters())));
+        // A leased job may still be handed back, lost or retried, and then meets another worker.
+        let is_leased = queues(old).next().is_some();
+        let exposed = dependents.open.iter().filter(|open| is_leased || open.status() != Status::Running);
+        let jobs = Vec::from_iter(exposed.map(|open| (open.id.to_string(), open.parameters())));
         let count = jobs.len() + dependents.open_count.saturating_sub(dependents.open.len());
-        if let Some((parameter, found)) = self.misfits(&changed, jobs, count) {
-            warnings.push(format!(
-                "the parameter `{}` changes while jobs are queued ({count}), which keep their earlier definition and values; affected among them: {found}", parameter.name
-            ));
+        let state = if is_leased { "queued or running" } else { "queued" };
+        for (parameter, found) in self.misfits(&changed, jobs, count) {
+            let name = parameter.name;
+            warnings.push(if is_leased && parameter.is_removed {
+                format!(
+                    "the parameter `{name}` is removed while jobs are {state} ({count}): a worker that lacks it will run them \
+                     without it. Cancel those that need it, or keep it until they have ended; affected among them: {found}"
+                )
+            } else {
+                format!(
+                    "the parameter `{name}` changes while jobs are {state} ({count}), which keep their earlier definition and \
+                     values; affected among them: {found}"
+                )
+            });
         }
         warnings
     }
 
-    /// The first parameter that rejects values, and the names of those that have them. `named` are the first of `count`.
+    /// Each parameter that may reject values, and the names of those that have them. `named` are the first of `count`.
     fn misfits<'c>(
         &mut self,
         changed: &'c [ChangedParameter<'c>],
         named: Vec<(String, Option<&str>)>,
         count: usize,
-    ) -> Option<(&'c ChangedParameter<'c>, String)> {
-        let mut first = None;
-        let mut names = Vec::new();
+    ) -> Vec<(&'c ChangedParameter<'c>, String)> {
+        let mut rejected = vec![Vec::<String>::new(); changed.len()];
         let mut unchecked = count;
         for (name, values) in named {
             let values = values.unwrap_or("{}");
@@ -225,15 +240,21 @@ impl Check<'_> {
             }
             unchecked -= 1;
             let values = Json::parse(values).unwrap_or_else(Json::null);
-            let rejecting =
-                changed.iter().find(|it| it.rejects(values.field(it.name).map(Json::to_string).as_deref()));
-            first = first.or(rejecting);
-            names.extend(rejecting.map(|_| name));
+            for (parameter, names) in changed.iter().zip(&mut rejected) {
+                if parameter.rejects(values.field(parameter.name).map(Json::to_string).as_deref()) {
+                    names.push(name.clone());
+                }
+            }
         }
 
-        let mut found = Vec::from_iter(first.map(|_| list(names.iter().cloned(), names.len())));
-        found.extend((unchecked > 0).then(|| format!("not checked: {unchecked}")));
-        (!found.is_empty()).then(|| (first.unwrap_or(&changed[0]), found.join("; ")))
+        let mut misfits = Vec::new();
+        for (parameter, names) in changed.iter().zip(rejected) {
+            let mut found =
+                Vec::from_iter((!names.is_empty()).then(|| list(names.iter().cloned(), names.len())));
+            found.extend((unchecked > 0).then(|| format!("not checked: {unchecked}")));
+            misfits.extend((!found.is_empty()).then(|| (parameter, found.join("; "))));
+        }
+        misfits
     }
 
     fn caller_warnings(&mut self, dependents: &Dependents, changed: &[ChangedParameter<'_>]) -> Vec<String> {
@@ -251,7 +272,12 @@ impl Check<'_> {
 
             // Open runs keep their definition, even if the request corrects it.
             let is_open = next.is_some() && !task.activity.open.is_empty();
-            let of_runs = || Some(format!("in open runs, {}", problem(&stored).filter(|_| is_open)?));
+            let of_runs = || {
+                Some(format!(
+                    "in open runs that have yet to make it, {}",
+                    problem(&stored).filter(|_| is_open)?
+                ))
+            };
             match next.and_then(problem).or_else(of_runs) {
                 Some(warning) if self.caller.reaches(task) && warnings.len() < NAMED_MAX => {
                     warnings.push(warning)

@@ -18,6 +18,7 @@ use crate::replica::apply::ApplyContext;
 use crate::replica::chains::ended_without_worker;
 use crate::replica::placement::HostLane;
 use crate::task::definition::Overlap;
+use crate::task::rules::NO_HOST;
 use crate::timestamp::Timestamp;
 use crate::workflow::Workspace;
 
@@ -203,6 +204,9 @@ impl ApplyContext<'_> {
             return Event::TaskFailed { task: open.task, execution: open.id, ended, result: None, cause };
         }
         let error = match needs.and_then(HostRequirement::bound_to) {
+            Some(name) if &**name == NO_HOST && self.replica.supports(Capability::StartRemedies) => {
+                "the start was narrowed with `on`, but matches no host of its task; start it again".to_owned()
+            }
             Some(name) => format!("the host `{name}` is offline, drained or unknown"),
             None => "no matching host is online".to_owned(),
         };

@@ -100,3 +100,17 @@ fn a_backlog_is_counted_and_only_its_first_jobs_are_checked() {
     assert!(planned(&api, &label(colour())).contains("not checked: 1"));
     assert_eq!(planned(&api, &with(label(json!({})), json!({ "timeout": "7m" }))), "");
 }
+
+#[test]
+fn each_removed_parameter_names_the_queued_and_leased_jobs_that_may_run_without_it() {
+    let api = Client::start();
+    let task = api.create_id(&label(with(colour(), json!({ "size": { "type": "integer" } }))));
+    let start = json!({ "parameters": { "colour": "red", "size": 2 } });
+    let jobs = [(); 2].map(|()| api.post(&format!("/api/scheduled-tasks/{task}/run"), &start).expect(202));
+    assert_eq!(lease(&api, "work", &json!({ "worker": "w" })).len(), 1);
+
+    let found = planned(&api, &label(json!({})));
+    for part in ["without it", text(&jobs[0], "id").as_str(), text(&jobs[1], "id").as_str()] {
+        assert_eq!(found.matches(part).count(), 2, "{found}");
+    }
+}

@@ -194,3 +194,23 @@ fn the_owner_takes_over_the_call_of_a_revoked_key_or_a_disabled_user() {
     replace(&admin, &task, &renamed);
     assert_runs(&admin, &task);
 }
+
+#[test]
+fn a_call_with_too_large_results_names_their_size_and_the_limit() {
+    for (items, limit) in [(5, "65536"), (11, "163840")] {
+        let api = Client::start();
+        api.create(&with(queued("sum", "work"), json!({ "parameters": { "all": { "type": "array" } } })));
+        let each = with(job("each"), json!({ "matrix": { "item": Vec::from_iter(0..items) } }));
+        let sum = json!({ "task": "sum", "parameters": { "all": "{{steps.each.result}}" } });
+        let steps = json!({ "each": each, "then": { "needs": ["each"], "call": sum } });
+        let id = run(&api, &api.create_id(&workflow("fan", steps)));
+
+        for _ in 0..items {
+            let leased = lease(&api, "work", &json!({ "worker": "w" })).remove(0);
+            let report = json!({ "lease_token": leased["lease_token"], "outcome": "succeeded", "result": "x".repeat(15_998) });
+            api.post(&path(&leased, "complete"), &report).expect(200);
+        }
+        assert_nothing_runs(&api, &id, limit);
+        assert_nothing_runs(&api, &id, &format!("{} bytes", items * 16_000));
+    }
+}

@@ -204,3 +204,18 @@ fn a_start_is_found_by_its_idempotency_key_unless_it_was_refused() {
         assert_eq!(found, json!({ "execution_id": job["id"], "certain": true, "next_cursor": null }));
     }
 }
+
+#[test]
+fn a_default_that_a_call_passes_on_is_explicit_only_if_it_was_given() {
+    let api = with_task();
+    let steps =
+        json!({ "go": { "call": { "task": "refresh", "parameters": { "shelf": "{{parameters.place}}" } } } });
+    let parameters = json!({ "place": { "type": "integer", "default": 1 } });
+    api.create(&json!({ "name": "flow", "trigger": manual(), "parameters": parameters, "steps": steps }));
+    for (values, names) in [(json!({}), Value::Null), (json!({ "place": 1 }), json!(["shelf"]))] {
+        api.post("/api/scheduled-tasks/by-name/flow/run", &json!({ "parameters": values })).expect(202);
+        let job = take(&api).expect("a job");
+        assert_eq!(job["explicit_parameters"], names);
+        succeed(&api, &job);
+    }
+}

@@ -18,7 +18,7 @@ use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::ExecutionId;
 use crate::json::Json;
-use crate::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX};
+use crate::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::{self, Bug};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
@@ -61,6 +61,19 @@ pub(super) fn error_in(event: &Event) -> Arc<str> {
 }
 
 impl Replica {
+    /// Whether the value that a step's call gives a parameter is merely a default of the step's run.
+    pub(in crate::replica) fn passes_default(&self, step: ExecutionId, name: &str, value: &str) -> bool {
+        let Some(step) = self.executions.get(&step) else { return false };
+        let Some((whole, run, planned)) = self.step_of(step) else { return false };
+        let template = planned.step.call().and_then(|call| call.parameters.get(name));
+        let source = template
+            .and_then(|it| it.strip_prefix("\"{{")?.strip_suffix("}}\"")?.trim().strip_prefix("parameters."));
+        source.is_some_and(|source| {
+            run.plan.parameters.get(source).is_some_and(|it| it.is_default(value))
+                && whole.options().given_defaults.as_ref().is_none_or(|given| !given.contains(source))
+        })
+    }
+
     /// Passes the end of an execution on to the step that waits for it.
     pub(in crate::replica) fn callee_ended(&mut self, open: &Execution, status: Status, event: &Event) {
         let Some(caller) = open.caller().filter(|caller| self.executions.contains_key(&caller.step)) else {
@@ -208,13 +221,44 @@ impl ApplyContext<'_> {
                 return Err(format!("the called task has no parameter `{name}`"));
             }
             let mut value = Json::parse(text).unwrap_or_else(Json::null);
-            template::substitute(&mut value, &document, &mut bytes_left).map_err(|error| match error {
-                SubstitutionError::Missing(reference) => format!("`{{{{{reference}}}}}` has no value"),
-                SubstitutionError::TooLong => format!("the values exceed {PARAMETER_VALUES_BYTES_MAX} bytes"),
-            })?;
+            template::substitute(&mut value, &document, &mut bytes_left)
+                .map_err(|error| self.unpassable(step, name, error))?;
             values.insert(name.clone(), value);
         }
         Ok(Some(Sealed::in_clear(Json::Object(values).to_string().into_bytes())))
+    }
+
+    /// Why a call cannot pass a parameter. The texts are stored in events.
+    fn unpassable(&self, step: &Execution, parameter: &str, error: SubstitutionError) -> String {
+        let (mut text, missing) = match error {
+            SubstitutionError::Missing(reference) => {
+                (format!("`{{{{{reference}}}}}` has no value"), Some(reference))
+            }
+            SubstitutionError::TooLong => {
+                (format!("the values exceed {PARAMETER_VALUES_BYTES_MAX} bytes"), None)
+            }
+        };
+        let explained =
+            self.replica.step_of(step).filter(|_| self.replica.supports(Capability::StartRemedies));
+        let Some((_, run, planned)) = explained else { return text };
+        let mut sources = planned.action_reads.iter().map(|it| (&*run.plan.steps[*it].name, &run.steps[*it]));
+        let remedy = "Store large data elsewhere and pass its key, or use fewer items in a run";
+
+        let Some(reference) = missing else {
+            text.push_str(&format!(" at `{parameter}`"));
+            if let Some((name, state)) = sources.max_by_key(|(_, state)| state.result_bytes) {
+                text.push_str(&format!("; step `{name}` returned {} bytes", state.result_bytes));
+            }
+            return format!("{text}. {remedy}");
+        };
+        match sources.find(|(name, _)| reference.contains(&format!("steps.{name}.result"))) {
+            Some((name, state)) if state.has_too_long_results() => format!(
+                "{text}: step `{name}` returned {} bytes, but a run keeps at most {STEP_RESULTS_BYTES_MAX} for a step, and a call \
+                 passes at most {PARAMETER_VALUES_BYTES_MAX}. {remedy}",
+                state.result_bytes
+            ),
+            _ => text,
+        }
     }
 
     /// Makes the move that is due for the call of a step.

@@ -136,6 +136,11 @@ fn a_narrowed_start_fails_if_its_task_has_lost_its_hosts() {
         let jobs = vec![NewJob { hosts: Some(Arc::new(["a".into()].into())), ..NewJob::default() }];
         world.client(StartRequest::Run { task: TASK, jobs, override_reason: None }.into()).expect("started");
         assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
+        let names_cause = |event: &Event| match event {
+            Event::TaskFailed { ended, .. } => ended.error.as_ref().is_some_and(|it| it.contains("`on`")),
+            _ => false,
+        };
+        assert_ne!(world.count(names_cause), 0);
     }
 }
 
