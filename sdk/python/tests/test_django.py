@@ -18,7 +18,7 @@ import postgres
 from escapement import ApiError, Client, Unreachable, paginate
 from escapement.testing import TestCluster
 from shop import app
-from shop.tasks import backend, backend_async, report, ship
+from shop.tasks import backend, backend_async, locking, report, ship
 from waiting import until
 
 HOUR = 3600
@@ -253,5 +253,9 @@ django.core.management.call_command("escapement", "work", "--pool={pool}")
         assert backend.run().result(60) not in backends
         temporary = [job.result(60) for job in backend_async.run_many([{}] * 4)]
         until(lambda: not cursor.execute("SELECT 1 FROM pg_stat_activity WHERE pid = ANY(%s)", [temporary]).fetchall())
+
+    # The retry needs the lock of the statement that timed out. A thread cannot be interrupted in the driver.
+    if pool == "processes":
+        assert locking.run().result(60) == 2
     worker.terminate()
     assert worker.wait() == 0

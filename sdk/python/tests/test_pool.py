@@ -4,8 +4,10 @@ import fcntl
 import itertools
 import os
 import signal
+import threading
 from contextlib import suppress
 
+import pydantic
 import pytest
 
 from escapement import App, JobFailed
@@ -119,6 +121,32 @@ def test_an_unknown_argument_is_handed_back_only_if_it_was_given(client, pools):
     assert "`cents`" in until(lambda: client.get_execution(started["id"], consistency="linearizable")["error"])
     client.cancel_execution(started["id"])
     assert ended(client, started["id"])["status"] == "cancelled"
+
+
+def test_an_unknown_field_is_handed_back_while_the_task_declares_it(client):
+    def version(**fields):
+        line = pydantic.create_model("Line", order=int, **fields)
+
+        @App("nested-fields").task()
+        def refund(ctx, lines: dict[str, list[line | None]]):
+            return "everything"
+
+        return refund
+
+    older = version()
+    newer = version(cents=(int, 0))
+    newer.app.sync()
+    stop = threading.Event()
+    thread = threading.Thread(target=older.app.work, kwargs={"stop": stop})
+    thread.start()
+    try:
+        started = newer.run({"eu": [None, {"order": 7, "cents": 100}]})
+        error = until(lambda: client.get_execution(started["id"], consistency="linearizable")["error"])
+        assert "`lines.eu.1.cents`" in error
+        assert newer.run({"eu": [{"order": 7, "surplus": 1}]}).result(SECONDS_MAX) == "everything"
+    finally:
+        stop.set()
+        thread.join()
 
 
 def test_a_process_is_replaced_after_its_jobs_or_memory_and_runs_its_hooks(worker):

@@ -79,7 +79,7 @@ export class App {
       ? (ctx: JobContext) => parameters.decode(ctx.parameters).then((values) => handler(ctx, values as Output))
       : (ctx: JobContext) => handler(ctx, {} as Output);
     const withMiddleware = (ctx: JobContext) => chain(this.#hooks.run, ctx, () => call(ctx));
-    return this.#add({ definition, parameters, handler: withMiddleware, retryOn: options.retryOn });
+    return this.#add({ definition, parameters, handler: withMiddleware, retryOn: options.retryOn, client: () => this.client });
   }
 
   /**

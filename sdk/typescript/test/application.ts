@@ -42,6 +42,19 @@ export function applicationTests() {
     startWorker(t, newer);
     assert.equal(await partial.result(), 100);
   });
+
+  it("an older worker hands back a job with a nested field that the task declares", async (t) => {
+    const older = new App("nested-fields", { onWarning: noop });
+    const newer = new App("nested-fields");
+    older.task("refund", { parameters: z.object({ lines: z.array(z.object({})).optional() }) }, () => "everything");
+    const refund = newer.task("refund", { parameters: z.object({ lines: z.array(z.object({ cents: z.int().optional() })) }) }, noop);
+    await newer.sync();
+    startWorker(t, older);
+
+    const partial = await refund.run({ lines: [{}, { cents: 100 }] });
+    await until(async () => (await read(partial)).error?.includes("no field `lines.1.cents`"));
+    assert.equal(await refund.run({ lines: [{ surplus: 1 } as object] }).result(), "everything");
+  });
 }
 
 function sharedTests(kind: string) {

@@ -33,3 +33,11 @@ export const poll = app.task("poll", {}, (ctx) => {
     ctx.throwIfStopped();
   }
 });
+
+let release: (() => void) | undefined;
+
+export const forget = app.task("forget", {}, () => {
+  void new Promise<void>((resolve) => (release = resolve)).then(() => Promise.reject(new Error("not awaited")));
+});
+export const bystander = app.task("bystander", {}, (ctx) => (release ? new Promise(release) : ctx.attempt));
+export const uncaught = app.task("uncaught", {}, () => new Promise(() => void Promise.reject(new RangeError("its own"))));

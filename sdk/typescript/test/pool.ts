@@ -52,6 +52,14 @@ export function poolTests() {
     assert.deepEqual(await logs(first), ["stdout in a child"]);
   });
 
+  it("an uncaught error is named, and fails only the job that caused it", async (t) => {
+    const { app, pool, forget, bystander, uncaught } = await deploy(t, "uncaught");
+    startWorker(t, app, pool);
+    await forget.run({}).result();
+    assert.equal(await bystander.run({}).result(), 2);
+    await assert.rejects(uncaught.run({}).result(), /uncaught RangeError: its own/);
+  });
+
   it("a blocked process and its subprocess end before the retry, and with a killed worker", async (t) => {
     const { pool, pids, hang, startProcess } = await deploy(t, "killing");
     const worker = startProcess({ ...pool, concurrency: 2 });

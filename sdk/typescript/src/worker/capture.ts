@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { JobOutput } from "./output.js";
 
-export const currentJob = new AsyncLocalStorage<{ traceparent: string; output: Pick<JobOutput, "write"> | undefined }>();
+export const currentJob = new AsyncLocalStorage<{ job: number; traceparent: string; output: Pick<JobOutput, "write"> | undefined }>();
 
 let isInstalled = false;
 

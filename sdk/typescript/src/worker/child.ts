@@ -3,9 +3,9 @@ import { once } from "node:events";
 import { inspect } from "node:util";
 import { Worker } from "node:worker_threads";
 import { App, INTERNALS } from "../app.js";
-import { captureStandardStreams } from "./capture.js";
+import { captureStandardStreams, currentJob } from "./capture.js";
 import entryPath from "./entry.cjs";
-import { Job, type JobHost } from "./job.js";
+import { failureOf, Job, type JobHost } from "./job.js";
 import { IN_POOL, SIGNALS, type ChildSettings, type FromChild, type ToChild } from "./messages.js";
 import { JobFlag, sharedIntegers } from "./shared.js";
 
@@ -63,7 +63,15 @@ function serve({ tasks, hooks }: App[typeof INTERNALS]): void {
 Reflect.set(globalThis, IN_POOL, true);
 // The parent decides when to stop, also if a service manager signals all processes.
 for (const signal of SIGNALS) process.on(signal, () => {});
-process.on("uncaughtExceptionMonitor", (error) => current?.logError(error));
+process.on("uncaughtExceptionMonitor", (error) => {
+  if (!current) return;
+  // With a listener of the application, the process survives.
+  if (process.listenerCount("uncaughtException") === 0) {
+    const origin = currentJob.getStore()?.job ?? current.job;
+    post({ type: "uncaught", error: failureOf(error).error, isFromEarlierJob: origin !== current.job });
+  }
+  current.logError(error);
+});
 
 // It starts first, because the import may hang. Without an environment, it does not preload `NODE_OPTIONS`.
 const watchdog = new Worker(entryPath("watchdog"), { workerData: flags, execArgv: [], env: {} });

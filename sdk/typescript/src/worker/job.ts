@@ -1,11 +1,13 @@
 // Runs one handler on the application's thread, or in a process of the pool.
 import { format, inspect } from "node:util";
-import type { Schemas } from "../client.js";
+import type { Client, Schemas } from "../client.js";
 import { JobFailure, JobStopped, PermanentError } from "../errors.js";
 import type { Callee } from "../fan-in.js";
 import { isRetried, type ErrorMatcher } from "../hooks.js";
 import type { TaskParameters } from "../parameters.js";
+import { pick } from "../schema.js";
 import { currentJob } from "./capture.js";
+import { currentFields, fieldsOf } from "./fields.js";
 import { readJobFile, type FileSource, type JobFile } from "./files.js";
 import type { Progress, Report, Update } from "./messages.js";
 import { JobOutput, truncate } from "./output.js";
@@ -13,6 +15,7 @@ import type { JobInput } from "./packing.js";
 import type { JobFlag } from "./shared.js";
 
 export const ERROR_BYTES_MAX = 4 * 1024;
+const PATH_BYTES_MAX = 1024;
 const PROGRESS_BYTES_MAX = 1024;
 
 /** A handler's view of its attempt. */
@@ -64,6 +67,7 @@ export interface DeclaredTask {
   parameters: TaskParameters;
   /** Includes the middleware, and the parsing of the values. A fan-in has none. */
   handler?: (ctx: JobContext) => unknown;
+  client?: () => Client;
   retryOn?: readonly ErrorMatcher[];
   fanIn?: { each: Callee; last: Callee };
 }
@@ -143,14 +147,37 @@ export class Job {
     const unknown = input.extras.explicit_parameters?.find((name) => !task.parameters.has(name));
     if (unknown !== undefined) return this.#handBack(`this worker's ${taskName} has no parameter \`${unknown}\``);
 
-    const scope = { traceparent: input.traceparent, output: host.captureOutput ? this : undefined };
+    const { handler, retryOn } = task;
+    const { parameters, explicit_parameters } = input.extras;
+    const nested = explicit_parameters?.filter((name) => typeof parameters?.[name] === "object");
+    const paths = parameters && nested?.length ? fieldsOf(task.parameters.declared, pick(parameters, nested)).unknown : undefined;
+    if (!paths?.length || !task.client) return this.#call(handler, retryOn);
+
+    // A removed or surplus field must not make the job wait.
+    currentFields(task.client(), taskName, parameters).then(
+      (declared) => {
+        const newer = paths.find((path) => declared.has(path));
+        if (newer) return this.#handBack(`this worker's ${taskName} has no field \`${truncate(newer, PATH_BYTES_MAX)}\``);
+        if (this.flag.reason || this.#lazyController?.signal.aborted) return host.finish(this.job, { outcome: "not_started" });
+        return this.#call(handler, retryOn);
+      },
+      (cause) => {
+        const error = truncate(`cannot read the definition of ${taskName} to check an unknown field: ${cause}`, ERROR_BYTES_MAX);
+        host.finish(this.job, { outcome: "not_started", error });
+      },
+    );
+  }
+
+  #call(handler: (ctx: JobContext) => unknown, retryOn: DeclaredTask["retryOn"]): void {
+    const { host, input } = this;
+    const scope = { job: this.job, traceparent: input.traceparent, output: host.captureOutput ? this : undefined };
     const fail = (error: unknown) => {
       this.logError(error);
       const report = failureOf(error);
-      this.#end(isRetried(error, task.retryOn) ? report : { ...report, failure: { class: "permanent" } });
+      this.#end(isRetried(error, retryOn) ? report : { ...report, failure: { class: "permanent" } });
     };
     try {
-      const returned = currentJob.run(scope, task.handler, this.#context());
+      const returned = currentJob.run(scope, handler, this.#context());
       Promise.resolve(returned).then((result) => this.#end({ outcome: "succeeded", result }), fail);
     } catch (error) {
       fail(error);
@@ -212,7 +239,7 @@ export function progressOf(percent: number, message: string | undefined): Progre
   return { percent: Math.floor(percent), message: message && truncate(message, PROGRESS_BYTES_MAX) };
 }
 
-function failureOf(error: unknown): Report {
+export function failureOf(error: unknown): Report {
   const text = error instanceof Error ? `${error.name}: ${error.message}` : inspect(error);
   const details = error instanceof JobFailure ? error.details : {};
   return { ...details, outcome: "failed", error: truncate(text, ERROR_BYTES_MAX) };

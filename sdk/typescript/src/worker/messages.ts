@@ -82,6 +82,7 @@ export type FromChild =
   | (Finish & { isLast: boolean })
   | { type: "ready" }
   | { type: "received" }
+  | { type: "uncaught"; error: string | null | undefined; isFromEarlierJob: boolean }
   | { type: "failed"; error: string }
   | { type: "warning"; text: string };
 

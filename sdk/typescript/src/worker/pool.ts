@@ -6,8 +6,10 @@ import { constants } from "node:os";
 import type { Duplex } from "node:stream";
 import { WorkerError } from "../errors.js";
 import entryPath from "./entry.cjs";
+import { ERROR_BYTES_MAX } from "./job.js";
 import { CLEANUP_MS, CONTROL_FD, STOP_HOOKS_MS_MAX } from "./messages.js";
 import type { ChildSettings, Finish, FromChild, Report, Runner, Supervisor, ToChild } from "./messages.js";
+import { truncate } from "./output.js";
 import type { JobInput } from "./packing.js";
 import type { JobFlag } from "./shared.js";
 
@@ -21,6 +23,7 @@ interface Assignment {
   flag: JobFlag;
   /** Whether the child has confirmed the job. Until then, its handler was not called. */
   isReceived: boolean;
+  uncaught?: Extract<FromChild, { type: "uncaught" }>;
 }
 
 interface Child {
@@ -120,6 +123,9 @@ export class ProcessPool implements Runner {
       case "received":
         if (child.assignment) child.assignment.isReceived = true;
         return;
+      case "uncaught":
+        if (child.assignment) child.assignment.uncaught = message;
+        return;
       case "warning":
         return this.supervisor.warn(message.text);
       case "finish":
@@ -171,8 +177,13 @@ export class ProcessPool implements Runner {
 
     if (finish) {
       this.supervisor.post(finish);
+    } else if (assignment?.uncaught?.isFromEarlierJob) {
+      // A promise that an earlier job did not await must not use up this job's retries.
+      this.#report(assignment.job, { outcome: "interrupted" });
     } else if (assignment?.isReceived) {
-      this.#report(assignment.job, { outcome: "failed", error: `the job's process ${ending}`, failure });
+      const cause = assignment.uncaught ? ` after an uncaught ${assignment.uncaught.error}` : "";
+      const error = truncate(`the job's process ${ending}${cause}`, ERROR_BYTES_MAX);
+      this.#report(assignment.job, { outcome: "failed", error, failure });
     } else if (assignment) {
       this.#report(assignment.job, { outcome: "not_started" });
     }

@@ -23,11 +23,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from .._context import CancelReason, Context, current
 from .._encoding import truncate
-from .._errors import PERMANENT_FAILURE, Cancelled, Failure, error_text
+from .._errors import PERMANENT_FAILURE, Cancelled, EscapementError, Failure, error_text
 from .._hooks import ProcessHook, is_permanent
 from .._task import Task, encode_result
 from ..models import Leased
 from .capture import LineWriter, writer
+from .fields import newer_field
 from .lease import ERROR_BYTES_MAX
 from .upload import chunks
 
@@ -94,6 +95,13 @@ class Job:
         explicit = cast(Iterable[str], self.context.execution.get("explicit_parameters") or ())
         if unknown := [f"`{name}`" for name in explicit if name not in task.parameters]:
             return self.hand_back(f"this worker's {task.name} has no parameter {', '.join(unknown)}")
+        values = self.context.parameters
+        nested = {name: values[name] for name in explicit if isinstance(values.get(name), list | dict)}
+        try:
+            if nested and (path := newer_field(task, nested)):
+                return self.hand_back(f"this worker's {task.name} has no field `{path}`")
+        except (EscapementError, OSError) as error:
+            return self.hand_back(f"cannot read the definition of {task.name} to check an unknown field: {error}")
 
         lines = LineWriter(self.send)
         current.set(self.context)

@@ -4,9 +4,10 @@ import functools
 from importlib import import_module
 
 from django.apps import AppConfig
+from django.db.backends.signals import connection_created
 from django.utils.module_loading import autodiscover_modules
 
-from ._connections import around_job, close_all
+from ._connections import around_job, close_all, on_connection_created
 from ._settings import configured_apps, names_in
 
 
@@ -16,6 +17,7 @@ class EscapementConfig(AppConfig):
     verbose_name = "Escapement"
 
     def ready(self) -> None:
+        connection_created.connect(on_connection_created)
         for app in configured_apps().values():
             # Tests that change INSTALLED_APPS call this again.
             if close_all not in app._hooks.before_fork:
