@@ -63,7 +63,9 @@ escapement breaker list
 escapement breaker show http:runner.example
 escapement queue list
 escapement queue resume ios
-escapement execution cancel ID
+escapement execution bulk list
+escapement execution bulk show ID --refused
+escapement execution bulk stop ID
 escapement cluster status -o wide
 escapement cluster set-address 2 --api node-2:7070 --peer node-2:7170
 escapement cluster promote 4
