@@ -230,6 +230,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/event/correcting.rs"),
             include_str!("../../../../actors/domain/src/security.rs"),
             include_str!("../../../../actors/domain/src/legal_hold.rs"),
+            include_str!("../../../../actors/domain/src/lease.rs"),
             include_str!("../../../../actors/domain/src/alert.rs"),
             include_str!("../../../../actors/domain/src/memory.rs"),
             include_str!("../../../../actors/domain/src/start/messages.rs"),
