@@ -112,7 +112,7 @@ impl Tracker {
     /// The event about causes that precedes a signal's own, if any.
     pub(crate) fn observe_cause(&self, signal: &Signal) -> Option<IncidentEvent> {
         match signal {
-            Signal::Problem { subject, detail, announce, .. } if subject.kind == Kind::Failure => {
+            Signal::Problem { subject, detail, announce, is_worse } if subject.kind == Kind::Failure => {
                 let open = self.incidents.get(subject).filter(|open| open.reported_at.is_some())?;
                 let cause = Cause::of(&detail.reason);
                 let is_known = match self.causes.get(subject) {
@@ -120,9 +120,12 @@ impl Tracker {
                     None => cause == Cause::of(&open.detail.reason),
                 };
 
-                let has_own_reminder = self.policy.remind_every == Span::ZERO && open.acknowledged.is_none();
-                let seen =
-                    || CauseSeen(subject.clone(), detail.clone(), *announce && !has_own_reminder, Since);
+                let is_reminded = *is_worse || self.policy.remind_every == Span::ZERO;
+                let has_own_reminder = is_reminded && open.acknowledged.is_none();
+                // An adopted streak has no recorded cause to compare with.
+                let is_first = open.is_adopted && open.detail.reason.is_empty();
+                let is_reported = *announce && !has_own_reminder && !is_first;
+                let seen = || CauseSeen(subject.clone(), detail.clone(), is_reported, Since);
                 (!is_known).then(|| IncidentEvent::Extension(seen()))
             }
             Signal::Clear { subject, .. } if !Defect::ForgottenCause.is_planted() => {

@@ -166,9 +166,17 @@ impl Outbox {
         }
         match phase {
             Phase::Opened | Phase::Escalated => {
+                // An unsent incident keeps its new causes, and then also its end, or it would seem to stay open.
+                let is_report = |item: &&Item| Some(item.incident) == unsent && item.phase == Phase::Notice;
+                let reports = items.iter().filter(is_report).count();
+                let keeps_reports = reports > 0 && items.len() <= 2 * CAUSE_REPORTS_MAX;
+                if !keeps_reports {
+                    self.dropped += reports as u64;
+                }
+
                 items.retain(|item| {
-                    item.phase == Phase::Notice
-                        || Some(item.incident) != unsent && item.phase != Phase::Reminder
+                    let is_needed = Some(item.incident) != unsent || keeps_reports && !item.phase.is_start();
+                    is_needed && item.phase != Phase::Reminder
                 });
                 items.push(item);
             }

@@ -148,6 +148,8 @@ fn an_external_timeout_is_an_ordinary_failure() {
     let (mut world, task) = world_with(&Definition { retry, ..queued() }, 1);
     let leased = lease(&mut world, "suites", "w1", 1)[0];
     end(&mut world, leased, true);
+    assert_eq!(world.only_open().status(), Status::Running, "the retry waits for the end of the lease");
+    end(&mut world, leased, false);
     assert_eq!((world.only_open().status(), world.only_open().failures), (Status::Retrying, 1));
     world.now += 10_000;
     let id = world.only_open().id;
