@@ -88,7 +88,11 @@ impl ExternalLeases {
         }
         lease.until = lease.until.max(now + length);
 
-        let end = if open.has_overrun() && lease.times_out + TIMEOUT_NOTICE <= now { limit } else { lease.times_out };
+        let end = if open.has_overrun() && lease.times_out + TIMEOUT_NOTICE <= now {
+            limit
+        } else {
+            lease.times_out
+        };
         Some(length.min(end.saturating_sub(now)))
     }
 
