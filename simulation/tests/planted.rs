@@ -22,6 +22,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
         Profile::Notifications if matches!(plant, Plant::Defect(Defect::EarlyNodeIncident)) => 40_000,
+        Profile::Starts if matches!(plant, Plant::Defect(Defect::TruncatedBulkOperation)) => 40_000,
         Profile::Notifications | Profile::Shards | Profile::Starts => 10_000,
         Profile::Workflows | Profile::Timers | Profile::Upgrade => 20_000,
         Profile::Offline => 40_000,

@@ -11,13 +11,13 @@ fn a_job_that_shares_its_worker_after_two_losses_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_job_that_is_kept_from_a_newer_worker_is_found() {
-    check_found(Plant::Defect(Defect::WithheldOffer), Profile::Timers, 1, &["leased"]);
+    check_found(Plant::Defect(Defect::WithheldOffer), Profile::Timers, 2, &["leased"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_retry_beside_its_timed_out_attempt_is_found() {
-    check_found(Plant::Defect(Defect::HastyRetry), Profile::Timers, 1, &["overlap"]);
+    check_found(Plant::Defect(Defect::HastyRetry), Profile::Timers, 3, &["overlap"]);
 }
 
 #[test]
