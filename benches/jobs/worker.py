@@ -51,12 +51,12 @@ def escapement(address: str, mode: str, starts: Starts) -> Queue:
     app = importlib.import_module("escapement").App("bench", address=address)
     task = app.task(name="job")(lambda context: starts.note())
     app.sync()
-    options = {
+    options: dict[str, dict[str, object]] = {
         "threads": {"concurrency": CONCURRENCY},
         "processes": {"pool": "processes", "concurrency": PROCESSES},
         "prefetch": {"pool": "processes", "concurrency": PROCESSES, "prefetch": PREFETCH},
-    }[mode]
-    return Queue(task.run, lambda count: task.run_many([{}] * count), lambda: app.work(**options))
+    }
+    return Queue(task.run, lambda count: task.run_many([{}] * count), lambda: app.work(**options[mode]))
 
 
 def celery(port: str, mode: str, starts: Starts) -> Queue:
