@@ -202,9 +202,11 @@ impl<'a> WorkerService<'a> {
                 return Err(ServiceError::internal("unexpected response to a lease command"));
             };
             if !leased.is_empty() {
+                // Each job has a future of its own. Boxing the rare calls keeps it small.
                 let jobs = leased.into_iter().map(async |(id, token)| {
                     let row = if with_rows {
-                        Some(self.task_service().recorded_execution(caller, committed.index, id).await?)
+                        let row = self.task_service().recorded_execution(caller, committed.index, id);
+                        Some(Box::pin(row).await?)
                     } else {
                         None
                     };
@@ -279,7 +281,7 @@ impl<'a> WorkerService<'a> {
             return Ok(None);
         };
         if (id.is_step() || execution.caller().is_some())
-            && let Err(failure) = self.start_service().check_attempt(id).await
+            && let Err(failure) = Box::pin(self.start_service().check_attempt(id)).await
         {
             self.end_unstarted(caller, execution.task, id, token, failure).await?;
             return Ok(None);
@@ -350,6 +352,7 @@ impl<'a> WorkerService<'a> {
     }
 
     /// Fails an attempt that is never handed to its worker.
+    #[boxed('a)]
     async fn end_unstarted(
         self,
         caller: &Caller,
