@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,8 @@ GROUPS_MS_MAX = 200
 SEARCH_MS_MAX = 2_000
 ADDED_MIB_MAX = 100
 BATCH = 100
+# Concurrent requests share their syncs to disk.
+LOADERS = 8
 REPEATS = 5
 LETTERS = str.maketrans("0123456789", "ghijklmnop")
 # In each scenario, every hundredth job times out. These are the errors of the others.
@@ -47,13 +50,17 @@ def run_jobs(node: Server, count: int, scenario: str) -> str:
 
     declared = {"order": {"type": "integer"}, "email": {"type": "string"}, "region": {"type": "string"}}
     task: str = post("scheduled-tasks", {**TASK, "parameters": declared})["id"]
-    for first in range(0, count, BATCH):
+
+    def run_batch(first: int) -> None:
         orders = range(first, min(first + BATCH, count))
         runs = [{"parameters": {"order": n, "email": f"user{n}@example.com", "region": "eu"}} for n in orders]
         post(f"scheduled-tasks/{task}/runs", {"runs": runs})
         reports: list[dict[str, Any]] = []
         while jobs := post("workers/q/exchange", {"worker": "w", "max": BATCH, "reports": reports})["items"]:
             reports = [report(job) for job in jobs]
+
+    with ThreadPoolExecutor(LOADERS) as pool:
+        list(pool.map(run_batch, range(0, count, BATCH)))
     return task
 
 

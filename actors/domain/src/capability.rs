@@ -166,6 +166,10 @@ capabilities! {
     NewCauses = 24,
     /// Errors name the limit that the values of a call exceed, and say that a narrowed start has no host.
     StartRemedies = 24,
+    /// The index of a task's executions names the records that have their parameters.
+    IndexedParameters = 24,
+    /// An incident stays open while a task's jobs alternate between failure and success.
+    HeldRecoveries = 24,
 }
 
 impl Capability {

@@ -2,6 +2,7 @@
 //! loading execution rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::ops::Range;
 
 use escapement_domain::codec::{self, CodecError, Since};
@@ -62,12 +63,24 @@ impl ExecutionMetrics {
         let used = row.attempts.iter().filter_map(|attempt| attempt.usage);
         Self { usage: used.reduce(combine_usage), ..Self::of(row) }
     }
+}
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        codec::encode(self)
+/// The entry of an ended execution in the index of its task.
+#[derive(Serialize, Deserialize)]
+pub(super) struct TaskEntry {
+    metrics: ExecutionMetrics,
+    /// The record that has its [parameters](super::parameters), so that a search need not read the row. 0 if unknown.
+    #[serde(with = "Since::<24>")]
+    pub(super) parameters_record: u64,
+}
+
+impl TaskEntry {
+    pub(super) fn encode(row: &ExecutionRow, record: Option<NonZeroU64>) -> Vec<u8> {
+        let parameters_record = record.map_or(0, NonZeroU64::get);
+        codec::encode(&Self { metrics: ExecutionMetrics::whole(row), parameters_record })
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode::<_, BYTES_MAX>("execution summary", bytes)
     }
 }
@@ -109,10 +122,11 @@ pub(super) fn each_of_tasks(
                 let summary = if value.is_empty() {
                     load(storage, (tenant, id))?.as_ref().map(ExecutionMetrics::whole)
                 } else {
-                    Some(ExecutionMetrics::decode(value).map_err(|error| Failure::Row {
+                    let entry = TaskEntry::decode(value).map_err(|error| Failure::Row {
                         tree: Tree::TaskExecutions.name(),
                         detail: error.to_string(),
-                    })?)
+                    })?;
+                    Some(entry.metrics)
                 };
                 summary.iter().for_each(|summary| visit(*task, instant_of(id), summary));
                 Ok(())

@@ -25,7 +25,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 
 use super::execution::ExecutionRow;
-use super::execution_summary::ExecutionMetrics;
+use super::execution_summary::{ExecutionMetrics, TaskEntry};
 use super::failure_groups::status_entry;
 use super::parameters::reference_to;
 use super::rollup::LongestExecution;
@@ -63,6 +63,8 @@ pub(super) struct Executions {
     written_copies: u64,
     /// The workflows whose start the last record changed.
     pub(super) started_runs: Vec<Transition>,
+    /// Whether the format allows [`TaskEntry::parameters_record`].
+    pub(super) indexes_parameters: bool,
 }
 
 /// An execution whose first write was deferred.
@@ -305,6 +307,7 @@ impl Executions {
         let Some(parameters) = parameters else { return Ok(true) };
         Arc::make_mut(&mut entry.row).set_parameters(parameters.clone());
         entry.parameters_record = None;
+        entry.indexed = false;
         self.put(entry);
         self.dirty.insert(key);
         self.copies += 1;
@@ -415,7 +418,7 @@ impl Executions {
             if entry.is_deferred && row.status == Status::Queued && matches!(flush, Flush::At(_)) {
                 backlog.push(row.clone());
             }
-            write_row(&row, entry, batch);
+            write_row(&row, entry, self.indexes_parameters, batch);
             entry.stored = Some(row.status);
             entry.indexed = true;
             entry.is_deferred = false;
@@ -526,7 +529,7 @@ fn run_index_key(row: &ExecutionRow) -> Option<(Tree, Vec<u8>)> {
     Some((Tree::RunExecutions, in_run.or_else(|| timers::index_key(row))?))
 }
 
-fn write_row(row: &ExecutionRow, entry: &Entry, batch: &mut Vec<Write>) {
+fn write_row(row: &ExecutionRow, entry: &Entry, indexes_parameters: bool, batch: &mut Vec<Write>) {
     let mut put = |(tree, key), value| batch.push(Write { tree, key, value });
     put(
         (Tree::Executions, keys::execution(row.tenant, row.id)),
@@ -545,7 +548,9 @@ fn write_row(row: &ExecutionRow, entry: &Entry, batch: &mut Vec<Write>) {
         let value = match place.0 {
             Tree::ExecutionStatuses => status_entry(row),
             // An open execution changes without moving between indexes.
-            _ if row.status.is_final() => ExecutionMetrics::whole(row).encode(),
+            _ if row.status.is_final() => {
+                TaskEntry::encode(row, entry.parameters_record.filter(|_| indexes_parameters))
+            }
             _ => Vec::new(),
         };
         put(place, Some(value));

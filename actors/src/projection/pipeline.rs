@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use bytes::Bytes;
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::record::{ChainHead, Record};
@@ -283,7 +284,9 @@ impl Runner {
         let index = *core.folded.borrow();
         let mut batch = Vec::new();
         let output = core.output.flush();
-        core.log.adopt_format(core.machine.read(|state| state.format()));
+        let format = core.machine.read(|state| state.format());
+        core.log.adopt_format(format);
+        core.models.write().executions.indexes_parameters = Capability::IndexedParameters.is_in(format);
         let (log, mut records) = core.log.flush();
         let models = core.models.write().flush_into(flush, &mut batch);
         if planted::has(Bug::LostBlocks) && *core.synced.borrow() < *core.wanted.borrow() {

@@ -1,7 +1,8 @@
 //! Finds the executions that a filter selects, in steps of bounded time and memory.
 //!
 //! Parameters and errors have no index, because it would cost every job a write. Rows are read in the order of their ids,
-//! and the records that hold their [parameters](super::parameters) in the order of the log.
+//! and the records that hold their [parameters](super::parameters) in the order of the log. The index of a task names
+//! those records, so a search by parameters alone skips most rows.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use escapement_domain::task::sealed::Sealed;
 
 use super::candidates::{Indexes, SCANNED_ROWS_MAX, each_row, id_range, is_candidate};
 use super::execution::ExecutionRow;
+use super::execution_summary::TaskEntry;
 use super::executions::{decode, is_indexed};
 use super::handle::Projections;
 use super::listing::ExecutionPage;
@@ -28,6 +30,8 @@ use crate::ports::Tree;
 
 /// Index entries that are read under one lock.
 const STRETCH_MAX: usize = 2_048;
+/// The words of a value that are searched for in an encoded record.
+const WORDS_MAX: usize = 4;
 /// The bits of an id after its time and version.
 const HASH_BITS: u32 = 76;
 
@@ -108,8 +112,8 @@ struct Collector<'a> {
     /// The last pruned record. A row that refers to one has expired.
     pruned: u64,
     found: Vec<Match>,
-    /// The executions that match if their parameters do, by the record that has those.
-    undecided: BTreeMap<u64, Match>,
+    /// The executions that match if their parameters do, each with the record that has those.
+    undecided: Vec<(u64, Match)>,
 }
 
 impl Collector<'_> {
@@ -128,7 +132,7 @@ impl Collector<'_> {
         match row.parameters_record().map(NonZeroU64::get) {
             Some(record) if record <= self.pruned => {}
             _ if filter.parameters.is_empty() => self.found.push(found),
-            Some(record) => drop(self.undecided.insert(record, found)),
+            Some(record) => self.undecided.push((record, found)),
             None if self.has_values(row.parameters()) => self.found.push(found),
             None => {}
         }
@@ -136,20 +140,21 @@ impl Collector<'_> {
 
     fn decide(&mut self, projections: &Projections, tenant: TenantId) -> Result<(), Failure> {
         // JSON encoders escape no letter or digit, so most records are ruled out before they are decoded.
-        let mut word: &[u8] = b"{";
-        for (_, value) in &self.filter.parameters {
-            for other in value.as_bytes().split(|byte| !byte.is_ascii_alphanumeric()) {
-                word = if other.len() >= word.len() && !value.contains('\\') { other } else { word };
-            }
+        let mut words = Vec::new();
+        for (_, value) in self.filter.parameters.iter().filter(|(_, value)| !value.contains('\\')) {
+            let all = value.as_bytes().split(|byte| !byte.is_ascii_alphanumeric());
+            words.extend(all.filter(|word| !word.is_empty()).take(WORDS_MAX));
         }
 
-        let (records, undecided): (Vec<u64>, Vec<Match>) =
-            std::mem::take(&mut self.undecided).into_iter().unzip();
+        let mut undecided = std::mem::take(&mut self.undecided);
+        undecided.sort_unstable_by_key(|(record, _)| *record);
+        let records: Vec<u64> = undecided.iter().map(|(record, _)| *record).collect();
         Ok(projections.log().each_body(tenant, &records, &mut |position, body| {
-            if body.windows(word.len()).any(|window| window[0] == word[0] && window == word)
+            let occurs = |word: &&[u8]| body.windows(word.len()).any(|it| it[0] == word[0] && it == *word);
+            if words.iter().all(occurs)
                 && event_in(body).is_ok_and(|event| self.has_values(parameters_in(&event)))
             {
-                self.found.push(undecided[position]);
+                self.found.push(undecided[position].1);
             }
         })?)
     }
@@ -184,12 +189,15 @@ impl Projections {
         let indexes = indexes(tenant, filter);
         let has_rows = indexes.tree == Tree::Executions;
         let needs_rows = step.needs_numbers || filter.is_search() || filter.task.is_none();
+        let skips_rows = filter.task.is_some()
+            && !filter.parameters.is_empty()
+            && filter.error.is_none()
+            && filter.cause.is_none();
         let limit = step.candidates.clamp(1, if has_rows { SCANNED_ROWS_MAX } else { STRETCH_MAX });
         range.end = step.before.map_or(range.end, |before| before.min(range.end));
 
         let pruned = self.log().begin(tenant).sequence;
-        let mut collector =
-            Collector { filter, reaches, pruned, found: Vec::new(), undecided: BTreeMap::new() };
+        let mut collector = Collector { filter, reaches, pruned, found: Vec::new(), undecided: Vec::new() };
         let mut examined = 0;
         while examined < step.candidates && !range.is_empty() {
             let stretch = indexes.newest(self.core(), range.clone(), limit)?;
@@ -198,6 +206,11 @@ impl Projections {
             for (id, value) in stretch.stored {
                 if has_rows {
                     collector.examine(&decode(&value)?);
+                } else if skips_rows
+                    && let Ok(entry) = TaskEntry::decode(&value)
+                    && entry.parameters_record > pruned
+                {
+                    collector.undecided.push((entry.parameters_record, (id, 0)));
                 } else if needs_rows {
                     ids.push(id);
                 } else {
@@ -214,7 +227,20 @@ impl Projections {
         }
 
         collector.decide(self, tenant)?;
+        if skips_rows && step.needs_numbers {
+            self.add_numbers(tenant, &mut collector.found)?;
+        }
         Ok(Matches { found: collector.found, next: (!range.is_empty()).then_some(range.end) })
+    }
+
+    /// Completes the matches that were found without their rows.
+    fn add_numbers(&self, tenant: TenantId, found: &mut [Match]) -> Result<(), Failure> {
+        found.sort_unstable();
+        let ids: Vec<_> = found.iter().filter(|(_, number)| *number == 0).map(|(id, _)| *id).collect();
+        each_row(self.core(), tenant, &ids, &mut |row| {
+            let position = found.partition_point(|(id, _)| *id < row.id);
+            found[position].1 = row.number.map_or(0, NonZeroU64::get);
+        })
     }
 
     /// As [`Self::search`], and returns the rows by descending id. They may only refer to their parameters.

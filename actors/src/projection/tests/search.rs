@@ -13,6 +13,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::WorkflowRequest;
 
 use super::*;
+use crate::projection::execution_summary::TaskEntry;
 
 /// Every third job succeeds, and every tenth of the others has a rare cause. Half have parameters that stay in their record.
 fn run_jobs(world: &mut World) {
@@ -114,6 +115,10 @@ fn searches_and_groups_follow_restarts_retries_and_pruning() {
         projections.wait_folded(world.machine.applied()).await.expect("folded");
         assert_found(&projections);
         projections.stop().await.expect("written");
+
+        let entries = dump(&*storage, Tree::TaskExecutions).expect("memory").into_iter();
+        let entries = entries.filter_map(|(_, entry)| TaskEntry::decode(&entry).ok());
+        assert_eq!(entries.filter(|entry| entry.parameters_record > 0).count(), 180);
 
         // Earlier releases wrote only the task, or nothing.
         let entries = dump(&*storage, Tree::ExecutionStatuses).expect("memory").into_iter().skip(1);
