@@ -104,8 +104,8 @@ pub(super) fn worker_of(open: &Execution) -> Option<&Arc<str>> {
 pub(super) struct Load {
     /// When the newest was leased; `None` if the worker is idle.
     newest: Option<Timestamp>,
-    /// Whether a loss would end one of them.
-    is_fragile: bool,
+    /// The same among those that a loss would end.
+    newest_fragile: Option<Timestamp>,
 }
 
 /// What a worker's request does with a job that runs alone.
@@ -178,9 +178,13 @@ impl Replica {
                 && open.rules.requirement == requirement
                 && worker_of(open).is_some_and(|it| **it == *worker)
             {
-                load.newest = load.newest.max(open.grant().map(|grant| grant.since));
-                load.is_fragile |= open.rules.delivery == Delivery::AtMostOnce
-                    || open.losses + 1 >= open.rules.max_losses.unwrap_or(Definition::MAX_LOSSES);
+                let since = open.grant().map(|grant| grant.since);
+                load.newest = load.newest.max(since);
+                if open.rules.delivery == Delivery::AtMostOnce
+                    || open.losses + 1 >= open.rules.max_losses.unwrap_or(Definition::MAX_LOSSES)
+                {
+                    load.newest_fragile = load.newest_fragile.max(since);
+                }
             }
         }
         load
@@ -194,7 +198,12 @@ impl Replica {
         now: Timestamp,
     ) -> Isolation {
         let Some(newest) = load.newest else { return Isolation::Lease };
-        if now.since(open.queued_at) >= ISOLATION_WAIT_MAX && !load.is_fragile {
+        let overdue_at = open.queued_at.plus(ISOLATION_WAIT_MAX);
+        // Earlier fragile jobs end without stalling the queue. Later ones could overlap for ever.
+        if load.newest_fragile >= Some(overdue_at) {
+            return Isolation::Drain;
+        }
+        if now >= overdue_at && load.newest_fragile.is_none() {
             return if now.since(newest) < LAST_DRAIN { Isolation::Drain } else { Isolation::Lease };
         }
 

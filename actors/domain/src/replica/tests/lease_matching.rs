@@ -80,6 +80,25 @@ fn without_an_idle_worker_a_job_finally_runs_beside_those_that_survive_a_loss() 
 }
 
 #[test]
+fn overlapping_jobs_that_run_at_most_once_do_not_starve_a_job_that_runs_alone() {
+    let (mut world, fragile) = with_jobs(&Definition { delivery: Delivery::AtMostOnce, ..queued() }, 1);
+    let mut held = take(&mut world, "w", 1)[0];
+    let task = world.create(2, &queued(), None);
+    world.client(Request::RunTask { task }).expect("run");
+    let suspect = lose_twice(&mut world);
+
+    for _ in 0..11 {
+        pass(&mut world, Span::minutes(1));
+        world.client(Request::RunTask { task: fragile }).expect("run");
+        let next = take(&mut world, "w", 1).pop();
+        assert!(next.is_none_or(|job| job.0 != suspect));
+        succeed(&mut world, held);
+        held = next.unwrap_or_else(|| take(&mut world, "w", 1)[0]);
+    }
+    assert_eq!(held.0, suspect);
+}
+
+#[test]
 fn a_job_that_was_handed_back_goes_first_to_each_worker_that_has_not_tried_it() {
     let (mut world, task) = with_jobs(&queued(), 10);
     let mut ids = Vec::new();
