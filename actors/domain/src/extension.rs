@@ -119,6 +119,8 @@ pub enum IncidentEventExtension {
     CauseSeen(Subject, Detail, bool, Since<24>),
     /// The new causes of an incident were queued as one change.
     CausesReported(Subject, Since<24>),
+    /// A job succeeded after a reported failure of its task. The flag says whether the notification reports recoveries.
+    SuccessSeen(Subject, Detail, bool, Since<24>),
 }
 
 /// Later variants of [`Accepted`](crate::response::Accepted).

@@ -99,9 +99,10 @@ fn incident_data(event: &IncidentEvent) -> Value {
         IncidentEvent::Extension(IncidentEventExtension::CauseSeen(subject, detail, ..)) => {
             about(subject, json!({ "cause": Cause::of(&detail.reason).to_string() }))
         }
-        IncidentEvent::Extension(IncidentEventExtension::CausesReported(subject, _)) => {
-            about(subject, json!({}))
-        }
+        IncidentEvent::Extension(
+            IncidentEventExtension::CausesReported(subject, _)
+            | IncidentEventExtension::SuccessSeen(subject, ..),
+        ) => about(subject, json!({})),
         IncidentEvent::Extension(_) => json!({}),
     }
 }

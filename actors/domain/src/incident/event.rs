@@ -252,6 +252,7 @@ impl IncidentEvent {
             Self::Discarded { .. } => "NotificationDiscarded",
             Self::Extension(IncidentEventExtension::CauseSeen(..)) => "IncidentCauseSeen",
             Self::Extension(IncidentEventExtension::CausesReported(..)) => "IncidentCausesReported",
+            Self::Extension(IncidentEventExtension::SuccessSeen(..)) => "IncidentSuccessSeen",
         }
     }
 }

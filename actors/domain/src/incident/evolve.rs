@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::causes::Causes;
+use super::recoveries::Recovery;
 use super::{
     Acknowledgement, Change, Destination, Detail, Incident, IncidentEvent, Kind, Log, Outbox, Phase, Policy,
     Subject, Tracker,
@@ -94,17 +95,21 @@ impl Tracker {
             IncidentEvent::Discarded { destination, messages, .. } => {
                 self.change_outbox(destination, |outbox| outbox.discard(messages));
             }
-            IncidentEvent::Extension(event) => self.evolve_causes(origin, event),
+            IncidentEvent::Extension(event) => self.evolve_extension(origin, event),
         }
         self.remove_unused_changes();
     }
 
-    fn evolve_causes(&mut self, origin: Origin<'_>, event: &IncidentEventExtension) {
+    fn evolve_extension(&mut self, origin: Origin<'_>, event: &IncidentEventExtension) {
         match event {
             IncidentEventExtension::CauseSeen(subject, detail, announce, _) => {
                 let Some(open) = self.incidents.get(subject) else { return };
                 let first = || Causes::after(&open.detail, origin.at);
                 self.causes.entry(subject.clone()).or_insert_with(first).add(detail, *announce);
+            }
+            IncidentEventExtension::SuccessSeen(subject, detail, announce, _) => {
+                let held = Some((detail.clone(), *announce));
+                self.recoveries.insert(subject.clone(), Recovery { at: origin.at, held });
             }
             IncidentEventExtension::CausesReported(subject, _) => {
                 let detail = self.causes.get_mut(subject).and_then(|causes| causes.report(origin.at));
@@ -173,6 +178,9 @@ impl Tracker {
         if let Some(causes) = self.causes.get_mut(subject) {
             causes.count(detail);
         }
+        if let Some(recovery) = self.recoveries.get_mut(subject) {
+            recovery.held = None;
+        }
     }
 
     /// Queues a start or a reminder of an open incident, for `events` new events.
@@ -198,6 +206,7 @@ impl Tracker {
     fn resolve(&mut self, origin: Origin<'_>, subject: &Subject, detail: &Detail, announce: bool) {
         let Some(ended) = self.incidents.remove(subject) else { return };
         self.causes.remove(subject);
+        self.record_recovery(subject, origin.at);
         let mut change = Change { detail: detail.clone(), ..ended.change(subject, Phase::Resolved) };
         if detail.name.is_empty() {
             change.detail.name = ended.detail.name.clone();

@@ -15,6 +15,7 @@ mod event;
 mod evolve;
 mod nodes;
 mod outbox;
+mod recoveries;
 mod tracker;
 
 use std::sync::Arc;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::causes::Causes;
+use super::recoveries::Recovery;
 use super::{Destination, Detail, Kind, Outbox, Phase, Policy, Subject};
 use crate::codec::Since;
 use crate::planted::{self, Bug};
@@ -28,6 +29,8 @@ pub struct Tracker {
     pub(super) replay_after: Option<u64>,
     #[serde(with = "Since::<24>")]
     pub(super) causes: BTreeMap<Subject, Causes>,
+    #[serde(with = "Since::<24>")]
+    pub(super) recoveries: BTreeMap<Subject, Recovery>,
 }
 
 /// An open incident.
@@ -146,7 +149,8 @@ impl Tracker {
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let incidents = self.incidents.iter().flat_map(|(subject, incident)| {
             let causes = self.causes.get(subject).and_then(Causes::due_at);
-            [self.reminder_at(subject, incident), self.escalation_at(subject, incident), causes]
+            let recovery = self.recovery_at(subject);
+            [self.reminder_at(subject, incident), self.escalation_at(subject, incident), causes, recovery]
         });
         incidents.flatten().chain(self.outboxes.values().filter_map(Outbox::dispatch_at)).min()
     }
@@ -161,9 +165,13 @@ impl Tracker {
         reminds.then(|| incident.reminded_at.plus(interval))
     }
 
-    /// When an incident reaches its next escalation step. A failing destination pages nobody.
+    /// When an incident reaches its next escalation step. A failing destination pages nobody, nor does a task whose
+    /// latest job succeeded.
     pub(super) fn escalation_at(&self, subject: &Subject, incident: &Incident) -> Option<Timestamp> {
-        if incident.acknowledged.is_some() || subject.kind == Kind::Destination {
+        if incident.acknowledged.is_some()
+            || subject.kind == Kind::Destination
+            || self.recovery_at(subject).is_some()
+        {
             return None;
         }
         if planted::has(Bug::EscalationAwaitsDelivery)
@@ -197,6 +205,9 @@ impl Tracker {
         }
         for causes in self.causes.values_mut() {
             causes.reported_at = back(causes.reported_at);
+        }
+        for recovery in self.recoveries.values_mut() {
+            recovery.at = back(recovery.at);
         }
         self.outboxes.values_mut().for_each(|outbox| outbox.rewind(back));
     }

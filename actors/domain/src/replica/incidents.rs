@@ -10,11 +10,13 @@ use crate::event::Event;
 use crate::identifier::TenantId;
 use crate::incident::{
     Acknowledgement, Detail, Incident, IncidentEvent, IncidentRequest, Kind, Log, Outcome, Policy, Selection,
-    Subject, Tracker,
+    Signal, Subject, Tracker,
 };
 use crate::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, SIGNALS_PER_COMMAND_MAX};
 use crate::notification::NotificationEvent;
 use crate::response::{Accepted, Rejection};
+use crate::task::definition::Overlap;
+use crate::task::rules::{Requirement, Timing};
 use crate::timestamp::Timestamp;
 
 /// Rejects a request about one undelivered message that has no effect.
@@ -54,6 +56,14 @@ impl ApplyContext<'_> {
                     return Ok(Accepted::Done);
                 }
                 for signal in signals {
+                    if let Signal::Clear { subject, detail, announce } = signal
+                        && self.holds_recoveries(subject)
+                    {
+                        self.decide_incidents(tenant, name, |tracker, _| {
+                            tracker.observe_success(subject, detail, *announce)
+                        });
+                        continue;
+                    }
                     if self.replica.supports(Capability::NewCauses) {
                         self.decide_incidents(tenant, name, |tracker, _| tracker.observe_cause(signal));
                     }
@@ -105,10 +115,25 @@ impl ApplyContext<'_> {
         Ok(Accepted::Done)
     }
 
-    /// Records the reminders, escalations and messages that are due. The leader has checked quiet hours.
+    /// Whether a subject is the failure of a task with independent jobs, so that one success says little about the next.
+    fn holds_recoveries(&self, subject: &Subject) -> bool {
+        let Some(task) = subject.task.and_then(|task| self.replica.task(self.tenant, task)) else {
+            return false;
+        };
+        let rules = &task.rules;
+        let has_jobs = matches!(rules.requirement, Requirement::Queue(_)) && rules.overlap == Overlap::Allow;
+        subject.kind == Kind::Failure
+            && rules.timing == Timing::Unscheduled
+            && rules.after.is_none()
+            && (has_jobs || rules.has_timers)
+            && self.replica.supports(Capability::HeldRecoveries)
+    }
+
+    /// Records the recoveries, reminders, escalations and messages that are due. The leader has checked quiet hours.
     pub(super) fn incidents_due(&mut self, due: &[(TenantId, Arc<str>)]) -> Result<Accepted, Rejection> {
         check_limit("notifications in one command", due.len(), NOTIFICATIONS_DUE_PER_COMMAND_MAX)?;
         for (tenant, name) in due {
+            self.decide_incidents(*tenant, name, Tracker::due_recoveries);
             self.decide_incidents(*tenant, name, Tracker::due_reminders);
             self.decide_incidents(*tenant, name, Tracker::due_escalations);
             self.decide_incidents(*tenant, name, Tracker::due_messages);

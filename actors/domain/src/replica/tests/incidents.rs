@@ -8,6 +8,7 @@ mod causes;
 mod convergence;
 mod lifecycle;
 mod outboxes;
+mod recoveries;
 
 use std::fmt::Write as _;
 
