@@ -5,7 +5,7 @@
 //! Cancellations go by descending id, so that none releases a job that is about to be cancelled.
 //!
 //! Invariant: a batch takes effect in the command that moves the cursor past it, so an operation acts on an execution at
-//! most once, whoever proposes the batch and however often.
+//! most once, even if several leaders propose the same batch.
 //!
 //! Does not contain: matching and permissions, which are in the service.
 

@@ -259,7 +259,7 @@ impl ApplyContext<'_> {
         Ok(Accepted::Done)
     }
 
-    /// After the timeout, any other outcome shows only that the attempt has stopped: a handler that is told to stop may return
+    /// After the timeout, any other outcome shows only that the attempt has stopped: a cancelled handler may return
     /// without having done its work.
     fn refuse_if_late(
         &mut self,

@@ -1,6 +1,6 @@
 """Runs each job in a child process, which can be killed, and whose crash affects no other job.
 
-Invariants: there are never more children than slots. A job that was told to stop is reported only after its child has
+Invariants: there are never more children than slots. A cancelled job is reported only after its child has
 exited, so nothing that it started runs beside its retry.
 """
 

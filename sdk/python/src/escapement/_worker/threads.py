@@ -26,7 +26,7 @@ from .messages import Sender
 if TYPE_CHECKING:
     from .._app import App
 
-# A job hangs if it still runs this long after it was told to stop.
+# A job hangs if it still runs this long after its cancellation.
 HUNG_SECONDS = 10
 FORCED_EXIT_SECONDS = 3
 
@@ -109,7 +109,7 @@ class ThreadPool:
             place = f"at:\n{''.join(traceback.format_stack(frame)).rstrip()}" if frame else "in the event loop"
             log.error("%s hangs %s", job.name, place)
         self.error = EscapementError(
-            f"all slots hang: their jobs still run {HUNG_SECONDS} s after they were told to stop. Restart the worker, "
+            f"all slots hang: their jobs still run {HUNG_SECONDS} s after their cancellation. Restart the worker, "
             'and give blocking calls a timeout or use work(pool="processes"), which kills such jobs'
         )
         threading.Thread(target=self.exit_if_blocked, daemon=True).start()
