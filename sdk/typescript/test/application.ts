@@ -43,6 +43,21 @@ export function applicationTests() {
     assert.equal(await partial.result(), 100);
   });
 
+  it("after a rollback, a worker warns of the argument that it drops", async (t) => {
+    const warnings: string[] = [];
+    const older = new App("rollback", { onWarning: noop });
+    const newer = new App("rollback");
+    older.task("refund", {}, noop);
+    const refund = newer.task("refund", { parameters: z.object({ cents: z.int() }) }, noop);
+    await newer.sync();
+    const waiting = await refund.run({ cents: 100 });
+    await older.sync();
+
+    startWorker(t, older, { onWarning: (text) => warnings.push(text) });
+    assert.equal((await ended(waiting)).status, "succeeded");
+    assert.match(warnings.join(), new RegExp(`${waiting.id}.*cents`));
+  });
+
   it("an older worker hands back a job with a nested field that the task declares", async (t) => {
     const older = new App("nested-fields", { onWarning: noop });
     const newer = new App("nested-fields");

@@ -149,6 +149,10 @@ export class Job {
 
     const { handler, retryOn } = task;
     const { parameters, explicit_parameters } = input.extras;
+    for (const name in parameters) {
+      if (!task.parameters.has(name)) host.warn(`${taskName}, execution ${input.id}: ignoring the undeclared parameter \`${name}\``);
+    }
+
     const nested = explicit_parameters?.filter((name) => typeof parameters?.[name] === "object");
     const paths = parameters && nested?.length ? fieldsOf(task.parameters.declared, pick(parameters, nested)).unknown : undefined;
     if (!paths?.length || !task.client) return this.#call(handler, retryOn);
