@@ -205,19 +205,22 @@ class Checks:
         )
 
         def has_timed_out():
-            pods = self.objects("pods", slow)
+            pods = [it for it in self.objects("pods", slow) if it["status"]["phase"] != "Failed"]
             assert len(pods) <= 1, pods
             return self.api(f"executions/{slow}")["status"] == "timed_out"
 
         until("both attempts have timed out", has_timed_out)
-        assert self.api(f"executions/{slow}")["attempt"] == 2 and not self.objects("jobs,pods", slow)
+        assert self.api(f"executions/{slow}")["attempt"] == 2
+        until("their Jobs are deleted", lambda: not self.objects("jobs,pods", slow))
         polite = "trap 'echo stopping; exit 0' TERM; " + stubborn
         cancelled, evicted = self.start(job("cancelled", polite)), self.start(job("evicted", polite))
         for execution in (cancelled, evicted):
             self.await_output(execution, "started")
         self.cli("execution", "cancel", cancelled)
         self.ended(cancelled, "cancelled")
-        assert not self.objects("jobs,pods", cancelled) and "stopping" in self.output(cancelled)
+        assert all(it["status"]["phase"] in ("Succeeded", "Failed") for it in self.objects("pods", cancelled))
+        assert "stopping" in self.output(cancelled)
+        until("its Job is deleted", lambda: not self.objects("jobs,pods", cancelled))
         pod = self.objects("pods", evicted)[0]["metadata"]["name"]
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
         self.kubectl("create", f"--raw=/api/v1/namespaces/batch/pods/{pod}/eviction", "-f-", stdin=json.dumps(eviction))

@@ -25,7 +25,7 @@ use super::job::{MASKED_KEY, NewJob, Terms, name_of, not_allowed};
 use super::logs::LogCopy;
 use super::outcome::{Stage, Verdict, outcome};
 use super::pod_reader::PodReader;
-use super::status::{EXIT_ANNOTATION, Exit, Status, has_stopped, text};
+use super::status::{CANCELLED_ANNOTATION, EXIT_ANNOTATION, Status, has_stopped, text};
 use crate::supervisor::end_of;
 
 /// How long the watches get to show that an attempt's objects are gone, before the API server is asked.
@@ -43,6 +43,23 @@ const NOTICE_DELAY_MAX: Span = Span::seconds(30);
 const CUT_RESULT_BYTES_MIN: usize = 1_024;
 
 type WaitReport = Box<dyn Fn(Option<&str>) + Send + Sync>;
+
+/// How an attempt ends, or else the reason for which its Job must be stopped first.
+type Ending = Result<Verdict, Verdict>;
+
+/// The Pod's last states can show that the program had finished before it was stopped.
+fn verdict_of(ending: &Ending, status: &Status) -> Verdict {
+    ending.clone().unwrap_or_else(|reason| outcome(status, Stage::Stopped(&reason)).unwrap_or(reason))
+}
+
+/// The annotations of a Job from which another instance of the agent learns a verdict.
+fn annotations_of(verdict: &Verdict) -> Value {
+    match verdict {
+        Verdict::Exited(exit) => json!({ EXIT_ANNOTATION: json!(exit).to_string() }),
+        Verdict::Cancelled => json!({ CANCELLED_ANNOTATION: "true" }),
+        _ => json!({}),
+    }
+}
 
 /// The copying of a log.
 struct Log<'a> {
@@ -190,12 +207,15 @@ impl Attempt {
         }
     }
 
-    /// The error is the reason for which the Job must be stopped first.
-    async fn await_verdict(&self) -> Result<Verdict, Verdict> {
+    async fn await_verdict(&self) -> Ending {
         let (mut status, mut is_read) = (self.status.subscribe(), false);
         loop {
             let known = status.borrow_and_update().clone();
             if let Some(verdict) = outcome(&known, Stage::Watching) {
+                // Jobs are listed first, and the Pod may still have its log.
+                if known.recorded_exit.is_some() && known.pod.is_none() {
+                    self.read_pods().await;
+                }
                 return Ok(verdict);
             }
             let stop = self.reason_to_stop();
@@ -259,10 +279,18 @@ impl Attempt {
         .await;
     }
 
-    /// Writes the exit to the Job and expires that, so that Kubernetes deletes only its Pod. Returns whether it could.
-    async fn record_and_expire(&self, exit: &Exit) -> bool {
+    /// Copies the exit of a stopped Pod to its Job. It tries once, because the result is safer in the cluster.
+    async fn record(&self, verdict: &Verdict) {
+        let patch = json!({ "metadata": { "annotations": annotations_of(verdict) } });
+        if let Err(error) = self.api.call(Method::PATCH, &self.path("jobs"), &[], Some(&patch)).await {
+            tracing::warn!(execution = %self.id.0, %error, "cannot record the exit code in the Job");
+        }
+    }
+
+    /// Annotates the Job and expires it, so that Kubernetes deletes only a Pod that still runs. Returns whether it could.
+    async fn record_and_expire(&self, annotations: &Value) -> bool {
         let patch = json!({
-            "metadata": { "annotations": { EXIT_ANNOTATION: json!(exit).to_string() } },
+            "metadata": { "annotations": annotations },
             "spec": { "activeDeadlineSeconds": 1 },
         });
         let mut backoff = Backoff::default();
@@ -272,7 +300,7 @@ impl Attempt {
             };
             // A role without `patch` must not keep the Pod running.
             if error.status == Some(403) || !error.is_transient() {
-                tracing::warn!(execution = %self.id.0, %error, "cannot record the exit code in the Job; deleting the Job");
+                tracing::warn!(execution = %self.id.0, %error, "cannot record the outcome in the Job; deleting the Job");
                 return false;
             }
             (self.report_wait)(Some(&error.message));
@@ -280,20 +308,44 @@ impl Attempt {
         }
     }
 
-    /// Returns once nothing of the attempt can run any more. The Job of a finished program stays until the cluster has the
-    /// result, because another instance of the agent could learn it nowhere else.
-    async fn stop(&self, verdict: Option<Verdict>) {
-        if let Some(Verdict::Exited(exit)) = verdict
-            && self.record_and_expire(&exit).await
-        {
-            while !self.read_pods().await.iter().all(has_stopped) {
+    /// Stops the Pod and keeps the Job, which gets an exit as soon as that is known. Returns whether it could.
+    async fn stop_pod(&self, ending: &Ending) -> bool {
+        let annotations = |status: &Status| annotations_of(&verdict_of(ending, status));
+        let mut status = self.status.subscribe();
+        let mut recorded = Value::Null;
+        let mut is_stopped = false;
+        loop {
+            let current = annotations(&status.borrow());
+            if current != recorded && !self.record_and_expire(&current).await {
+                return false;
+            }
+            if is_stopped {
+                return true;
+            }
+            recorded = current;
+
+            // Only the watch has the last state of a Pod that is gone, so it precedes the direct read.
+            let has_changed = |it: &Status| !it.has_pod || it.has_stopped() || annotations(it) != recorded;
+            let _ = timeout(REMOVAL_CHECK_INTERVAL, status.wait_for(has_changed)).await;
+            if annotations(&status.borrow()) != recorded {
+                continue;
+            }
+
+            is_stopped = self.read_pods().await.iter().all(has_stopped);
+            if !is_stopped {
                 (self.report_wait)(Some("its Pod is being deleted"));
                 sleep(RECHECK_DELAY).await;
-                let mut status = self.status.subscribe();
-                let _ =
-                    timeout(REMOVAL_CHECK_INTERVAL, status.wait_for(|it| !it.has_pod || it.has_stopped()))
-                        .await;
             }
+        }
+    }
+
+    /// Returns once nothing of the attempt can run any more. If the program may have finished, its Job stays until the cluster
+    /// has the result, because another instance of the agent could learn it nowhere else.
+    async fn stop(&self, ending: &Ending, known: &Status) {
+        let may_have_finished = matches!(verdict_of(ending, known), Verdict::Exited(_))
+            || matches!(ending, Err(Verdict::Cancelled | Verdict::TimedOut))
+                && known.pod.as_ref().is_some_and(|pod| pod.is_scheduled);
+        if may_have_finished && self.stop_pod(ending).await {
             return;
         }
 
@@ -332,11 +384,13 @@ impl Attempt {
 
         let known = self.status.borrow().clone();
         if known.has_stopped() {
+            if let (Ok(verdict @ Verdict::Exited(_)), None) = (&ending, &known.recorded_exit) {
+                log.beside(self.record(verdict).boxed()).await;
+            }
             log.finish(self.await_log_deadline().boxed()).await;
         }
         if !(known.has_stopped() && matches!(ending, Ok(Verdict::Exited(_)))) {
-            let verdict = ending.clone().map_or_else(|reason| outcome(&known, Stage::Stopped(&reason)), Some);
-            log.beside(self.stop(verdict).boxed()).await;
+            log.beside(self.stop(&ending, &known).boxed()).await;
             if self.status.borrow().has_started() {
                 log.finish(sleep(LAST_LINES_TIMEOUT).boxed()).await;
             } else if known.recorded_exit.is_some() {
@@ -344,10 +398,7 @@ impl Attempt {
             }
         }
 
-        // The Pod's last states can show that the program had finished before it was stopped.
-        let mut verdict = ending.unwrap_or_else(|reason| {
-            outcome(&self.status.borrow(), Stage::Stopped(&reason)).unwrap_or(reason)
-        });
+        let mut verdict = verdict_of(&ending, &self.status.borrow());
         output.finish(SystemClock.now());
         log.problem
             .iter()
@@ -397,7 +448,7 @@ impl Attempt {
                 None => AttemptEnd::overran(timeout),
             },
             Verdict::Cancelled => {
-                output.system("cancelled: its Job is deleted".into());
+                output.system("cancelled: its Job is stopped".into());
                 AttemptEnd::Cancelled
             }
             Verdict::Lost => return AgentEnd::Lost,

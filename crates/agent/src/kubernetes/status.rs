@@ -6,8 +6,10 @@ use serde_json::Value;
 
 use super::outcome::Verdict;
 
-/// On a Job, the [`Exit`] of a program whose Pod the agent had to stop.
+/// On a Job, the [`Exit`] of its program, which outlasts the Pod there.
 pub(super) const EXIT_ANNOTATION: &str = "escapement/exit";
+/// On a Job whose deadline the agent has shortened because of a cancel.
+pub(super) const CANCELLED_ANNOTATION: &str = "escapement/cancelled";
 /// The reasons of a waiting container that no later try changes.
 const HOPELESS_WAITS: [&str; 2] = ["InvalidImageName", "ErrImageNeverPull"];
 /// The reasons of `DisruptionTarget` that only announce a deletion, which may never follow.
@@ -71,6 +73,8 @@ pub(super) struct Pod {
     pub(super) name: String,
     /// The container whose log is the output, once it has started: the action's, or an init container that has failed.
     pub(super) logged: Option<String>,
+    /// Whether it has a node, whose reports can be behind.
+    pub(super) is_scheduled: bool,
     pub(super) has_stopped: bool,
     /// Whether its node has enforced its deadline.
     pub(super) is_overdue: bool,
@@ -270,6 +274,7 @@ impl Pod {
             logged: earlier
                 .and_then(|it| it.logged.clone())
                 .or(logged.map(|it| text(&it["name"]).to_owned())),
+            is_scheduled: pod["spec"]["nodeName"].is_string(),
             has_stopped: has_stopped(pod),
             is_overdue: is_overdue(pod),
             program,
@@ -285,7 +290,9 @@ impl Pod {
 
 impl Status {
     pub(super) fn take_job(&mut self, job: &Value) {
+        let annotations = &job["metadata"]["annotations"];
         let failed = condition(job, "Failed", "True").map(|it| match text(&it["reason"]) {
+            "DeadlineExceeded" if annotations[CANCELLED_ANNOTATION].is_string() => Verdict::Cancelled,
             "DeadlineExceeded" => Verdict::TimedOut,
             _ => Verdict::Disrupted("its Pod failed, and was deleted".into()),
         });
@@ -293,8 +300,7 @@ impl Status {
         let unknown = "its Pod was deleted before the agent saw it end, so its work may be incomplete";
         let complete = condition(job, "Complete", "True").map(|_| Verdict::Disrupted(unknown.into()));
         (self.has_job, self.job_end) = (true, failed.or(complete));
-        self.recorded_exit =
-            serde_json::from_str(text(&job["metadata"]["annotations"][EXIT_ANNOTATION])).ok();
+        self.recorded_exit = serde_json::from_str(text(&annotations[EXIT_ANNOTATION])).ok();
     }
 
     pub(super) fn lose_job(&mut self) {

@@ -1,6 +1,7 @@
 //! The parts that need no cluster. `tests/kubernetes/check.py` tests all of it on a real one.
 
 mod histories;
+mod records;
 mod requests;
 
 use std::collections::BTreeMap;

@@ -43,7 +43,7 @@ async fn api_of(cluster: Value) -> Api {
     Api::new(KubernetesSettings { kubeconfig: Some(file.path().into()), ..Default::default() }).await.unwrap()
 }
 
-async fn plain_server() -> (TcpListener, Api) {
+pub(super) async fn plain_server() -> (TcpListener, Api) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
     (listener, api_of(json!({ "server": server })).await)
