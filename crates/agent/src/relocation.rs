@@ -40,8 +40,9 @@ use super::supervisor::{RETRY_DELAY, report};
 /// How often, and how far apart, writing the end is tried. A full disk may get space again, and a removed directory be restored.
 const END_WRITES_MAX: u32 = 600;
 const END_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a supervisor keeps its end for an agent that is stopped.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often, and how far apart, a supervisor that waits for its agent must miss the data directory before it exits.
+const MISSES_MAX: u32 = 60;
+const MISS_INTERVAL: Duration = Duration::from_secs(10);
 /// The extension of the copies of an ended attempt's output and artifacts.
 const FINAL: &str = "final";
 
@@ -226,11 +227,14 @@ impl MovableFiles {
         }
     }
 
+    fn is_of_host(&self, directory: &Path) -> bool {
+        directory.ancestors().nth(2).is_some_and(|root| root.exists() && socket_prefix(root) == self.prefix)
+    }
+
     fn move_to(&self, directory: &Path) -> io::Result<UnixListener> {
-        let is_of_host = directory.ancestors().nth(2).is_some_and(|root| socket_prefix(root) == self.prefix);
         let is_own =
             directory == *self.path.borrow() || inode_of(directory) == inode_of(&self.files.directory);
-        if !is_of_host || !is_own && self.files.entry().exists() {
+        if !self.is_of_host(directory) || !is_own && self.files.entry().exists() {
             return Err(io::ErrorKind::NotFound.into());
         }
 
@@ -274,9 +278,19 @@ impl MovableFiles {
             _ = listener.accept() => {}
             // A copy is refused, but may have the end, which it reads once this process has exited.
             directory = self.requested_directory() => drop(self.move_to(&directory)),
-            () = tokio::time::sleep(HANDOVER_TIMEOUT) => {}
+            () = self.abandoned() => return Ok(()),
         }
         self.store(end).await
+    }
+
+    /// Resolves once the data directory seems to be removed for good. While it exists, its agent may return.
+    async fn abandoned(&self) {
+        let mut misses = 0;
+        while misses < MISSES_MAX {
+            tokio::time::sleep(MISS_INTERVAL).await;
+            let exists = self.files.entry().exists() || self.is_of_host(&self.path.borrow());
+            misses = if exists { 0 } else { misses + 1 };
+        }
     }
 
     /// A backup from before the end lacks these names, so copying it over the directory leaves them intact.
@@ -308,5 +322,36 @@ impl MovableFiles {
         self.spool.move_to(&self.files.output())?;
         move_file(&mut self.artifacts, &self.files.artifacts())?;
         self.files.write_end(end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::journal::Journal;
+    use crate::journal::tests::attempt;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_end_waits_for_its_agent_as_long_as_there_is_a_data_directory() {
+        let day = Duration::from_secs(86_400);
+        let root = tempfile::tempdir().unwrap();
+        let journal = Journal::open(root.path()).unwrap();
+        let files = journal.files(attempt(1));
+        files.create().and_then(|()| files.commit(None)).unwrap();
+        let prefix = socket_prefix(journal.root());
+        let mut stored = MovableFiles::open(&prefix, attempt(1), &files).unwrap();
+
+        let mut waiting = Box::pin(stored.hand_over(&AgentEnd::Lost));
+        assert!(timeout(day, &mut waiting).await.is_err());
+        fs::remove_dir_all(&files.directory).unwrap();
+        assert!(timeout(day, &mut waiting).await.is_err());
+        request_move(&prefix, attempt(1), &files).unwrap();
+        waiting.await.unwrap();
+        assert!(files.end().unwrap().is_some());
+
+        root.close().unwrap();
+        timeout(day, stored.abandoned()).await.unwrap();
     }
 }

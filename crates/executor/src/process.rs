@@ -21,6 +21,7 @@ mod workspace_directory;
 
 use std::io;
 use std::num::NonZero;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -43,7 +44,7 @@ use super::cgroups::Cgroups;
 use super::container::ContainerHandle;
 use super::files::AttemptFiles;
 use super::junit::{Engine, RetryItems};
-use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, StablePath, Stop};
+use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
@@ -52,7 +53,7 @@ use super::tenant_threads::TenantShares;
 use super::{ExecutorError, failed, failure};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{fetch_inputs, receive};
-use end::{Stopped, Written, end};
+use end::{Stopped, Written, end, note_move};
 pub(crate) use environment::own_variables;
 use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
 pub use pattern::ArtifactPattern;
@@ -226,10 +227,16 @@ impl MaskingExecutor for ProcessExecutor {
                 secrets.mask,
             );
             let context = Context { inner: &inner, rules: &rules, cancel, started: inner.clock.monotonic() };
-            match order.action.workspace() {
+            let work_inode = || inner.work.metadata().ok().map(|found| found.ino());
+            let inode_at_start = work_inode();
+            let mut finished = match order.action.workspace() {
                 Some(workspace) => Box::pin(workspace::run(&context, &order, workspace, &transcript)).await,
                 None => context.run(&order, None, &transcript).await,
+            };
+            if inode_at_start.is_some() && work_inode() != inode_at_start {
+                note_move(&mut finished.end, &transcript);
             }
+            finished
         })
     }
 }
@@ -269,10 +276,7 @@ impl Context<'_> {
         drop(prepared);
         // The guardian has removed it, unless it was killed or never started.
         if directory.exists() {
-            StablePath::of(&attempt).remove();
             remove_in_background(directory.clone(), program.container()).await;
-        } else if matches!(end.end, AttemptEnd::Failed(_)) && !self.inner.work.exists() {
-            transcript.system("the host's data directory was moved or restored while the program ran");
         }
         end
     }

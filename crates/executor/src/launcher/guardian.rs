@@ -21,6 +21,7 @@ use super::collect::WorkingDirectory;
 use super::descendants::{ProcessTree, has_exited, has_running_members, running};
 use super::events::{Events, GuardianEvent};
 use super::group::Group;
+use super::stable_path::{self, OpenLink};
 use super::starter::{self, StartedProgram};
 use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, StablePath, send_message};
 use crate::removal::remove;
@@ -44,8 +45,12 @@ pub(super) fn guard(mut node: &UnixStream) {
     let group = launch.memory_group.as_deref().zip(launch.limits.memory);
     let group = group.and_then(|(path, memory)| Group::create(path, memory).ok());
     let collection = launch.wanted.as_ref().map(|wanted| (wanted, WorkingDirectory::open(&launch)));
+    // The data directory may be renamed while the program runs.
+    let directory = std::fs::File::open(&launch.directory).ok();
+    let links =
+        launch.stable_path.iter().chain(&launch.stable_workspace).filter_map(StablePath::open).collect();
     let last = match begun.and_then(|()| spawn_program(&launch, group.as_ref(), node)) {
-        Ok(child) => supervise(&launch, group.as_ref(), child, from_node)
+        Ok(child) => supervise(&launch, group.as_ref(), child, from_node, directory, links)
             .unwrap_or_else(|error| GuardianMessage::Missed(error.to_string())),
         Err(error) => GuardianMessage::Refused(error.to_string()),
     };
@@ -98,11 +103,11 @@ fn supervise(
     memory: Option<&Group>,
     program: StartedProgram,
     from_node: BufReader<&UnixStream>,
+    directory: Option<std::fs::File>,
+    links: Vec<OpenLink>,
 ) -> io::Result<GuardianMessage> {
     let node = *from_node.get_ref();
     let mut family = ProcessTree::of(program.pid);
-    // The data directory may be renamed while the program runs.
-    let directory = std::fs::File::open(&launch.directory);
     let polled_limit = launch.limits.memory.filter(|_| memory.is_none());
     let interruption = Events::new(from_node, polled_limit).and_then(|mut events| {
         if let Some((mut stdin, text)) = program.stdin.zip(launch.stdin.clone()) {
@@ -112,7 +117,7 @@ fn supervise(
         events.set_timeout(Duration::from_millis(launch.last_resort_ms));
 
         // Only a thread that starts after `Events` inherits its signal mask.
-        let follower = launch.stable_path.clone().and_then(|link| link.follow().ok());
+        let follower = stable_path::follow(links);
         let interruption = await_end(program.pid, &mut family, &mut events, node);
         if let Some((stop, thread)) = follower {
             drop(stop);
@@ -128,7 +133,7 @@ fn supervise(
         let _ = send_message(node, &GuardianMessage::Used(used));
     }
     // If it was removed and restored, the program has written to the copy.
-    let directory = directory.ok().filter(|open| open.metadata().is_ok_and(|found| found.nlink() > 0));
+    let directory = directory.filter(|open| open.metadata().is_ok_and(|found| found.nlink() > 0));
     let path = directory.as_ref().map(|open| PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd())));
     for message in file_messages(launch, path.as_ref().unwrap_or(&launch.directory)) {
         let _ = send_message(node, &message);

@@ -116,6 +116,15 @@ pub(super) fn end(
     }
 }
 
+/// Adds the likely cause to a failure: a path that the program has resolved itself does not follow the data directory.
+pub(super) fn note_move(end: &mut AttemptEnd, transcript: &Transcript) {
+    let note = "the host's data directory was moved or restored while the program ran";
+    if let AttemptEnd::Failed(failed) = end {
+        transcript.system(note);
+        failed.error = failure(failed.class, format!("{}; {note}", failed.error)).error;
+    }
+}
+
 fn killed_by(signal: i32) -> String {
     let name = match signal {
         1 => "SIGHUP",

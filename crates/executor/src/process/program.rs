@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptOrder;
@@ -104,6 +104,7 @@ impl<'a> Program<'a> {
             memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
             directory: self.directory.to_path_buf(),
             stable_path: None,
+            stable_workspace: None,
             chosen_directory: None,
             subdirectory: String::new(),
             workspace: self.workspace.map(Path::to_path_buf),
@@ -115,9 +116,13 @@ impl<'a> Program<'a> {
         match &self.work {
             Work::Process(action, program) => {
                 // The programs of a node, which has no workspaces, do not outlive a restart with another directory.
-                let link = name.filter(|_| launch.files.workspaces.is_some()).map(StablePath::of);
-                let linked = link.as_ref().and_then(|link| link.create(self.directory));
-                launch.stable_path = link.filter(|_| linked.is_some());
+                if launch.files.workspaces.is_some() {
+                    launch.stable_path = StablePath::of_attempt(self.directory);
+                    let is_of_host = self.order.action.workspace().is_some_and(|it| !it.is_local);
+                    launch.stable_workspace =
+                        self.workspace.filter(|_| is_of_host).and_then(StablePath::of_workspace);
+                }
+                let linked = launch.stable_path.as_ref().map(|link| link.path.clone());
                 let seen_as = linked.as_deref().unwrap_or(self.directory);
 
                 launch.env = environment(
@@ -134,6 +139,7 @@ impl<'a> Program<'a> {
                     Some(path) => path.clone_into(&mut launch.subdirectory),
                     None => launch.chosen_directory = chosen_directory(action, &launch.env),
                 }
+                add_stable_variables(&mut launch);
                 launch.program.clone_from(program);
                 launch.args.clone_from(&action.args);
                 if let Some(script) = &action.extension.script {
@@ -158,5 +164,24 @@ impl<'a> Program<'a> {
             }
         }
         Ok(launch)
+    }
+}
+
+/// Names the workspace and the working directory by their links. A shell keeps a `PWD` that leads to its working directory.
+fn add_stable_variables(launch: &mut Launch) {
+    let workspace = launch.stable_workspace.as_ref().map(|link| &link.path);
+    if let Some(path) = workspace {
+        launch.env.insert("ESCAPEMENT_WORKSPACE".into(), path.to_string_lossy().into_owned());
+    }
+
+    let attempt = launch.stable_path.as_ref().map(|link| link.path.as_path());
+    let start = match &launch.chosen_directory {
+        Some(chosen) => attempt.filter(|path| chosen.starts_with(path)).map(|_| chosen.clone()),
+        None if launch.workspace.is_some() => workspace.map(|path| path.join(&launch.subdirectory)),
+        None => attempt.map(Launch::working_directory),
+    };
+    if let Some(start) = start {
+        let normalized: PathBuf = start.components().collect();
+        launch.env.entry("PWD".into()).or_insert(normalized.to_string_lossy().into_owned());
     }
 }

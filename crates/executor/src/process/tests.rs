@@ -4,6 +4,7 @@ mod artifacts;
 mod containers;
 mod fork_server;
 mod leftovers;
+mod renames;
 mod scripts;
 
 use std::os::unix::fs::PermissionsExt as _;

@@ -103,7 +103,10 @@ fn start(
     rules.files.workspaces = Some(host.join("workspaces"));
     let executor = ProcessExecutor::new(rules, host.join("work"), launcher, clock()).unwrap();
     executor.use_exchange(Arc::new(super::artifacts::MemoryExchange::default()));
-    let order = AttemptOrder { timeout, ..order(Action::Container(action, escapement_domain::codec::Since)) };
+    let mut order =
+        AttemptOrder { timeout, ..order(Action::Container(action, escapement_domain::codec::Since)) };
+    // The file of a token is named after its attempt, so the cleanup of a parallel test would remove it.
+    order.fencing_token += u64::from(order.action.workspace().is_some());
     let secrets = SecretUse { mask: Mask::of(["hunter2"]), in_url: false };
     let captured = Captured::new();
     (tokio::spawn(executor.run_masked(order, secrets, captured.clone(), cancel)), captured)
