@@ -59,16 +59,8 @@ class Checks:
             "apply", "--validate=strict", "-f-", stdin=manifest.replace("registry.example/jobs/*", "test.invalid/*")
         )
         token = self.cli("agent", "token", "--name=kubernetes", "--label=site=inside")
-        self.kubectl(
-            "-n",
-            "escapement",
-            "create",
-            "secret",
-            "generic",
-            "escapement-agent",
-            "--from-file=join-token=/dev/stdin",
-            stdin=token,
-        )
+        source = "--from-file=join-token=/dev/stdin"
+        self.kubectl("-n", "escapement", "create", "secret", "generic", "escapement-agent", source, stdin=token)
         until("the agent has joined", lambda: "batch" in json.dumps(self.api("agents")))
 
     def is_up(self):
@@ -232,6 +224,8 @@ class Checks:
             self.start(job(f"sidecar-{code}", f"exit {code}", sidecar, timeout="20s", kill_grace="1s"))
             for code in (0, 5)
         ]
+        broken = {"containers": [{}, {"name": "side", "image": BUSYBOX, "command": ["sh", "-c", "exit 3"]}]}
+        partial = self.start(job("partial", "true", broken, retry={"max_attempts": 2}, delivery="at_most_once"))
         context = {"securityContext": {"seLinuxOptions": {}, "sysctls": []}}
         spared = self.start(job("spared", "echo started; sleep 15", context))
         self.await_wait(bad, "exit code 5, but the container `side` still runs")
@@ -245,6 +239,7 @@ class Checks:
         self.ended(good, "succeeded")
         self.ended(bad, "failed", "exit code 5")
         assert "`side` was stopped" in self.output(good)
+        assert self.ended(partial, "failed", "exit code 0 of the program; exit code 3")["attempt"] == 1
 
     def check_an_exit_code_outlives_its_pod_and_the_agent(self):
         self.rotate_token()
@@ -286,9 +281,13 @@ class Checks:
     def check_a_pod_that_is_deleted_while_the_agent_is_away(self):
         execution = self.start(job("unseen", "trap 'exit 0' TERM; echo started; while :; do sleep 1; done"))
         self.await_output(execution, "started")
+        complete = self.start(job("cleaned-up", "echo started; sleep 15"))
+        self.await_output(complete, "started")
         self.scale_agent(0)
+        until("one is complete", lambda: self.objects("jobs", complete)[0]["status"].get("succeeded"))
         self.kubectl("-n", "batch", "delete", "pods", "--all")
         self.scale_agent(1)
+        self.ended(complete, "succeeded")
         self.ended(execution, "failed", "may be incomplete")
 
     def check_a_forced_cancellation_delays_only_its_task(self):

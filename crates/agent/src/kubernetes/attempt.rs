@@ -25,12 +25,15 @@ use super::job::{MASKED_KEY, NewJob, Terms, name_of, not_allowed};
 use super::logs::LogCopy;
 use super::outcome::{Stage, Verdict, outcome};
 use super::pod_reader::PodReader;
-use super::status::{CANCELLED_ANNOTATION, EXIT_ANNOTATION, Status, has_stopped, text};
+use super::status::{
+    CANCELLED_ANNOTATION, EXIT_ANNOTATION, POD_ANNOTATION, Pod, Status, has_stopped, items, text,
+};
 use crate::supervisor::end_of;
 
 /// How long the watches get to show that an attempt's objects are gone, before the API server is asked.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
+const RECORD_RETRY_DELAY: Span = Span::seconds(5);
 /// How long the log may still arrive after a deletion, a cancel or the timeout.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an attempt that the cluster has given up may keep those of its task from starting. Its deletion continues.
@@ -46,6 +49,10 @@ type WaitReport = Box<dyn Fn(Option<&str>) + Send + Sync>;
 
 /// How an attempt ends, or else the reason for which its Job must be stopped first.
 type Ending = Result<Verdict, Verdict>;
+
+fn ending_of(verdict: Verdict) -> Ending {
+    if matches!(verdict, Verdict::Refused(_)) { Err(verdict) } else { Ok(verdict) }
+}
 
 /// The Pod's last states can show that the program had finished before it was stopped.
 fn verdict_of(ending: &Ending, status: &Status) -> Verdict {
@@ -134,6 +141,24 @@ impl Attempt {
         pods
     }
 
+    async fn events_of(&self, name: &str) -> Vec<Value> {
+        let path = collection(&self.namespace, "events");
+        let selector = format!("involvedObject.name={name}");
+        let list = self.insist(Method::GET, &path, &[("fieldSelector", &selector)]).await;
+        items(&list.unwrap_or_default()["items"]).to_vec()
+    }
+
+    /// Only events tell whether the Pod of a complete Job was deleted before or after its program exited.
+    async fn read_events(&self) {
+        let mut events = Vec::new();
+        for event in self.events_of(&name_of(self.id)).boxed().await {
+            if let Some(pod) = text(&event["message"]).strip_prefix("Created pod: ") {
+                events.append(&mut self.events_of(pod).boxed().await);
+            }
+        }
+        self.status.send_modify(|status| status.take_events(&events, &self.terms.container));
+    }
+
     fn reason_to_stop(&self) -> Option<Verdict> {
         let killed = self.killed.is_cancelled().then_some(Verdict::Lost);
         let cancelled = self.cancelled.is_cancelled().then_some(Verdict::Cancelled);
@@ -209,6 +234,7 @@ impl Attempt {
 
     async fn await_verdict(&self) -> Ending {
         let (mut status, mut is_read) = (self.status.subscribe(), false);
+        let mut recorded = None;
         loop {
             let known = status.borrow_and_update().clone();
             if let Some(verdict) = outcome(&known, Stage::Watching) {
@@ -216,25 +242,34 @@ impl Attempt {
                 if known.recorded_exit.is_some() && known.pod.is_none() {
                     self.read_pods().await;
                 }
-                return Ok(verdict);
+                return ending_of(verdict);
             }
             let stop = self.reason_to_stop();
             // The Pod may have ended by itself, and its Job tells too little.
             if stop.is_some() || known.job_end.is_some() && !(is_read && known.has_pod) {
                 let has_pod = !self.read_pods().await.is_empty();
+                if !has_pod && status.borrow().completion.is_some() {
+                    self.read_events().await;
+                }
                 let known = status.borrow_and_update().clone();
                 // The container may have exited in time during an outage. If not, its node enforces the timeout too.
                 let is_stale = self.api.is_recovering();
                 let stop = stop.filter(|it| *it != Verdict::TimedOut || !is_stale);
                 if let Some(verdict) = outcome(&known, if has_pod { Stage::Watching } else { Stage::PodGone })
                 {
-                    return Ok(verdict);
+                    return ending_of(verdict);
                 }
                 if let Some(reason) = stop {
                     return Err(reason);
                 }
                 is_read = true;
             }
+
+            let record = known.pod.as_ref().and_then(Pod::record);
+            if record != recorded && self.record(json!({ POD_ANNOTATION: record })).boxed().await {
+                recorded.clone_from(&record);
+            }
+
             if let wait @ Some(_) = known.wait() {
                 (self.report_wait)(wait.as_deref());
             } else if known.has_started() {
@@ -242,6 +277,7 @@ impl Attempt {
             }
             let (now, deadline) = (SystemClock.now(), self.terms.deadline());
             let next = if now < deadline { deadline } else { now.plus(Span::seconds(1)) };
+            let next = if record == recorded { next } else { next.min(now.plus(RECORD_RETRY_DELAY)) };
             tokio::select! {
                 _ = status.changed() => {}
                 () = self.cancelled.cancelled() => {}
@@ -279,12 +315,14 @@ impl Attempt {
         .await;
     }
 
-    /// Copies the exit of a stopped Pod to its Job. It tries once, because the result is safer in the cluster.
-    async fn record(&self, verdict: &Verdict) {
-        let patch = json!({ "metadata": { "annotations": annotations_of(verdict) } });
-        if let Err(error) = self.api.call(Method::PATCH, &self.path("jobs"), &[], Some(&patch)).await {
-            tracing::warn!(execution = %self.id.0, %error, "cannot record the exit code in the Job");
-        }
+    /// Tries once to annotate the Job. Returns `false` if another try could help.
+    async fn record(&self, annotations: Value) -> bool {
+        let patch = json!({ "metadata": { "annotations": annotations } });
+        let Err(error) = self.api.call(Method::PATCH, &self.path("jobs"), &[], Some(&patch)).await else {
+            return true;
+        };
+        tracing::warn!(execution = %self.id.0, %error, "cannot record the exit code in the Job");
+        error.status == Some(403) || !error.is_transient()
     }
 
     /// Annotates the Job and expires it, so that Kubernetes deletes only a Pod that still runs. Returns whether it could.
@@ -343,6 +381,7 @@ impl Attempt {
     /// has the result, because another instance of the agent could learn it nowhere else.
     async fn stop(&self, ending: &Ending, known: &Status) {
         let may_have_finished = matches!(verdict_of(ending, known), Verdict::Exited(_))
+            || matches!(ending, Err(Verdict::Refused(_))) && known.has_started()
             || matches!(ending, Err(Verdict::Cancelled | Verdict::TimedOut))
                 && known.pod.as_ref().is_some_and(|pod| pod.is_scheduled);
         if may_have_finished && self.stop_pod(ending).await {
@@ -385,7 +424,8 @@ impl Attempt {
         let known = self.status.borrow().clone();
         if known.has_stopped() {
             if let (Ok(verdict @ Verdict::Exited(_)), None) = (&ending, &known.recorded_exit) {
-                log.beside(self.record(verdict).boxed()).await;
+                // One try is enough, because the result is safer in the cluster.
+                log.beside(self.record(annotations_of(verdict)).boxed()).await;
             }
             log.finish(self.await_log_deadline().boxed()).await;
         }
@@ -393,7 +433,7 @@ impl Attempt {
             log.beside(self.stop(&ending, &known).boxed()).await;
             if self.status.borrow().has_started() {
                 log.finish(sleep(LAST_LINES_TIMEOUT).boxed()).await;
-            } else if known.recorded_exit.is_some() {
+            } else if matches!(verdict_of(&ending, &known), Verdict::Exited(_)) {
                 log.problem = Some("its Pod was deleted while the agent was away".into());
             }
         }
@@ -403,6 +443,7 @@ impl Attempt {
         log.problem
             .iter()
             .for_each(|problem| output.system(format!("the output may be incomplete: {problem}")));
+        self.status.borrow().notes().into_iter().for_each(|note| output.system(note));
         if let (Verdict::Exited(exit), None) = (&mut verdict, &masked) {
             let note = "its result and further output are withheld, because the Secret of its Job is gone";
             exit.result = json!({ "exit_code": exit.code, "note": note }).to_string();
@@ -428,7 +469,10 @@ impl Attempt {
                     );
                 }
                 let result = result.or(Some(json!({ "exit_code": exit.code }).to_string()));
-                if let Some(failure) = invalid.filter(|_| exit.code == 0) {
+                if exit.is_partial {
+                    // The class of an exit code would let `at_most_once` run the program again.
+                    AttemptFailure { result, ..failed(FailureClass::Died, exit.description) }.into()
+                } else if let Some(failure) = invalid.filter(|_| exit.code == 0) {
                     failure.into()
                 } else if exit.code == 0 {
                     output.system(exit.description);
@@ -440,7 +484,7 @@ impl Attempt {
             }
             Verdict::Disrupted(error) => failed(FailureClass::Died, error).into(),
             Verdict::Refused(error) => not_allowed(error).into(),
-            Verdict::TimedOut => match known.wait() {
+            Verdict::TimedOut => match known.timeout_cause() {
                 Some(wait) => {
                     let missed = if known.has_started() { "finished" } else { "started" };
                     failed(FailureClass::TimedOut, format!("not {missed} within {timeout}: {wait}")).into()

@@ -1,7 +1,8 @@
 //! Derives the outcome of a Job from what is known of it and of its Pod. Pure.
 //!
 //! Invariants: a program that has exited by itself keeps its exit code, whatever stops its Pod later. One that may have
-//! finished unseen never ends with an exit code or a timeout, after which `at_most_once` would allow a retry.
+//! finished unseen never ends with an exit code or a timeout, after which `at_most_once` would allow a retry. Nor does one
+//! that has exited with 0.
 
 use super::status::{Exit, Pod, Program, Status};
 
@@ -17,7 +18,7 @@ pub(super) enum Verdict {
     Exited(Exit),
     /// Kubernetes or a person has stopped it, and it is unknown how much of its work is done.
     Disrupted(String),
-    /// Its container cannot start.
+    /// A container cannot start. The program may have, so this is final only once the Pod has stopped.
     Refused(String),
     TimedOut,
     Cancelled,
@@ -41,8 +42,20 @@ pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
         return Some(Verdict::Exited(exit.clone()));
     }
 
+    let recorded = status.recorded_pod.as_ref().filter(|_| !matches!(stage, Stage::Watching));
+    let pod = status.pod.as_ref().or(recorded);
+    if let (Some(completion), Stage::PodGone) = (&status.completion, stage) {
+        match pod.map(|it| &it.program) {
+            Some(Program::Finished(exit)) => return Some(Verdict::Exited(exit.clone())),
+            _ if status.is_undisturbed && pod.is_none_or(|it| it.disruption.is_none()) => {
+                return Some(Verdict::Exited(completion.clone()));
+            }
+            _ => {}
+        }
+    }
+
     let unknown = |error: &str| Verdict::Disrupted(error.into());
-    let Some(pod) = &status.pod else {
+    let Some(pod) = pod else {
         let refusal =
             status.warning.clone().filter(|warning| HOPELESS_REFUSALS.iter().any(|it| warning.contains(it)));
         return match (stage, &status.job_end) {
@@ -71,6 +84,17 @@ pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
     Some(match (&pod.program, cause) {
         (Program::Finished(exit), _) => Verdict::Exited(exit_of_pod(pod, exit)),
         (Program::NotStarted, cause) => pod.init_failure.clone().map_or(cause, Verdict::Exited),
+        (program, Verdict::Refused(refusal)) => {
+            let end = match program {
+                Program::Stopped(code) => format!("exit code {code} while its Pod was being stopped"),
+                Program::Unknown(error) => (*error).into(),
+                _ => "its Pod was stopped while the program ran".into(),
+            };
+            unknown(&format!("{end}; {}", pod.unstarted.as_ref().unwrap_or(&refusal)))
+        }
+        (Program::Stopped(0), Verdict::TimedOut) => {
+            unknown("it exited with 0 while it was being stopped at its timeout, so its outcome is unknown")
+        }
         (Program::Running, Verdict::TimedOut) => unknown(DELETED_UNSEEN),
         (Program::Unknown(error), Verdict::TimedOut) => unknown(error),
         (Program::Unknown(error), Verdict::Disrupted(_)) if pod.disruption.is_none() => unknown(error),
@@ -78,11 +102,15 @@ pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
     })
 }
 
-/// As in any Job, another container that fails by itself fails the Pod.
+/// As in any Job, another container that fails by itself or never starts fails the Pod.
 fn exit_of_pod(pod: &Pod, program: &Exit) -> Exit {
-    let failure = pod.exits.iter().find(|it| program.code == 0 && it.code != 0);
-    let mut exit = failure.unwrap_or(program).clone();
-    if let Some(name) = &pod.unfinished {
+    let mut exit = program.clone();
+    let problem =
+        pod.failure().filter(|_| exit.code == 0).map(|it| &it.description).or(pod.unstarted.as_ref());
+    if let Some(problem) = problem {
+        exit.is_partial = exit.code == 0;
+        exit.description = format!("{} of the program; {problem}", exit.description);
+    } else if let Some(name) = &pod.unfinished {
         exit.description =
             format!("{}; the container `{name}` was stopped before it finished", exit.description);
     }

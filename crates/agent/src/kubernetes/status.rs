@@ -2,12 +2,14 @@
 
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::outcome::Verdict;
 
 /// On a Job, the [`Exit`] of its program, which outlasts the Pod there.
 pub(super) const EXIT_ANNOTATION: &str = "escapement/exit";
+/// On a Job, the [`Pod`] whose program has exited while other containers have not.
+pub(super) const POD_ANNOTATION: &str = "escapement/pod";
 /// On a Job whose deadline the agent has shortened because of a cancel.
 pub(super) const CANCELLED_ANNOTATION: &str = "escapement/cancelled";
 /// The reasons of a waiting container that no later try changes.
@@ -49,6 +51,9 @@ pub(super) struct Exit {
     /// The termination message of the action's container.
     pub(super) result: String,
     pub(super) at: Option<Timestamp>,
+    /// Whether the program has succeeded, but another container has failed or never started.
+    #[serde(default)]
+    pub(super) is_partial: bool,
     container: String,
     /// Whether another container was seen running afterwards.
     is_outlasted: bool,
@@ -62,8 +67,8 @@ pub(super) enum Program {
     Running,
     /// It has exited by itself.
     Finished(Exit),
-    /// It has exited while its Pod was being stopped.
-    Stopped,
+    /// It has exited with this code while its Pod was being stopped.
+    Stopped(i32),
     /// It has ended, and the text says why its exit code means nothing.
     Unknown(&'static str),
 }
@@ -83,6 +88,10 @@ pub(super) struct Pod {
     pub(super) exits: Vec<Exit>,
     /// A container that has not.
     pub(super) unfinished: Option<String>,
+    /// The containers that were seen to start.
+    started: Vec<String>,
+    /// Names one that was not, with the cause.
+    pub(super) unstarted: Option<String>,
     pub(super) init_failure: Option<Exit>,
     pub(super) disruption: Option<String>,
     /// Why a container can never start.
@@ -98,6 +107,12 @@ pub(super) struct Status {
     /// Whether the API server has accepted the deletion of its Job.
     pub(super) is_deleted: bool,
     pub(super) recorded_exit: Option<Exit>,
+    pub(super) recorded_pod: Option<Pod>,
+    /// The exit that a complete Job implies. It can be the response to an eviction.
+    pub(super) completion: Option<Exit>,
+    /// Whether events show that its program has started, and that nothing has stopped it.
+    pub(super) is_undisturbed: bool,
+    was_resumed: bool,
     /// The last state of its Pod, also after that was deleted.
     pub(super) pod: Option<Pod>,
     /// How its Job has ended. Only its Pod tells the details.
@@ -130,6 +145,7 @@ fn exit_of(container: &Value, main: &Value) -> Option<Exit> {
         description: format!("exit code {code}{owner}{detail}"),
         result,
         at: time(&state["finishedAt"]),
+        is_partial: false,
         container: text(&container["name"]).to_owned(),
         is_outlasted: false,
     })
@@ -222,7 +238,7 @@ fn unfinished_program(pod: &Value, main: &Value, earlier: Option<&Program>) -> P
         _ if exit.code == 0 && is_before_deletion && !is_overdue(pod) => {
             Program::Unknown("it exited with 0 just as its Pod was deleted, so its outcome is unknown")
         }
-        _ => Program::Stopped,
+        _ => Program::Stopped(exit.code),
     }
 }
 
@@ -238,7 +254,69 @@ fn obstacle_of(main: &Value, init: &[Value], others: &[Value]) -> Option<String>
     Some(format!("the init container `{name}` has not finished"))
 }
 
+/// Adds the containers that have started, and describes one that has not.
+fn track_starts(containers: &[Value], started: &mut Vec<String>, earlier: Option<&str>) -> Option<String> {
+    let mut unstarted = None;
+    for container in containers {
+        let name = text(&container["name"]);
+        if started.iter().any(|it| it == name) {
+            continue;
+        }
+
+        let state = &container["state"];
+        let problem = format!("the container `{name}` has not started");
+        if is_explained(&state["waiting"]) {
+            unstarted = Some(format!("{problem} ({})", explained(&state["waiting"])));
+        } else if state["waiting"].is_object() || state["terminated"]["reason"] == CONTAINER_MISSING {
+            // The last states of a Pod no longer have the cause.
+            unstarted
+                .get_or_insert(earlier.filter(|it| it.starts_with(&problem)).map_or(problem, str::to_owned));
+        } else {
+            started.push(name.to_owned());
+        }
+    }
+    unstarted
+}
+
+fn is_explained(waiting: &Value) -> bool {
+    !matches!(text(&waiting["reason"]), "" | "ContainerCreating" | "PodInitializing")
+}
+
 impl Pod {
+    /// The value of [`POD_ANNOTATION`], once the Pod outlasts its program.
+    pub(super) fn record(&self) -> Option<String> {
+        let Program::Finished(exit) = &self.program else { return None };
+        let record = json!({
+            "name": self.name,
+            "program": exit.container,
+            "exits": self.exits,
+            "unfinished": self.unfinished,
+            "started": self.started,
+            "unstarted": self.unstarted,
+        });
+        (exit.is_outlasted || self.unfinished.is_some()).then(|| record.to_string())
+    }
+
+    fn from_record(record: &str) -> Option<Self> {
+        let record: Value = serde_json::from_str(record).ok()?;
+        let exits: Vec<Exit> = serde_json::from_str(&record["exits"].to_string()).ok()?;
+        let owned = |value: &Value| value.as_str().map(str::to_owned);
+        Some(Self {
+            name: owned(&record["name"])?,
+            program: Program::Finished(exits.iter().find(|it| record["program"] == it.container)?.clone()),
+            exits,
+            unfinished: owned(&record["unfinished"]),
+            started: items(&record["started"]).iter().filter_map(owned).collect(),
+            unstarted: owned(&record["unstarted"]),
+            ..Self::default()
+        })
+    }
+
+    /// A container that has failed by itself.
+    pub(super) fn failure(&self) -> Option<&Exit> {
+        self.exits.iter().find(|it| it.code != 0)
+    }
+
     fn of(pod: &Value, container: &str, earlier: Option<&Self>) -> Self {
         let init = items(&pod["status"]["initContainerStatuses"]);
         let others = items(&pod["status"]["containerStatuses"]);
@@ -258,6 +336,8 @@ impl Pod {
             None => unfinished_program(pod, main, earlier.map(|it| &it.program)),
         };
         let has_started = program != Program::NotStarted;
+        let mut started = earlier.map(|it| it.started.clone()).unwrap_or_default();
+        let unstarted = track_starts(others, &mut started, earlier.and_then(|it| it.unstarted.as_deref()));
 
         // Sidecars are init containers too, and are killed after a later one has failed.
         let failed_init = init.iter().rfind(|it| exit_of(it, main).is_some_and(|it| it.code != 0));
@@ -265,10 +345,11 @@ impl Pod {
         let logged = if has_started { Some(main) } else { failed_init };
 
         let mut states = init.iter().chain(others).map(|it| &it["state"]["waiting"]);
-        let waiting =
-            states.find(|it| !matches!(text(&it["reason"]), "" | "ContainerCreating" | "PodInitializing"));
-        let wait =
-            waiting.or(condition(pod, "PodScheduled", "False")).filter(|_| !has_started).map(explained);
+        let waiting = states.find(|it| is_explained(it));
+        let wait = match has_started {
+            true => waiting.and(unstarted.clone()),
+            false => waiting.or(condition(pod, "PodScheduled", "False")).map(explained),
+        };
         Self {
             name: text(&pod["metadata"]["name"]).to_owned(),
             logged: earlier
@@ -280,6 +361,8 @@ impl Pod {
             program,
             exits,
             unfinished,
+            started,
+            unstarted,
             init_failure: failed_init.and_then(|it| own_exit(pod, it, main, None)),
             disruption: disruption_of(pod),
             refusal: waiting.filter(|it| HOPELESS_WAITS.contains(&text(&it["reason"]))).map(explained),
@@ -299,8 +382,15 @@ impl Status {
         // A Job is also complete if its program exits with 0 when it is evicted.
         let unknown = "its Pod was deleted before the agent saw it end, so its work may be incomplete";
         let complete = condition(job, "Complete", "True").map(|_| Verdict::Disrupted(unknown.into()));
+        self.completion = complete.is_some().then(|| Exit {
+            description: "exit code 0, according to its Job; any result was deleted with its Pod".into(),
+            at: time(&job["status"]["completionTime"]),
+            ..Exit::default()
+        });
         (self.has_job, self.job_end) = (true, failed.or(complete));
         self.recorded_exit = serde_json::from_str(text(&annotations[EXIT_ANNOTATION])).ok();
+        self.recorded_pod = Pod::from_record(text(&annotations[POD_ANNOTATION]));
+        self.was_resumed = condition(job, "Suspended", "False").is_some();
     }
 
     pub(super) fn lose_job(&mut self) {
@@ -311,8 +401,34 @@ impl Status {
     /// A watch can be behind a direct read, so a Pod that has stopped stays as it is.
     pub(super) fn take_pod(&mut self, pod: &Value, container: &str) {
         if self.pod.as_ref().is_none_or(|known| !known.has_stopped && pod["metadata"]["name"] == known.name) {
-            self.pod = Some(Pod::of(pod, container, self.pod.as_ref()));
+            let recorded = self.recorded_pod.as_ref().filter(|it| pod["metadata"]["name"] == it.name);
+            self.pod = Some(Pod::of(pod, container, self.pod.as_ref().or(recorded)));
         }
+    }
+
+    /// Takes all events of its Pods. They expire in order, so a `Killing` lasts longer than the `Started` before it.
+    pub(super) fn take_events(&mut self, events: &[Value], container: &str) {
+        let path = format!("spec.containers{{{container}}}");
+        let has = |reason: &str| {
+            events.iter().any(|it| it["reason"] == reason && it["involvedObject"]["fieldPath"] == path)
+        };
+        self.is_undisturbed = has("Started") && !has("Killing");
+    }
+
+    /// The facts for the output that no verdict has.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.was_resumed {
+            notes.push("its Job was suspended and resumed, so the program may have run twice".into());
+        }
+        if let Some(Pod { program: Program::Stopped(code), .. }) = &self.pod {
+            notes.push(format!("exit code {code} while its Pod was being stopped"));
+        }
+        notes
+    }
+
+    pub(super) fn timeout_cause(&self) -> Option<String> {
+        self.pod.as_ref().and_then(Pod::failure).map(|it| it.description.clone()).or_else(|| self.wait())
     }
 
     pub(super) fn take_warning(&mut self, event: &Value) {

@@ -40,7 +40,13 @@ const CRONTAB_EXAMPLES: &str = "Examples:
 
 Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
 
-const JOB_NOTE: &str = "note: the agent must allow the Pods' namespaces, images, service accounts and Secrets. To switch without a gap or a double run:
+const JOB_NOTE: &str = "note: the agent must allow the Pods' namespaces, images, service accounts and Secrets. It needs `kubernetes.privileged` for
+  a `priorityClassName` that starts with `system-`, `nodeName`, volumes such as `nfs` and `csi`, and anything beyond Pod Security's baseline";
+
+const APPLIED_NOTE: &str = "note: a job runs twice while both its task and its CronJob are active. Once the tasks exist, suspend each CronJob:
+  kubectl -n NAMESPACE patch cronjob NAME -p '{\"spec\": {\"suspend\": true}}'";
+
+const SWITCH_NOTE: &str = "note: to switch without a gap or a double run:
   1. kubectl -n NAMESPACE patch cronjob NAME -p '{\"spec\": {\"suspend\": true}}', and wait until its Jobs have ended
   2. apply the tasks
   3. escapement task backfill TASK --from FROM --to TO, if an occurrence lies between them. FROM is a second after the CronJob's
@@ -252,6 +258,9 @@ impl ImportCommand {
             } else {
                 "note: the tasks run /usr/bin/docker: install it on the nodes, and list it in execution.process_allow"
             });
+            if job {
+                note(if source.apply && !source.dry_run { APPLIED_NOTE } else { SWITCH_NOTE });
+            }
         }
         source.report_notes(&mut conversion)?;
         if conversion.tasks.is_empty() {

@@ -4,10 +4,11 @@ use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::kubernetes::outcome::{Stage, Verdict, outcome};
-use crate::kubernetes::status::{EXIT_ANNOTATION, Status};
+use crate::kubernetes::status::{EXIT_ANNOTATION, POD_ANNOTATION, Pod, Status};
 
 /// A row has what the agent sees or does, in order, and then the outcome. A state of the Pod is its phase and its fields.
 /// An exit is `CODE@SECOND` or `CODE@SECOND@REASON`. The Pod's deadline is second 100, and its grace is 30 s.
+/// After a colon comes a part of the messages.
 const HISTORIES: &str = "
     # Undisturbed
     Pending main=waits; Running main=runs -> continues
@@ -17,7 +18,7 @@ const HISTORIES: &str = "
     Failed main=137@10@OOMKilled -> exit 137
     Failed init=4@10 main=waits -> exit 4
     Succeeded init=137@40 main=0@10 -> exit 0
-    Failed main=0@10 side=2@20 -> exit 2
+    Failed main=0@10 side=2@20 -> partial: exit code 0 of the program; exit code 2 of the container `side`
     Failed main=3@10 side=2@5 -> exit 3
     Pending main=InvalidImageName -> refused
 
@@ -50,13 +51,36 @@ const HISTORIES: &str = "
     Running main=5@10 side=runs; cancel; restart; gone -> exit 5
     Running main=0@99 side=runs; timeout; restart; Failed main=0@99 side=137@130 deleted=100 -> exit 0
 
+    # The agent crashes while a sidecar runs
+    Running main=0@10 side=runs; crash -> continues
+    Running main=0@10 side=runs; crash; Running main=0@10 side=runs -> continues
+    Running main=0@10 side=runs; crash; job BackoffLimitExceeded; gone -> exit 0
+    Running main=5@10 init=runs; crash; job DeadlineExceeded; gone -> exit 5
+    Running main=0@49 side=runs; crash; Failed main=0@49 side=137@80 deleted=50 -> exit 0
+    Running main=0@10 side=runs; crash; Failed main=0@10 side=2@20 -> partial
+
+    # Another container does not start
+    Pending main=0@10 side=NoConfig -> continues
+    Pending main=0@10 side=NoConfig; Succeeded main=0@10 side=0@20 -> exit 0
+    Pending main=0@10 side=NoConfig; timeout; Failed main=0@10 side=137@0@ContainerStatusUnknown -> partial: NoConfig
+    Pending main=0@10 side=NoConfig; crash; job DeadlineExceeded; gone -> partial: NoConfig
+    Pending main=0@10 side=NoConfig; crash; job Complete; gone -> exit 0
+    Failed main=0@10 side=137@0@ContainerStatusUnknown reason=DeadlineExceeded -> partial
+    Running main=0@10 side=runs; Failed main=0@10 side=137@0@ContainerStatusUnknown -> exit 0
+    Pending main=0@10 side=ErrImageNeverPull; refuse -> partial: ErrImageNeverPull
+    Pending main=runs side=ErrImageNeverPull; refuse; Failed main=0@11 side=waits deleted=10 -> unknown: exit code 0
+    Pending main=InvalidImageName; refuse; Failed main=137@0@ContainerStatusUnknown deleted=10 -> refused
+
     # Timeouts and cancels
     timeout -> timed out
     Pending main=waits; timeout; Failed main=137@0@ContainerStatusUnknown deleted=100 -> timed out
     Pending init=runs main=waits; timeout; Failed init=137@130 main=waits deleted=100 -> timed out
-    Running main=runs; timeout; Succeeded main=0@100 deleted=100 -> timed out
+    Running main=runs; timeout; Succeeded main=0@100 deleted=100 -> unknown: exited with 0
+    Running main=runs; timeout; Failed main=143@100 deleted=100 -> timed out: exit code 143
+    Running main=runs side=3@5; timeout; Failed main=137@130 side=3@5 deleted=100 -> timed out: 3 of the container `side`
     Running main=runs; timeout; Succeeded main=0@99 deleted=100 -> unknown
-    Running main=0@100; Failed main=0@100 reason=DeadlineExceeded -> timed out
+    Running main=0@100; Failed main=0@100 reason=DeadlineExceeded -> unknown
+    Running main=143@100; Failed main=143@100 reason=DeadlineExceeded -> timed out
     job DeadlineExceeded; Failed main=137@170 deleted=140 -> timed out
     Running main=runs; cancel; Succeeded main=0@50 deleted=50 -> cancelled
 
@@ -77,6 +101,13 @@ const HISTORIES: &str = "
     gone -> continues
     job Complete -> continues
     job Complete; gone -> unknown
+    job Complete; events Started; gone -> exit 0
+    Running main=runs; job Complete; events Started; gone -> exit 0
+    Running main=runs deleted=50; job Complete; events Started; gone -> unknown
+    job Complete; events Started Killing; gone -> unknown
+    job Complete; events Pulled; gone -> unknown
+    job BackoffLimitExceeded; events Started; gone -> unknown
+    job JobResumed; Succeeded main=0@10 -> exit 0: may have run twice
     job DeadlineExceeded; gone -> unknown
     Pending main=waits; job DeadlineExceeded; gone -> unknown
     Running main=runs; job BackoffLimitExceeded; gone -> unknown
@@ -126,7 +157,9 @@ pub(super) fn pod(state: &str) -> Value {
     json!({ "metadata": metadata, "spec": spec, "status": status })
 }
 
-fn outcome_of(history: &str) -> Option<Verdict> {
+fn outcome_of(history: &str) -> (Option<Verdict>, Status) {
+    let refused = Verdict::Refused(String::new());
+    let mut metadata = Value::Null;
     let mut status = Status::default();
     let mut stage = Stage::Watching;
     for step in history.split("; ") {
@@ -134,6 +167,17 @@ fn outcome_of(history: &str) -> Option<Verdict> {
             ("timeout", _) => stage = Stage::Stopped(&Verdict::TimedOut),
             ("cancel", _) => stage = Stage::Stopped(&Verdict::Cancelled),
             ("gone", _) => stage = Stage::PodGone,
+            ("refuse", _) => stage = Stage::Stopped(&refused),
+            ("crash", _) => {
+                metadata["annotations"][POD_ANNOTATION] = status.pod.as_ref().and_then(Pod::record).into();
+                status = Status::default();
+                status.take_job(&json!({ "metadata": metadata }));
+            }
+            _ if step.starts_with("events ") => {
+                let object = json!({ "fieldPath": "spec.containers{main}" });
+                let event = |reason: &str| json!({ "reason": reason, "involvedObject": object });
+                status.take_events(&step.split(' ').skip(1).map(event).collect::<Vec<_>>(), "main");
+            }
             ("restart", _) => {
                 let Some(Verdict::Exited(exit)) = outcome(&status, stage) else { panic!("{history}") };
                 let annotations = json!({ EXIT_ANNOTATION: json!(exit).to_string() });
@@ -142,22 +186,33 @@ fn outcome_of(history: &str) -> Option<Verdict> {
                 stage = Stage::Watching;
             }
             (_, Some(reason)) => {
-                let kind = if reason == "Complete" { reason } else { "Failed" };
-                let condition = json!({ "type": kind, "status": "True", "reason": reason });
-                status.take_job(&json!({ "status": { "conditions": [condition] } }));
+                let (kind, value) = match reason {
+                    "Complete" => (reason, "True"),
+                    "JobResumed" => ("Suspended", "False"),
+                    _ => ("Failed", "True"),
+                };
+                let condition = json!({ "type": kind, "status": value, "reason": reason });
+                status.take_job(&json!({ "metadata": metadata, "status": { "conditions": [condition] } }));
             }
             _ => status.take_pod(&pod(step), "main"),
         }
     }
-    outcome(&status, stage)
+    (outcome(&status, stage), status)
 }
 
 #[test]
 fn a_finished_program_keeps_its_exit_code_and_an_unknown_outcome_is_no_known_failure() {
     for row in HISTORIES.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#')) {
         let (history, expected) = row.split_once(" -> ").unwrap();
-        let found = match outcome_of(history) {
+        let (expected, message) = expected.split_once(": ").unwrap_or((expected, ""));
+        let (verdict, status) = outcome_of(history);
+        let cause = status.timeout_cause().filter(|_| verdict == Some(Verdict::TimedOut));
+        let messages = format!("{verdict:?} {cause:?} {:?}", status.notes());
+        assert!(messages.contains(message), "{history}: {messages}");
+
+        let found = match verdict {
             None => "continues",
+            Some(Verdict::Exited(exit)) if exit.is_partial => "partial",
             Some(Verdict::Exited(exit)) => &format!("exit {}", exit.code),
             Some(Verdict::Disrupted(_)) => "unknown",
             Some(Verdict::Refused(_)) => "refused",
