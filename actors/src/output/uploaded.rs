@@ -15,7 +15,7 @@ use crate::ports::{OutputChunk, OutputSink as _, OutputStream};
 /// More chunks than fit into the limits of one attempt, even if all are empty.
 const CHUNKS_MAX: u64 = ((OUTPUT_BYTES_MAX + SYSTEM_BYTES_MAX) / LINE_OVERHEAD_BYTES + 2) as u64;
 const GAP_NOTICE: &str =
-    "lines may be missing here: the log was rotated or deleted before the agent read it again";
+    "lines may be missing here: the log was rotated, deleted or unavailable when the agent read it again";
 
 /// A place in a log that does not depend on where the log starts.
 #[derive(Clone, Copy, Default)]
