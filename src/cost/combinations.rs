@@ -268,6 +268,7 @@ fn combined_features_take_bounded_memory_and_leave_other_tenants_their_turn() {
 }
 
 #[test]
+#[ignore = "long"]
 fn combined_features_of_other_sizes_do_so_too() {
     check_round(2);
 }

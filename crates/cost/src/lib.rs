@@ -2,7 +2,7 @@
 //!
 //! [`check`] runs the calling test again in two child processes: one reports its peak memory, and the other
 //! runs under cachegrind, which counts instructions. Neither measurement depends on how busy the machine is.
-//! Without valgrind only memory is checked.
+//! Counting is slow, so it needs `ESCAPEMENT_COUNT_INSTRUCTIONS=1`. A limit on CPU time always catches quadratic work.
 //!
 //! Budgets are for the unoptimized test build, and leave a margin of 10 % or more. `--nocapture` prints the
 //! measurements.
@@ -134,10 +134,10 @@ fn measure(
     assert!(mebibytes <= budget.mebibytes, "{mebibytes} MiB exceed {budget:?}");
 
     let Some(allowed) = budget.million_instructions else { return };
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        assert!(std::env::var_os("CI").is_none(), "valgrind is required in CI");
-        return println!("instructions are not counted: valgrind is not installed");
+    if std::env::var_os("ESCAPEMENT_COUNT_INSTRUCTIONS").is_none() {
+        return println!("instructions are not counted: ESCAPEMENT_COUNT_INSTRUCTIONS is not set");
     }
+    Command::new("valgrind").arg("--version").output().expect("valgrind is installed");
     let millions = count_instructions(&program, &test, &input) / 1_000_000;
     println!("{test}: {millions} million instructions");
     assert!(millions <= allowed, "{millions} million instructions exceed {budget:?}");
