@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 87] = [
+    pub const ALL: [(&str, Self); 90] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -63,6 +63,8 @@ impl Plant {
         ("mixed-up-schedules", Self::Defect(Defect::MixedUpSchedules)),
         ("backfilled-watermark", Self::Defect(Defect::BackfilledWatermark)),
         ("ignored-exclusion", Self::Defect(Defect::IgnoredExclusion)),
+        ("uncompared-shards", Self::Defect(Defect::UncomparedShards)),
+        ("forgotten-split", Self::Defect(Defect::ForgottenSplit)),
         ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
         ("skipped-finally", Self::Program(Bug::SkippedFinally)),
         ("uncancelled-call", Self::Program(Bug::UncancelledCall)),
@@ -71,6 +73,7 @@ impl Plant {
         ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
         ("unrecorded-test-results", Self::Program(Bug::UnrecordedTestResults)),
+        ("forgotten-quarantine", Self::Defect(Defect::ForgottenQuarantine)),
         ("steps-beyond-quota", Self::Program(Bug::StepsBeyondQuota)),
         ("leaked-account", Self::Defect(Defect::LeakedAccount)),
         ("ignored-memory-limit", Self::Defect(Defect::IgnoredMemoryLimit)),

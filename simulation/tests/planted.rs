@@ -6,6 +6,7 @@
 
 mod leases;
 mod monitors;
+mod test_results;
 
 use escapement_domain::planted::{Bug, Defect};
 use escapement_simulation::plants::{Plant, Planted};
@@ -321,12 +322,6 @@ fn work_beyond_the_memory_limit_is_found() {
 
 #[test]
 #[ignore = "long"]
-fn test_results_that_are_not_recorded_are_found() {
-    check_found(Plant::Program(Bug::UnrecordedTestResults), Profile::Workflows, 1, &["tests-recorded"]);
-}
-
-#[test]
-#[ignore = "long"]
 fn a_retry_that_repeats_a_successful_item_is_found() {
     check_found(Plant::Program(Bug::RepeatedItem), Profile::Workflows, 1, &["step-once"]);
 }
@@ -571,6 +566,13 @@ fn an_allowed_failure_that_fails_its_run_is_found() {
 #[ignore = "long"]
 fn an_excluded_combination_that_runs_is_found() {
     check_found(Plant::Defect(Defect::IgnoredExclusion), Profile::Workflows, 1, &["step-order"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn shards_that_succeed_with_different_lists_are_found() {
+    check_found(Plant::Defect(Defect::UncomparedShards), Profile::Workflows, 1, &["shards-agree"]);
+    check_found(Plant::Defect(Defect::ForgottenSplit), Profile::Workflows, 1, &["shards-agree"]);
 }
 
 #[test]

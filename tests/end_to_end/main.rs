@@ -120,7 +120,10 @@ mod tasks;
 mod tasks_as_code;
 mod tenant_files;
 mod tenants;
+mod test_plans;
+mod test_quarantine;
 mod test_results;
+mod test_shards;
 mod timers;
 mod tls;
 #[cfg(feature = "otlp")]

@@ -205,9 +205,13 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/executions/{id}/artifacts/content", "viewer", 400, ""),
     ("GET", "/api/executions/{id}/tests", "viewer", 404, ""),
     ("GET", "/api/executions/{id}/tests/export", "viewer", 404, ""),
+    ("GET", "/api/executions/{id}/tests/summary", "viewer", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/tests/trend", "viewer", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/tests/flaky", "viewer", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/tests/history", "viewer", 400, ""),
+    ("GET", "/api/scheduled-tasks/{id}/tests/exemptions", "viewer", 404, ""),
+    ("POST", "/api/scheduled-tasks/{id}/tests/exemptions", "operator", 404, "{}"),
+    ("DELETE", "/api/scheduled-tasks/{id}/tests/exemptions", "operator", 404, ""),
     ("POST", "/api/executions/{id}/cancel", "operator", 404, ""),
     ("POST", "/api/executions/{id}/override-calendar", "admin", 404, r#"{"reason": "hotfix"}"#),
     ("POST", "/api/executions/{id}/retry", "operator", 404, ""),
@@ -332,6 +336,9 @@ impl TenantResources {
         }
         if *pattern == "/api/starts" {
             path += "?idempotency_key=unused&from=2026-01-01T00:00:00Z";
+        }
+        if *method == "DELETE" && pattern.ends_with("/tests/exemptions") {
+            path += "?case=a";
         }
         if (*method, *pattern) == START_BULK {
             path += "?action=cancel";

@@ -2,6 +2,8 @@
 //!
 //! `tests/test_runner` does the same with real runners.
 
+mod morning_after;
+
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};
@@ -13,6 +15,7 @@ use crate::harness::program::run_cli;
 use crate::harness::shards::{Shards, WEST, move_tenant};
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until};
+use crate::test_quarantine::{quarantine, quarantined};
 
 /// A test runner with the cases `shop::t1` to `shop::t7`. It runs the retry items, or else all cases, and the
 /// case `$FAILING` fails unless it is being retried. The exit code is always 0.
@@ -181,7 +184,7 @@ fn every_node_merges_the_steps_and_retries_of_a_run() {
 }
 
 /// A report of the cases `a` to `c`, of which those in `failing` fail.
-fn report(failing: &str) -> String {
+pub(crate) fn report(failing: &str) -> String {
     let case = |name| {
         let failure =
             if failing.contains(name) { "<failure message='refused made-up-password'/>" } else { "" };
@@ -191,7 +194,7 @@ fn report(failing: &str) -> String {
 }
 
 /// Reports a success with files, each as the name of its part, its path and its content.
-fn deliver(api: &Api, execution: &Value, files: &[(&str, &str, &str)]) -> Reply {
+pub(crate) fn deliver(api: &Api, execution: &Value, files: &[(&str, &str, &str)]) -> Reply {
     let completion = json!({ "lease_token": execution["lease_token"], "outcome": "succeeded" });
     let mut form =
         format!("--x\r\nContent-Disposition: form-data; name=\"completion\"\r\n\r\n{completion}\r\n");
@@ -204,7 +207,7 @@ fn deliver(api: &Api, execution: &Value, files: &[(&str, &str, &str)]) -> Reply 
     api.send("POST", &path(execution, "complete-with-files"), &headers, Some(&(form + "--x--\r\n")))
 }
 
-fn leased(api: &Api) -> Value {
+pub(crate) fn leased(api: &Api) -> Value {
     lease(api, "suites", &json!({ "worker": "w", "wait": "20s" })).remove(0)
 }
 
@@ -332,12 +335,14 @@ fn the_history_outlasts_the_node_with_the_files_and_a_restore() {
         "{shown}"
     );
 
+    quarantine(&api, "shop::c");
     let backup = cluster.scratch_dir().join("backup").display().to_string();
     crate::backups::backup(&api, &backup).expect(0);
     cluster.running().into_iter().for_each(|node| cluster.kill(node));
     crate::backups::restore(&mut cluster, &backup, &[]);
     let api = cluster.api(1);
     assert_eq!(groups(&api, &id), expected);
+    assert_eq!(quarantined(&api, &id), ["shop::c"]);
 
     // The backup has no files, so the history stands in for the first attempt.
     run_cli(&api, &["run", "retry", "nightly", "--failed-cases"], None).expect(0);
@@ -382,7 +387,9 @@ fn the_history_moves_with_its_tenant_and_continues_there() {
     let (east, west) = (api(&shards.east), api(&shards.west));
     let id = east.create_id(&queued("nightly", "suites"));
     run_nights(&east, &id, &["a", "ab"]);
+    quarantine(&east, "shop::c");
     move_tenant(&shards.east.any(), "acme", WEST);
+    assert_eq!(quarantined(&west, &id), ["shop::c"]);
     run_nights(&east, &id, &["b"]);
     assert_eq!(groups(&west, &id), ["newly_failing shop::b", "fixed shop::a"]);
 

@@ -170,6 +170,10 @@ capabilities! {
     IndexedParameters = 24,
     /// An incident stays open while a task's jobs alternate between failure and success.
     HeldRecoveries = 24,
+    /// The test history has the commit and the quarantines of each run, and no shard in the place of a case.
+    TestRunDetails = 24,
+    /// Quarantines of test cases, and exclusions of runs from flakiness.
+    TestExemptions = 24,
 }
 
 impl Capability {

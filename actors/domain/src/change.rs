@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::alert::AlertEvent;
 use crate::codec::Since;
 use crate::event::{Event, PauseCause, PlacementEvent};
+use crate::extension::EventExtension;
 use crate::grant::Grant;
 use crate::hook::{Hook, HookCredentials, HookEvent};
 use crate::identifier::TaskId;
@@ -23,6 +24,7 @@ use crate::schedule::calendar::Calendar;
 use crate::security::SecurityEvent;
 use crate::task::sealed::Sealed;
 use crate::task::state::{Override, PauseTerms, Stream};
+use crate::test_exemption::{Exemption, Exemptions, Target};
 use crate::test_history::TestHistoryHead;
 use crate::timestamp::Timestamp;
 
@@ -50,6 +52,8 @@ pub enum Subject {
     Secret(Arc<str>),
     /// A task.
     Task(TaskId),
+    /// The quarantine of a task's test case, or the exclusion of its run.
+    Exemption(TaskId, Target, Since<24>),
 }
 
 /// The value of a [`Subject`] at one time.
@@ -70,6 +74,8 @@ pub enum Saved {
     Grant(Grant),
     /// A task.
     Task(Box<SavedTask>),
+    /// A quarantine or an exclusion.
+    Exemption(Box<Exemption>, Since<24>),
 }
 
 /// A task at one time.
@@ -125,6 +131,9 @@ pub struct Lineage {
     /// The values that its parameters take from earlier results.
     #[serde(with = "Since::<24>")]
     pub watermarks: Option<Sealed>,
+    /// Its quarantined test cases and excluded runs.
+    #[serde(with = "Since::<24>")]
+    pub exemptions: Exemptions,
 }
 
 /// An event about a change.
@@ -204,6 +213,9 @@ impl Subject {
             Event::Security(
                 SecurityEvent::SecretPut { name, .. } | SecurityEvent::SecretDeleted { name, .. },
             ) => (Self::Secret(name.clone()), None),
+            Event::Extension(EventExtension::Exemption(change, task, _)) => {
+                (Self::Exemption(*task, change.target().clone(), Since), change.exemption().map(Into::into))
+            }
             _ => return None,
         })
     }
@@ -238,6 +250,8 @@ impl Subject {
             Self::Grant(_) => "grant",
             Self::Secret(_) => "secret",
             Self::Task(_) => "task",
+            Self::Exemption(_, Target::Case(_), _) => "quarantine",
+            Self::Exemption(..) => "exclusion",
         }
     }
 
@@ -249,6 +263,7 @@ impl Subject {
             Self::Limit(ConcurrencyLimit::Queue(name)) => format!("queue/{name}"),
             Self::Limit(ConcurrencyLimit::Tenant) => "tenant".into(),
             Self::Task(task) => task.to_string(),
+            Self::Exemption(task, target, _) => format!("{task}/{target}"),
             Self::Calendar(name)
             | Self::Limit(ConcurrencyLimit::Pool(name))
             | Self::Notification(name)
@@ -275,8 +290,20 @@ impl Subject {
             ("grant", _) => Self::Grant(key.into()),
             ("secret", _) => Self::Secret(key.into()),
             ("task", _) => Self::Task(key.parse().ok()?),
+            ("quarantine", (task, case)) if !case.is_empty() => {
+                Self::Exemption(task.parse().ok()?, Target::Case(case.into()), Since)
+            }
+            ("exclusion", (task, run)) => {
+                Self::Exemption(task.parse().ok()?, Target::Run(run.parse().ok()?), Since)
+            }
             _ => return None,
         })
+    }
+}
+
+impl From<&Exemption> for Saved {
+    fn from(exemption: &Exemption) -> Self {
+        Self::Exemption(Box::new(exemption.clone()), Since)
     }
 }
 

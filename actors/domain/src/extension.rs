@@ -23,6 +23,7 @@ use crate::task::rules::Requirement;
 use crate::task::script::Script;
 use crate::task::sealed::Sealed;
 use crate::task::state::PauseTerms;
+use crate::test_exemption::{ExemptionChange, Exemptions};
 use crate::timestamp::Span;
 use crate::workflow::{HostOrder, Workspace, WorkspaceUse};
 
@@ -42,6 +43,8 @@ pub enum RequestExtension {
     HandBack(Box<(ExecutionId, u64, Arc<str>)>, Since<24>),
     /// A request about a bulk operation.
     Bulk(Box<BulkRequest>, Since<24>),
+    /// Changes an exemption of a task's tests.
+    Exemption(Box<ExemptionChange>, crate::identifier::TaskId, Since<24>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -58,6 +61,8 @@ pub enum EventExtension {
     Lease(Box<LeaseEvent>, crate::identifier::TaskId, ExecutionId, Since<24>),
     /// An event about a bulk operation.
     Bulk(Box<BulkEvent>, Since<24>),
+    /// An exemption of a task's tests was changed.
+    Exemption(Box<ExemptionChange>, crate::identifier::TaskId, Since<24>),
 }
 
 impl EventExtension {
@@ -67,6 +72,7 @@ impl EventExtension {
             Self::Start(event, _) => event.name(),
             Self::Bulk(event, _) => event.name(),
             Self::Lease(event, ..) => event.name(),
+            Self::Exemption(change, ..) => change.name(),
             Self::DrainTerms(..) => "AgentDrainTermsSet",
         }
     }
@@ -169,6 +175,8 @@ pub struct ActivityExtension {
     pub watermarks: Option<Sealed>,
     /// The run whose success moves them.
     pub latest_run: Option<ExecutionId>,
+    /// Its quarantined test cases and excluded runs.
+    pub exemptions: Exemptions,
 }
 
 /// Later fields of a schedule or an event in a [`Trigger`](crate::task::trigger::Trigger).
@@ -209,6 +217,8 @@ pub struct StepExtension {
     pub exclude: Vec<crate::workflow::Exclusion>,
     /// Its directory, if its task has a workspace.
     pub workspace: WorkspaceUse,
+    /// The number of [shards](crate::workflow::split) of each combination.
+    pub split: Option<u32>,
     /// Only in a plan: see [`BindingExtension::is_whole_task`].
     #[serde(skip)]
     pub is_whole_task: bool,
@@ -250,7 +260,7 @@ macro_rules! sparse {
 
 sparse! {
     DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false, host_order: None }
-    ActivityExtension { watermarks: None, latest_run: None }
+    ActivityExtension { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
     StepExtension {
         description: String::new(),
         is_join: false,
@@ -258,6 +268,7 @@ sparse! {
         expression: None,
         exclude: Vec::new(),
         workspace: WorkspaceUse::Shared,
+        split: None,
         reads_commit: false,
         rollout: None,
         is_whole_task: false,
@@ -280,6 +291,7 @@ sparse! {
         given_defaults: None,
         hand_backs: None,
         overrun_token: None,
+        shard: None,
         is_whole_task: false,
     }
 }
@@ -332,6 +344,8 @@ pub struct BindingExtension {
     pub hand_backs: Option<Box<HandBacks>>,
     /// Only in the state: the last attempt that was kept beyond its timeout.
     pub overrun_token: Option<u64>,
+    /// Its shard, if its step has `split`.
+    pub shard: Option<Box<crate::workflow::split::TestShard>>,
 }
 
 impl BindingExtension {

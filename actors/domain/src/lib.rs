@@ -74,6 +74,7 @@ pub mod start;
 pub mod task;
 pub mod template;
 pub mod tenant;
+pub mod test_exemption;
 pub mod test_history;
 pub mod timer;
 pub mod timestamp;

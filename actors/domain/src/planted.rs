@@ -185,6 +185,12 @@ pub enum Defect {
     ForgottenCause,
     /// A bulk operation completes with its first batch.
     TruncatedBulkOperation,
+    /// A shard succeeds although it has divided another list than the others.
+    UncomparedShards,
+    /// The retry of a run keeps shards, but not what they have agreed on.
+    ForgottenSplit,
+    /// An update of a task drops its quarantines.
+    ForgottenQuarantine,
 }
 
 impl Defect {

@@ -30,7 +30,9 @@ use crate::handlers::schedules::{self, calendars, occurrences};
 use crate::handlers::tasks::{self, apply, batch, bulk, by_name, versions};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
-use crate::handlers::{agent_protocol, alerts, changes, hooks, notifications, secrets, test_results, timers};
+use crate::handlers::{
+    agent_protocol, alerts, changes, hooks, notifications, secrets, test_exemptions, test_results, timers,
+};
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
 macro_rules! operation {
@@ -99,6 +101,9 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(test_results::flaky, token(Read, Task)),
     operation!(test_results::history, token(Read, Task)),
     operation!(test_results::trend, token(Read, Task)),
+    operation!(test_exemptions::list, token(Read, Task)),
+    operation!(test_exemptions::set, token(OperateTasks, Task)),
+    operation!(test_exemptions::end, token(OperateTasks, Task)),
     operation!(schedules::forecast, token_with_either(Read, AuditAllTenants)),
     operation!(occurrences::list, token(Read, Task)),
     operation!(occurrences::change, token(OperateTasks, Task)),
@@ -233,6 +238,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(executions::why, token(Read, Execution)),
     operation!(test_results::list, token(Read, Execution)),
     operation!(test_results::export, token(Read, Execution)),
+    operation!(test_results::summary, token(Read, Execution)),
     operation!(artifacts::list, token(Read, Execution)),
     operation!(artifacts::download, token(Read, Execution)),
     operation!(executions::cancel, token(OperateTasks, Execution)),

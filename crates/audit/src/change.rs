@@ -1,7 +1,9 @@
 //! Renders the events about changes and waits. An earlier value is not shown, because it may have credentials.
 
 use escapement_domain::change::ChangeEvent;
+use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::placement::{WaitNote, WaitsFor};
+use escapement_domain::test_exemption::ExemptionChange;
 use serde_json::{Value, json};
 
 pub(super) fn change_data(event: &ChangeEvent) -> Value {
@@ -12,6 +14,16 @@ pub(super) fn change_data(event: &ChangeEvent) -> Value {
         }
         _ => json!({}),
     }
+}
+
+pub(super) fn exemption_data(task: TaskId, change: &ExemptionChange) -> Value {
+    let field = if change.target().case().is_some() { "case" } else { "execution" };
+    let mut data = json!({ "task_id": task.to_string(), field: change.target().to_string() });
+    if let Some(exemption) = change.exemption() {
+        data["until"] = json!(exemption.until.map(|until| until.to_string()));
+        data["reason"] = json!(exemption.reason);
+    }
+    data
 }
 
 pub(super) fn wait_data(note: &WaitNote) -> Value {

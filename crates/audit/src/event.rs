@@ -85,6 +85,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Change(event, _) => super::change::change_data(event),
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
         Event::Extension(EventExtension::Bulk(event, _)) => super::bulk_operation::bulk_data(event),
+        Event::Extension(EventExtension::Exemption(it, task, _)) => super::change::exemption_data(*task, it),
         Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
             json!({ "agent": name, "until": terms.until.map(|at| at.to_string()), "reason": terms.reason })
         }

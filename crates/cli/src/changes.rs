@@ -28,7 +28,7 @@ Examples:
   escapement changes --of pool/db          the history of a setting
   escapement changes --of task/nightly
 
-The kinds are task, calendar, pool, limit (limit/label/team=qa), notification, alert, hook, grant and secret.";
+The kinds are task, calendar, pool, limit (limit/label/team=qa), notification, alert, hook, grant, secret, quarantine (quarantine/TASK/CASE) and exclusion (exclusion/TASK/ID).";
 
 const UNDO_EXAMPLES: &str = "\
 Examples:
@@ -80,6 +80,12 @@ async fn subject(
     change: Option<&str>,
     client: &Client,
 ) -> Result<Option<String>, Failure> {
+    if let Some((kind @ ("quarantine" | "exclusion"), key)) = text.as_ref().and_then(|it| it.split_once('/'))
+        && let Some((task, target)) = key.split_once('/')
+    {
+        return Ok(Some(format!("{kind}/{}/{target}", TaskRef(task.to_owned()).find(client).await?)));
+    }
+
     let Some(name) = text.as_deref().and_then(|text| text.strip_prefix("task/")) else { return Ok(text) };
     if let Some(change) = change {
         let change: RecordedChange = client.fetch(&Request::get(["api", "changes", change]).slow()).await?;

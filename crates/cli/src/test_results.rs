@@ -1,5 +1,8 @@
 //! `tests`: the test cases of an execution, and their history over the runs of a task.
 
+mod exemptions;
+pub(crate) mod remarks;
+mod split;
 mod trend;
 
 use std::path::PathBuf;
@@ -30,6 +33,7 @@ const RECENT_EXECUTIONS: u32 = 100;
 const EXAMPLES: &str = "Examples:
   escapement tests list nightly                     the cases of the latest execution
   escapement tests list ID --status failed
+  escapement tests causes nightly                   its failures, grouped by message
   escapement tests flaky nightly --executions 100
   escapement tests history nightly test_pay
   escapement tests trend nightly --executions 90
@@ -50,8 +54,18 @@ pub(crate) enum TestsCommand {
         /// Only cases with this status
         #[arg(long, value_parser = PossibleValuesParser::new(CaseStatus::ALL.map(CaseStatus::name)))]
         status: Option<String>,
+        /// Only the failed and flaky cases with this cause, as `tests causes` lists it
+        #[arg(long)]
+        cause: Option<String>,
         #[command(flatten)]
         page: ListOptions,
+    },
+    /// Group the failed and flaky test cases of an execution or a workflow run by their cause
+    #[command(after_long_help = EXAMPLES)]
+    Causes {
+        /// An execution's id, or a task's name or id for its latest execution
+        #[arg(value_name = "TASK|ID", add = task_names())]
+        named: TaskRef,
     },
     /// List the test cases of a task that failed and then passed most often
     #[command(after_long_help = EXAMPLES)]
@@ -81,6 +95,8 @@ pub(crate) enum TestsCommand {
         #[command(flatten)]
         page: ListOptions,
     },
+    /// Print this shard's part of a list of test files or cases, balanced by recorded durations
+    Split(split::SplitCommand),
     /// Write the merged results of an execution or a workflow run as one report in `JUnit` XML
     #[command(after_long_help = EXAMPLES, about = "Write the merged results of an execution or a workflow run as one JUnit XML report")]
     Export {
@@ -91,6 +107,8 @@ pub(crate) enum TestsCommand {
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
+    #[command(flatten)]
+    Exemption(exemptions::ExemptionCommand),
 }
 
 /// Selects the latest executions of a task.
@@ -115,19 +133,39 @@ impl LatestExecutions {
 impl TestsCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::List { named, status, page } => {
+            Self::List { named, status, cause, page } => {
                 let id = execution_of(&named, client).await?;
-                let request = Request::get(["api", "executions", &id, "tests"]).query("status", status);
+                let request = Request::get(["api", "executions", &id, "tests"])
+                    .query("status", status)
+                    .query("cause", cause);
                 let response = client.execute(&page.page(request)).await?;
                 let found: TestResults = response.parse()?;
-                let notes = with_more(&found.problems, found.next_cursor.as_deref());
-                print(screen, &response, &cases_table(&found.items), &summary(&found.counts), &notes)
+                let mut notes = with_more(&found.problems, found.next_cursor.as_deref());
+                let mut quarantined = Vec::new();
+                if screen.output != Output::Json
+                    && let Some(mut remarks) = remarks::fetch(&id, client).await
+                {
+                    notes.append(&mut remarks.notes);
+                    quarantined = remarks.run.map(|run| run.quarantined).unwrap_or_default();
+                }
+                print(
+                    screen,
+                    &response,
+                    &cases_table(&found.items, &quarantined),
+                    &summary(&found.counts),
+                    &notes,
+                )
+            }
+            Self::Causes { named } => {
+                remarks::print_causes(&execution_of(&named, client).await?, client, screen).await
             }
             Self::Trend { latest, group, page } => {
                 let request = latest.request("trend", client).await?.query("group", group);
                 trend::print(&client.execute(&page.page(request)).await?, screen)
             }
+            Self::Split(command) => command.run(screen),
             Self::Export { named, to } => export(&named, to, client, screen).await,
+            Self::Exemption(command) => command.run(client, screen).await,
             Self::Flaky { latest, limit } => {
                 let request = latest.request("flaky", client).await?.query("limit", Some(limit));
                 let response = client.execute(&request).await?;
@@ -244,7 +282,7 @@ pub(crate) fn summary(counts: &TestCounts) -> String {
     CaseCounts { passed, failed, skipped, flaky }.to_string()
 }
 
-fn cases_table(cases: &[TestCase]) -> Table {
+fn cases_table(cases: &[TestCase], quarantined: &[String]) -> Table {
     let has_steps = cases.iter().any(|case| case.step.is_some());
     let headers = ["STATUS", "CASE", ">ATTEMPTS", ">DURATION"].into_iter();
     let mut table = Table::new(headers.chain(has_steps.then_some("STEP")).chain(["MESSAGE"]))
@@ -252,7 +290,7 @@ fn cases_table(cases: &[TestCase]) -> Table {
     for case in cases {
         let cells = [
             case.status.to_string(),
-            shown(&case.name, &case.full_name),
+            shown(&case.name, &case.full_name) + quarantine_mark(quarantined.contains(&case.full_name)),
             case.attempts.to_string(),
             duration(case),
         ];
@@ -312,6 +350,10 @@ fn flaky_table(found: &FlakyTests, zone: Zone) -> Table {
         ]);
     }
     table
+}
+
+fn quarantine_mark(is_quarantined: bool) -> &'static str {
+    if is_quarantined { " (quarantined)" } else { "" }
 }
 
 fn duration(case: &TestCase) -> String {

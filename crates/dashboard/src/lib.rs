@@ -49,6 +49,7 @@ mod task_form;
 mod task_history;
 mod task_steps;
 mod tasks;
+mod test_exemptions;
 mod test_results;
 mod time_line;
 mod timers;

@@ -29,7 +29,7 @@ pub struct RecordedChange {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct ChangePart {
-    /// `task`, `calendar`, `pool`, `limit`, `notification`, `alert`, `hook`, `grant` or `secret`.
+    /// `task`, `calendar`, `pool`, `limit`, `notification`, `alert`, `hook`, `grant`, `secret`, `quarantine` or `exclusion`.
     pub kind: String,
     /// Its name.
     pub name: String,

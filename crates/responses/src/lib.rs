@@ -37,6 +37,7 @@ pub mod secrets;
 pub mod tasks;
 pub mod tenant_files;
 pub mod tenants;
+pub mod test_exemptions;
 pub mod test_results;
 pub mod test_trend;
 #[cfg(test)]

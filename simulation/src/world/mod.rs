@@ -266,6 +266,7 @@ impl World {
         }
         if self.settings.profile == Profile::Workflows {
             tokio::task::spawn_local(workflow_clients::run_loads(self.clone()));
+            tokio::task::spawn_local(workflow_clients::quarantine(self.clone()));
         }
         // An upgrade starts these two later.
         if self.settings.profile == Profile::Workflows {

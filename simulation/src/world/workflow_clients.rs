@@ -12,6 +12,8 @@ use escapement_domain::quota::Quota;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::timestamp::Span;
+use escapement_formats::json;
+use escapement_service::test_results::TargetName;
 use escapement_service::workflows::approval_input::DecisionInput;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::FutureExt as _;
@@ -104,6 +106,33 @@ pub(super) async fn set_quotas(world: Rc<World>) {
         // The log shows whether it was applied.
         world.call_home(TENANT, QUOTA_PERIOD_MS, move |service| put(service).boxed_local()).await;
         world.pause(QUOTA_PERIOD_MS).await;
+    }
+}
+
+/// Sets, extends and ends quarantines in the tasks that have test results, in turn, until the world heals.
+pub(super) async fn quarantine(world: Rc<World>) {
+    for turn in (0..).take_while(|_| world.healed().is_none()) {
+        world.pause(2 * PAUSE_MS).await;
+        let tasks: Vec<TaskId> = {
+            let ledger = world.home(TENANT).ledger.borrow();
+            ledger.state().tasks().iter().filter(|it| it.activity.tests.is_some()).map(|it| it.id).collect()
+        };
+        let Some(&task) = tasks.get(turn % tasks.len().max(1)) else { continue };
+
+        let change = move |service: Service| async move {
+            let mut caller = caller(None);
+            caller.principal.tenant = TENANT.into();
+            let until = service.now().plus(Span::seconds(5));
+            let body = format!(r#"{{"case": "a", "until": "{until}", "reason": "flaky"}}"#);
+            let tests = service.test_result_service();
+            if turn % 11 == 0 {
+                tests.end_exemption(&caller, task, TargetName::Case("a".into())).await.ok()
+            } else {
+                tests.exempt(&caller, task, json::parse(body.as_bytes()).ok()?).await.ok().map(drop)
+            }
+        };
+        // The log shows whether it was applied.
+        world.call_home(TENANT, QUOTA_PERIOD_MS, move |service| change(service).boxed_local()).await;
     }
 }
 

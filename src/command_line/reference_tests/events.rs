@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 53] = [
+const DESCRIPTIONS: [(&str, &str); 57] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
@@ -77,6 +77,10 @@ const DESCRIPTIONS: [(&str, &str); 53] = [
     ("TenantMoveStarted", "A move of a tenant to another shard started."),
     ("TenantTakenBack", "The target refused the tenant, and the source decides for it again."),
     ("TenantTakenOver", "The target of a move decides for the tenant from here on."),
+    ("TestQuarantined", "A test case was quarantined, or the end or reason of its quarantine changed."),
+    ("TestQuarantineEnded", "The actor ended the quarantine of a test case."),
+    ("TestRunExcluded", "A run was excluded from flakiness."),
+    ("TestRunIncluded", "An excluded run counts towards flakiness again."),
 ];
 
 /// The text of every Rust file in and below a folder.

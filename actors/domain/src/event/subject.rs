@@ -118,6 +118,7 @@ impl Event {
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
             Self::TestResultsRecorded { part, .. } => Some(part.task),
+            Self::Extension(crate::extension::EventExtension::Exemption(_, task, _)) => Some(*task),
             Self::Extension(_) if let Some((_, task, _)) = self.lease_event() => Some(task),
             Self::Extension(_) => Some(self.start_event()?.subject()?.0),
             Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),

@@ -85,7 +85,9 @@ pub(super) fn size_of_value(value: Option<&Sealed>) -> usize {
 }
 
 pub(super) fn bytes_of_task(task: &Task) -> usize {
-    TASK_BYTES + task.definition.size() + size_of_value(task.activity.extension.watermarks.as_ref())
+    let state = &task.activity.extension;
+    let state_bytes = size_of_value(state.watermarks.as_ref()) + state.exemptions.memory_bytes();
+    TASK_BYTES + task.definition.size() + state_bytes
 }
 
 fn bytes_of(open: &Execution) -> usize {

@@ -489,6 +489,7 @@ impl<'a> ApplyContext<'a> {
             RequestExtension::Memory(request, _) => Ok(self.memory(*request)),
             RequestExtension::Start(request, _) => self.start_request(request),
             RequestExtension::Bulk(request, _) => self.bulk_request(request),
+            RequestExtension::Exemption(change, task, _) => self.change_exemption(*task, change),
             RequestExtension::DrainAgent(name, terms, _) => self.drain_agent(name, Some(terms)),
             RequestExtension::HandBack(it, _) => self.hand_back(it.0, it.1, Some(&it.2)),
             RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),

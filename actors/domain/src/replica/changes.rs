@@ -40,6 +40,9 @@ impl Replica {
             ),
             Subject::Secret(_) => return None,
             Subject::Task(task) => Saved::Task(Box::new(self.saved_task(self.task(tenant, *task)?))),
+            Subject::Exemption(task, target, _) => {
+                self.task(tenant, *task)?.activity.extension.exemptions.get(target)?.into()
+            }
         })
     }
 
@@ -52,6 +55,7 @@ impl Replica {
             last_number: task.activity.last_number,
             stream: task.stream,
             tests: task.activity.tests.clone(),
+            exemptions: task.activity.extension.exemptions.clone(),
             ping_keys: self.monitors.keys().of_task(task.tenant, task.id).cloned(),
             ..Lineage::default()
         };
@@ -95,6 +99,7 @@ impl Replica {
         }
         let slot = task.slot;
         self.set_watermarks(slot, lineage.watermarks.clone());
+        self.set_exemptions(slot, lineage.exemptions.clone());
         if let Some((generation, digests)) = &lineage.ping_keys {
             self.monitors.restore_keys(tenant, *id, *generation, digests);
         }

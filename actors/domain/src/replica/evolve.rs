@@ -82,13 +82,7 @@ impl Replica {
             Event::Timer(event, _) => self.evolve_timer(record, event),
             Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Change(event, _) => self.evolve_change(record, event),
-            Event::Extension(EventExtension::Memory(event, _)) => self.memory.evolve(header.tenant, event),
-            Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(record, event),
-            Event::Extension(EventExtension::Lease(event, _, id, _)) => self.evolve_lease(*id, event),
-            Event::Extension(EventExtension::Bulk(event, _)) => self.evolve_bulk_operation(header, event),
-            Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
-                self.agents.set_drain_terms((header.tenant, name.clone()), terms);
-            }
+            Event::Extension(event) => self.evolve_extension(record, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Shard(event, _) => self.evolve_shard(record, event),
@@ -130,6 +124,20 @@ impl Replica {
         self.update_stream_head(slot, record);
     }
 
+    fn evolve_extension(&mut self, record: &Record, event: &EventExtension) {
+        let header = &record.header;
+        match event {
+            EventExtension::Memory(event, _) => self.memory.evolve(header.tenant, event),
+            EventExtension::Start(event, _) => self.evolve_start(record, event),
+            EventExtension::Lease(event, _, id, _) => self.evolve_lease(*id, event),
+            EventExtension::Bulk(event, _) => self.evolve_bulk_operation(header, event),
+            EventExtension::Exemption(it, id, _) => self.evolve_exemption(record, *id, it),
+            EventExtension::DrainTerms(name, terms, _) => {
+                self.agents.set_drain_terms((header.tenant, name.clone()), terms);
+            }
+        }
+    }
+
     pub(super) fn add_tenant(&mut self, number: TenantId, name: &Arc<str>) {
         debug_assert_eq!(number.0 as usize, self.tenants.len());
         self.tenants.push(Tenant { name: name.clone(), head: ChainHead::default() });
@@ -148,6 +156,11 @@ impl Replica {
     }
 
     fn evolve_definition(&mut self, record: &Record) {
+        if let Event::TaskUpdated { slot, .. } = record.event
+            && crate::planted::Defect::ForgottenQuarantine.is_planted()
+        {
+            self.set_exemptions(slot, crate::test_exemption::Exemptions::NONE);
+        }
         let tenant = record.header.tenant;
         let at = record.header.at;
         match &record.event {

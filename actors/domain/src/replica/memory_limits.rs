@@ -194,6 +194,9 @@ impl Replica {
                     | StartRequest::CatchUp { .. }
                     | StartRequest::Backfill { .. }
             ),
+            Request::Extension(RequestExtension::Exemption(change, ..)) => {
+                is_overdrawn && change.exemption().is_some()
+            }
             Request::UpdateTask { task, definition, .. } => enlarges(task, definition),
             Request::ChangeTasks(changes) => changes.items.iter().any(|(_, change)| match change {
                 TaskChange::Create(_) | TaskChange::Restore(..) => true,

@@ -84,6 +84,7 @@ mod stages;
 mod starts;
 mod tasks;
 mod tenants;
+mod test_exemptions;
 mod test_histories;
 mod timers;
 pub mod unattended;

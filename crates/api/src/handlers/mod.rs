@@ -16,6 +16,7 @@ pub(crate) mod reports;
 pub(crate) mod schedules;
 pub(crate) mod secrets;
 pub(crate) mod tasks;
+pub(crate) mod test_exemptions;
 pub mod test_results;
 pub(crate) mod timers;
 pub(crate) mod workers;

@@ -7,10 +7,12 @@ use escapement_security::Permission::{
 };
 
 use crate::monitor::{self, ping_url};
-use crate::{approvals, artifacts, hosts, incidents, test_results, timers, workflow_run};
+use crate::{approvals, artifacts, hosts, incidents, test_exemptions, test_results, timers, workflow_run};
 
 pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/tests", test_results::of_task, session_on_tasks(Read)),
+    page!(GET "/tasks/{id}/tests/quarantine", test_exemptions::show, session_on_tasks(Read)),
+    page!(POST "/tasks/{id}/tests/quarantine", test_exemptions::change, session_on_tasks(OperateTasks)),
     page!(GET "/executions/{id}/tests", test_results::of_execution, session_on_tasks(Read)),
     page!(GET "/executions/{id}/tests/export", test_results::export, session_on_tasks(Read)),
     page!(POST "/executions/{id}/tests/retry", test_results::retry, session_on_tasks(OperateTasks)),

@@ -98,7 +98,9 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         LabelOfExecution,
         "get_execution list_execution_logs list_failure_causes explain_delay list_artifacts download_artifact",
     ),
-    (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests export_execution_tests"),
+    (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests export_execution_tests get_test_summary"),
+    (Bearer, "tasks.read", LabelOfTask, "list_test_exemptions"),
+    (Bearer, OPERATE, LabelOfTask, "set_test_exemption end_test_exemption"),
     (
         Bearer,
         "tasks.read",

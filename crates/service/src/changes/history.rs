@@ -8,6 +8,7 @@ use escapement_boxed::boxed;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::{Event, PlacementEvent};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::hook::HookEvent;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::notification::NotificationEvent;
@@ -80,6 +81,7 @@ fn creates(event: &Event) -> bool {
         event,
         Event::TaskCreated { .. }
             | Event::CalendarPut { version: 1, .. }
+            | Event::Extension(EventExtension::Exemption(..))
             | Event::Placement(PlacementEvent::GatePut { version: 1, .. })
             | Event::Notification(NotificationEvent::Put { version: 1, .. })
             | Event::Alert(AlertEvent::Put { version: 1, .. })

@@ -18,6 +18,7 @@ use escapement_domain::start::StartRequest;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::Rules;
 use escapement_domain::task::state::{PauseTerms, Stream, Task};
+use escapement_domain::test_exemption::ExemptionChange;
 use escapement_formats::json;
 use escapement_security::CustomRoles;
 
@@ -137,6 +138,10 @@ impl<'a> ChangeService<'a> {
                     WantedGrant { subject: grant.subject.to_string(), role: grant.role.to_string(), labels };
                 self.access_service().put_grant(caller, name, wanted, roles).await.map(drop)
             }
+            (Subject::Exemption(task, ..), Saved::Exemption(exemption, _)) => {
+                let change = ExemptionChange::Set((**exemption).clone());
+                self.test_result_service().change_exemption(caller, *task, change).await
+            }
             _ => Err(unreadable()),
         }
     }
@@ -151,6 +156,14 @@ impl<'a> ChangeService<'a> {
             Subject::Alert(name) => self.alert_service().delete_alert(caller, name).await,
             Subject::Hook(name) => self.hook_service().delete_hook(caller, name).await,
             Subject::Grant(name) => self.access_service().revoke_grant(caller, name).await,
+            Subject::Exemption(task, target, _) => {
+                let change = ExemptionChange::End(target.clone());
+                match self.test_result_service().change_exemption(caller, *task, change).await {
+                    // The same undo has deleted the task.
+                    Err(ServiceError::NoSuchTask) => Ok(()),
+                    outcome => outcome,
+                }
+            }
             _ => Ok(()),
         }
     }

@@ -238,6 +238,13 @@ impl<'a> ChangeService<'a> {
             Subject::Hook(_) => caller.may(Permission::ManageHooks),
             Subject::Grant(_) => caller.may(Permission::ManageTokens),
             Subject::Secret(_) => caller.may(Permission::ManageSecrets),
+            Subject::Exemption(task, ..) => match self.task_service().find_task(caller.tenant(), *task) {
+                Some(task) => caller.may_operate_task(&task),
+                None => {
+                    notes.push(format!("{label} is left as it is: its task has been deleted since"));
+                    return Ok(None);
+                }
+            },
             _ => caller.may(Permission::ManageNotifications),
         }?;
         let current = self.deps.machine.read(|replica| replica.saved(tenant, subject));
@@ -294,6 +301,9 @@ impl<'a> ChangeService<'a> {
         };
         if action == "restored" {
             notes.extend(self.losses(tenant, at, part)?.into_iter().map(|loss| format!("{label} {loss}")));
+        }
+        if matches!(&part.before, Some(Saved::Exemption(it, _)) if !it.is_in_force(self.now())) {
+            notes.push(format!("{label} gets back an end that has passed, so its case fails runs"));
         }
         let pause = part.pause.filter(|_| keeps_pause);
         let shown = |saved: &Option<Saved>, pause| {

@@ -53,6 +53,12 @@ impl ChangeService<'_> {
     /// The name of a part's subject. That of a task is the one that it had.
     #[must_use]
     pub fn name_of(self, caller: &Caller, part: &ChangePart) -> String {
+        if let Subject::Exemption(task, target, _) = &part.subject
+            && let Some(task) = self.workflow_service().task_name(caller.tenant(), *task)
+        {
+            return format!("{task}/{target}");
+        }
+
         let Subject::Task(id) = part.subject else { return part.subject.key() };
         let saved = part
             .after
@@ -124,6 +130,10 @@ impl ChangeService<'_> {
             (_, Saved::Hook(hook, _)) => json!({
                 "verify": hook.verify.word(), "event": hook.event, "types": hook.types, "sender": hook.sender, "subjects": hook.subjects,
             }),
+            (_, Saved::Exemption(it, _)) => match it.until {
+                Some(until) => json!({ "until": until.to_string(), "reason": it.reason }),
+                None => json!({ "number": it.number, "reason": it.reason }),
+            },
             (_, Saved::Grant(grant)) => {
                 json!({ "subject": grant.subject, "role": grant.role, "labels": grant.labels })
             }
@@ -172,6 +182,9 @@ impl ChangeService<'_> {
             [Some(Saved::Hook(one, _)), Some(Saved::Hook(other, _))] => one == other,
             [Some(Saved::Grant(one)), Some(Saved::Grant(other))] => {
                 (&one.subject, &one.role, &one.labels) == (&other.subject, &other.role, &other.labels)
+            }
+            [Some(Saved::Exemption(one, _)), Some(Saved::Exemption(other, _))] => {
+                one.until == other.until && one.reason == other.reason
             }
             [one, other] => one == other,
         }

@@ -6,13 +6,18 @@
 //! parsing of reports, which the node that received them has done.
 
 mod calls;
+mod case_choice;
+mod causes;
 mod copies;
+mod exemptions;
 mod export;
 mod flakiness;
 mod history;
 mod loading;
 mod merging;
+mod plan;
 mod recording;
+mod remarks;
 mod search;
 mod service;
 mod summaries;
@@ -21,12 +26,16 @@ mod tests;
 mod trend;
 
 pub use escapement_executor::junit::{CaseCounts, CaseStatus};
+pub use escapement_executor::test_plan::SCRIPT_VARIABLE as SPLIT_SCRIPT_VARIABLE;
 
+pub use self::causes::CaseCause;
 pub(crate) use self::copies::ResultCopies;
+pub use self::exemptions::{TargetName, WantedTestExemption};
 pub use self::flakiness::{FlakyCase, FlakyCases};
 pub use self::merging::{CaseSource, ExecutionTests, MergedCase};
+pub use self::remarks::{QuarantinedCase, RunRemarks};
 pub use self::service::{CaseHistory, EXECUTIONS_DEFAULT, EXECUTIONS_MAX, has_junit};
-pub use self::trend::{CaseGroup, CaseTrend, NEW_FAILURE_RUNS, TestRun, TestTrend};
+pub use self::trend::{CaseGroup, CaseTrend, NEW_FAILURE_RUNS, TestRun, TestTrend, short_commit};
 
 crate::feature::feature_service! {
     /// Test results.

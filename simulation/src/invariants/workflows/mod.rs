@@ -8,7 +8,9 @@
 //! - *call*, *run-number*: see [`calls`].
 //! - *trigger-values*, *watermark*: see [`loads`].
 //! - *quota*: steps wait at their tenant's quota of open executions.
+//! - *shards-agree*: see [`shards`].
 //! - *tests-recorded*: see [`test_history`].
+//! - *quarantine-kept*: see [`quarantine`].
 //!
 //! The model takes nothing from what the state machine says that a retry keeps.
 
@@ -16,7 +18,9 @@ mod calls;
 mod coverage;
 mod loads;
 mod model;
+mod quarantine;
 mod quota;
+mod shards;
 mod test_history;
 
 use std::collections::BTreeMap;
@@ -52,6 +56,7 @@ struct Checker {
     steps: BTreeMap<ExecutionId, Place>,
     /// The version of its task with which each run was created.
     first_versions: BTreeMap<ExecutionId, u32>,
+    shards: Vec<shards::Shard>,
 }
 
 pub(super) type Checked = Result<(), (&'static str, String)>;
@@ -66,14 +71,17 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut quotas = quota::QuotaChecker::default();
     let mut calls = calls::CallChecker::default();
     let mut history = test_history::HistoryChecker::default();
+    let mut quarantines = quarantine::QuarantineChecker::default();
     let mut loads = loads::LoadChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
         if let Err((invariant, why)) = checker
             .read(record)
+            .and(checker.read_shard(&record.event))
             .and(quotas.read(record))
             .and(calls.read(record))
             .and(history.read(record))
+            .and(quarantines.read(&record.event))
             .and(loads.read(&record.event))
         {
             let (name, sequence) = (record.event.name(), record.header.sequence);

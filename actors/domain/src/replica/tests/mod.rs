@@ -61,6 +61,7 @@ mod snapshots;
 mod start_table;
 mod starts;
 mod tenants;
+mod test_exemptions;
 mod test_histories;
 mod timers;
 mod trigger_values;

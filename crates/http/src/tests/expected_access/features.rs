@@ -24,4 +24,6 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     ),
     (Cookie, OPERATE, NoLimits, "GET:/tasks/{id}/timers/new POST:/tasks/{id}/timers"),
     (Cookie, OPERATE, NoLimits, "GET:/tasks/{id}/timers/cancel POST:/tasks/{id}/timers/cancel"),
+    (Cookie, "tasks.read", NoLimits, "GET:/tasks/{id}/tests/quarantine"),
+    (Cookie, OPERATE, NoLimits, "POST:/tasks/{id}/tests/quarantine"),
 ];
