@@ -82,7 +82,7 @@ pub(crate) enum FixedTask {
     /// Calls the procedure while it holds the procedure's pool.
     Pipeline,
     Release,
-    /// Has an allowed failure, joins, and an approval that its expression can waive.
+    /// Has an allowed failure, shards, joins, and an approval that its expression can waive.
     Joins,
 }
 
@@ -146,13 +146,14 @@ fn joins() -> Definition {
     let approval = Approval { expires: Some(Span(100)), ..Approval::default() };
     let mut steps = vec![
         step(0, work(10, 500), &[], When::Succeeded),
-        step(1, work(10, 350), &[0], When::Succeeded),
+        step(1, work(10, 150), &[0], When::Succeeded),
         step(2, work(10, 0), &[1], When::Succeeded),
         step(3, work(10, 0), &[2], When::Succeeded),
         step(4, StepWork::Approval(approval), &[3], When::Succeeded),
         step(5, work(10, 0), &[4], When::Succeeded),
     ];
     steps[0].extension.change(|extension| extension.allows_failure = true);
+    steps[1].extension.change(|extension| extension.split = Some(2));
     steps[4].extension.change(|extension| {
         extension.expression = Expression::parse("steps.s3.result.odd == 1", &["steps"]).ok()
     });
@@ -229,22 +230,24 @@ pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> D
     definition
 }
 
-/// Gives a step some of `none_failed`, `allow_failure`, `exclude` and an expression.
+/// Gives a step some of `none_failed`, `allow_failure`, `exclude`, `split` and an expression.
 fn add_joins(step: &mut Step, rng: &mut SimRng) {
     let is_approval = step.approval().is_some();
     let pointer = step.condition.pop_first().map(|(pointer, _)| pointer);
     let pointer = pointer.or_else(|| (is_approval && rng.per_mille(700)).then(|| "/parameters/mode".into()));
     let is_join = step.when == When::Succeeded && !step.is_finally && rng.per_mille(800);
     let excludes = !step.matrix.is_empty() && rng.per_mille(500);
+    let is_split = step.max_parallel.is_some() && step.action().is_some();
 
     step.extension.change(|extension| {
         extension.is_join = is_join;
+        extension.split = is_split.then_some(2);
         extension.allows_failure = !is_approval && rng.per_mille(250);
         extension.expression = pointer.and_then(|pointer| {
             Expression::parse(&format!("{} == 1", pointer[1..].replace('/', ".")), &["steps", "parameters"])
                 .ok()
         });
-        extension.exclude.extend(excludes.then(|| [("shard".into(), "1".into())].into()));
+        extension.exclude.extend(excludes.then(|| [("part".into(), "1".into())].into()));
     });
 }
 
@@ -275,7 +278,7 @@ fn draw_step(rng: &mut SimRng, earlier: &[Step], callable: &[TaskId], is_finally
     }
     if rng.per_mille(400) {
         let values = Axis::Values(format!("{:?}", (0..rng.between(1, 4)).collect::<Vec<_>>()));
-        step.matrix.insert("shard".into(), source.map_or(values, |result| Axis::From(result + "/shards")));
+        step.matrix.insert("part".into(), source.map_or(values, |result| Axis::From(result + "/shards")));
         step.max_parallel = rng.pick(&[None, Some(1), Some(2)]);
     }
     if step.call().is_some() {

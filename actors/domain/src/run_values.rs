@@ -17,6 +17,7 @@ use crate::task::definition::Definition;
 use crate::template::as_text;
 use crate::timestamp::Timestamp;
 use crate::workflow::WorkspaceRun;
+use crate::workflow::split::{self, TestShard};
 
 /// The names that follow `run.` in a reference.
 pub const NAMES: &[&str] = &[
@@ -49,6 +50,7 @@ pub struct RunValues {
     clock: LocalClock,
     has_references: bool,
     workspace: Option<WorkspaceRun>,
+    shard: Option<TestShard>,
 }
 
 impl RunValues {
@@ -66,6 +68,7 @@ impl RunValues {
         values.number = run.options().number;
         values.scheduled_at = run.scheduled_at;
         values.workspace = replica.workspace_of(open);
+        values.shard = open.options().shard.as_deref().copied();
 
         // A called task without a zone works on the same day as its caller.
         if definition.trigger.zoned().is_none() {
@@ -88,6 +91,7 @@ impl RunValues {
             scheduled_at: Timestamp(0),
             clock: LocalClock::of(&definition.trigger),
             has_references: definition.has_run_references(),
+            shard: None,
             workspace: None,
         }
     }
@@ -113,6 +117,7 @@ impl RunValues {
             scheduled_at: order.scheduled_at,
             clock: LocalClock::named(&zone),
             has_references: document.is_some(),
+            shard: None,
             workspace: None,
         };
         values.add_to_order(order);
@@ -162,6 +167,10 @@ impl RunValues {
             env.extend(
                 self.entries().iter().map(|(name, value)| (variable(name), as_text(value).into_owned())),
             );
+            if let Some(shard) = self.shard {
+                env.insert(split::INDEX_VARIABLE.into(), shard.index.to_string());
+                env.insert(split::COUNT_VARIABLE.into(), shard.count.to_string());
+            }
         }
     }
 

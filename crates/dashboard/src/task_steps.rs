@@ -50,6 +50,7 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
         StepWork::Call(call, _) => format!("calls {}", task_name(visitor, call.task)),
         StepWork::Action(_) if planned.each_host.is_some() => "on each host".into(),
         StepWork::Action(_) if planned.is_by_host() => "for each host".into(),
+        StepWork::Action(_) if let Some(count @ 2..) = step.extension.split => format!("in {count} shards"),
         StepWork::Action(_) if let Some(axis) = step.matrix.keys().next() => format!("for each {axis}"),
         StepWork::Action(_) if let Some(pool) = step.resources.keys().next() => {
             format!("uses the pool {pool}")

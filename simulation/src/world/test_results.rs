@@ -8,6 +8,7 @@ use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Hash;
 use escapement_domain::test_history::RESULTS_PATH;
+use escapement_domain::workflow::split::RECEIPT_PATH;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
@@ -21,7 +22,11 @@ pub(super) fn artifacts(execution: ExecutionId, token: u64) -> Vec<Artifact> {
     let content = content(token);
     let results =
         Artifact { junit: true, ..Artifact::new(RESULTS_PATH, content.len() as u64, Hash::of(&content)) };
-    Vec::from_iter(execution.0.is_multiple_of(3).then_some(results))
+
+    // Some attempts read another list of tests, which matters only in a shard.
+    let mut artifacts = vec![Artifact::new(RECEIPT_PATH, 0, Hash::of(&[token.is_multiple_of(11).into()]))];
+    artifacts.extend(execution.0.is_multiple_of(3).then_some(results));
+    artifacts
 }
 
 /// Discards what is written.

@@ -34,6 +34,7 @@ impl ApplyContext<'_> {
     pub(super) fn conclude(&mut self, open: &Execution, event: Event) {
         let tenant = open.tenant;
         let succeeded = target_succeeded(&event);
+        let event = self.replica.shard_mismatch(open, &event).unwrap_or(event);
         let guard = open.rules.claims.as_ref().and_then(|claims| claims.guard.as_ref());
         let state = guard
             .and_then(|guard| self.replica.queue.breaker(tenant, &guard.target))

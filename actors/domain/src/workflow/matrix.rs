@@ -91,6 +91,25 @@ impl Matrix {
         Ok(Self(found, Vec::new()))
     }
 
+    /// This matrix with each combination as `count` adjacent [shards](super::split). It must precede [`Matrix::without`].
+    ///
+    /// # Errors
+    /// [`MatrixError::TooMany`].
+    pub fn split(mut self, count: Option<u32>) -> Result<Self, MatrixError> {
+        let Some(count) = count else { return Ok(self) };
+        debug_assert!(self.1.is_empty());
+        if self.combinations().max(1).saturating_mul(count) as usize > MATRIX_ITEMS_MAX {
+            return Err(MatrixError::TooMany);
+        }
+
+        let mut shards = Vec::new();
+        for index in 1..=count {
+            shards.push(Sealed::in_clear(format!("\"{index}/{count}\"").into_bytes()));
+        }
+        self.0.push((super::split::AXIS.into(), shards));
+        Ok(self)
+    }
+
     /// This matrix without some combinations.
     #[must_use]
     pub fn without(self, exclusions: &[Exclusion]) -> Self {

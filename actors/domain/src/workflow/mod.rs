@@ -10,6 +10,7 @@ mod matrix;
 mod messages;
 mod plan;
 mod rollout;
+pub mod split;
 mod workspace;
 
 pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};

@@ -297,7 +297,8 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         resources: step.resources.clone(),
         author: workflow.author.clone(),
         extension: DefinitionExtension {
-            has_env: workflow.has_run_references(),
+            // This also keeps a shard from agents that are too old for it.
+            has_env: workflow.has_run_references() || step.extension.split.is_some(),
             ..DefinitionExtension::default()
         }
         .into(),

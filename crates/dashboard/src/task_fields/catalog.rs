@@ -385,6 +385,7 @@ const STEP_OPTIONS: &[Field] = &[
     field("workspace", Choice("shared own none"), "Directory in a task with a workspace", ""),
     field("matrix", Yaml, "Matrix", "YAML, such as `browser: [firefox, chromium]`"),
     field("exclude", Yaml, "Excluded combinations", "YAML, such as `- {os: mac, browser: edge}`"),
+    field("split", Number, "Shards", "`escapement tests split` prints the tests of each"),
     field("max_parallel", Number, "Parallel matrix items", "Default: 1000"),
     field("timeout", Text, "Step timeout", "Default: that of the task"),
     field("resources", Yaml, "Shares of pools", "One `pool: 1` per line"),

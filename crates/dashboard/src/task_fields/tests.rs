@@ -159,7 +159,7 @@ fn a_list_of_steps_keeps_its_meaning_in_the_controls() {
 name: a
 parameters: {target: {type: string, default: staging}}
 steps:
-- {name: lint, script: make, allow_failure: true, matrix: {os: [a, b]}, exclude: [{os: a}]}
+- {name: lint, script: make, allow_failure: true, matrix: {os: [a, b]}, exclude: [{os: a}], split: 1}
 - {name: approve, if: parameters.target == 'production', approval: {}}
 - {name: deploy, script: make}
 - {name: undo, script: make, when: failed}

@@ -302,6 +302,7 @@ pub(super) fn read_of_task(
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
+    task.refuse("split", "`split` is a field of a step; move it with the script below `steps`", errors);
     let finally = task.take("finally");
     let script = task.take("script");
     let Some(steps) = task.take("steps") else {

@@ -22,6 +22,7 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
                 "{place}/matrix/{axis}: this is an axis named `{axis}`; to remove combinations, write `exclude` beside `matrix`"
             ));
         }
+        found.extend(super::matrix::split_warning(step).map(|detail| format!("{place}/split: {detail}")));
         found.extend(of_approval(step, steps).map(|detail| format!("{place}/if: {detail}")));
     }
     found

@@ -231,6 +231,9 @@ fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut Va
     if step.hosts.is_some() && hosts.is_none() {
         errors.add(format!("{place}/hosts"), format!("`hosts` requires {ACTIONS_ALLOWED}"));
     }
+    if let Some(detail) = super::matrix::conflict_with_split(step, definition) {
+        errors.add(format!("{place}/split"), detail);
+    }
     // `max_parallel` without a matrix has been refused already.
     if let Some((field, detail)) = conflict_with_rollout(step, definition) {
         errors.add(format!("{place}/{field}"), format!("with `order: by_host`, {detail}"));

@@ -1,10 +1,12 @@
-//! Reads the matrix of a step: its axes, and the combinations that it excludes.
+//! Reads the matrix of a step: its axes, the combinations that it excludes, and its shards.
 
 use std::collections::BTreeMap;
 
 use escapement_domain::json::{self, Json};
-use escapement_domain::limits::{EXCLUSIONS_MAX, POINTER_BYTES_MAX};
-use escapement_domain::workflow::{Axis, Exclusion, Matrix};
+use escapement_domain::limits::{EXCLUSIONS_MAX, MATRIX_ITEMS_MAX, POINTER_BYTES_MAX};
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::workflow::{Axis, Exclusion, Matrix, MatrixError, Step, split};
 use escapement_formats::json::{Field, Shape, ValidationErrors, escaped, raw, shown};
 use serde_json::value::RawValue;
 
@@ -31,12 +33,43 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
         check_name("an axis", &name, &values, errors);
         axes.extend(axis(&values, errors).map(|axis| (name, axis)));
     }
-    let mut listed = axes.clone();
-    listed.retain(|_, axis| matches!(axis, Axis::Values(_)));
-    if let Err(error) = Matrix::of(&listed, &Json::null()) {
+    if let Err(error) = of_listed_axes(&axes) {
         errors.add(&field.pointer, error.to_string());
     }
     Some(axes)
+}
+
+fn of_listed_axes(axes: &BTreeMap<String, Axis>) -> Result<Matrix, MatrixError> {
+    let mut listed = axes.clone();
+    listed.retain(|_, axis| matches!(axis, Axis::Values(_)));
+    Matrix::of(&listed, &Json::null())
+}
+
+/// Why a step cannot have its `split`.
+pub(super) fn conflict_with_split(step: &Step, definition: &Definition) -> Option<String> {
+    let count = step.extension.split?;
+    let detail = if !matches!(step.action(), Some(Action::Process(_) | Action::Container(..))) {
+        "`split` requires a script, a program or a container; use `matrix` for other steps"
+    } else if step.matrix.keys().any(|axis| axis.eq_ignore_ascii_case(split::AXIS)) {
+        "`split` adds the axis `shard`; remove or rename that axis of `matrix`"
+    } else if definition.has_host_axis(step) {
+        "a step that runs on each host cannot have `split`; with `run: one`, its shards are spread over the hosts"
+    } else if step.shares_workspace() && count > 1 && step.max_parallel != Some(1) {
+        "the shards would run on one host and overwrite each other's reports; give the step `workspace: own`"
+    } else {
+        of_listed_axes(&step.matrix).ok()?.split(Some(count)).err()?;
+        return Some(format!("with its shards, the matrix has more than {MATRIX_ITEMS_MAX} items"));
+    };
+    Some(detail.into())
+}
+
+/// Only a warning, because a pool or the slots of the hosts may keep the shards apart.
+pub(super) fn split_warning(step: &Step) -> Option<&'static str> {
+    let Action::Process(process) = step.action()? else { return None };
+    let is_parallel = step.extension.split? > 1 && step.max_parallel != Some(1);
+    let directory = process.directory.as_ref()?;
+    (is_parallel && directory.starts_with('/') && !directory.contains("matrix.shard"))
+        .then_some("shards on one host share this `directory`, and may overwrite each other's reports; use `workspace: own`")
 }
 
 fn axis(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Axis> {

@@ -168,7 +168,7 @@ pub(super) fn check(
         let host = definition.has_host_axis(step).then_some(HOST_AXIS);
         let scope = ReferenceScope {
             parameters,
-            axes: step.matrix.keys().map(String::as_str).chain(host).collect(),
+            axes: step.axes().chain(host).collect(),
             ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
             run,
         };

@@ -66,6 +66,10 @@ pub(crate) struct WorkflowStep {
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     matrix: BTreeMap<String, Option<Box<RawValue>>>,
+    /// It runs as this many shards, in each combination of its matrix. `escapement tests split` prints the tests of each.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 256)]
+    split: Option<u32>,
     /// How many items of its matrix may be open at once. Default: 1000.
     #[schema(minimum = 1, maximum = 1000)]
     max_parallel: Option<u32>,
@@ -171,6 +175,7 @@ impl From<domain::Step> for WorkflowStep {
                 .into_iter()
                 .map(|(name, axis)| (name, matrix::written_axis(&axis)))
                 .collect_tree(),
+            split: step.extension.split,
             max_parallel: step.max_parallel,
             timeout: step.timeout.map(|timeout| timeout.to_string()),
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
@@ -343,8 +348,10 @@ fn step(
     let matrix = fields.read("matrix", errors, matrix::read).unwrap_or_default();
     let has_no_matrix = matrix.is_empty() && errors.len() == before;
     let max_parallel = fields.read("max_parallel", errors, read::integer(1..=MATRIX_PARALLEL_MAX));
-    if max_parallel.is_some() && has_no_matrix {
-        errors.add(field.pointer_to("max_parallel"), "`max_parallel` is only allowed with `matrix`");
+    let split = fields.take("split");
+    if max_parallel.is_some() && has_no_matrix && split.is_none() {
+        errors
+            .add(field.pointer_to("max_parallel"), "`max_parallel` is only allowed with `matrix` or `split`");
     }
     let timeout = fields.read("timeout", errors, read::span(Span(1)..=TIMEOUT_MAX));
     let retry = fields.read("retry", errors, Retry::read_or_count);
@@ -355,6 +362,7 @@ fn step(
     extension.is_join = written_when == Some(StepWhen::NoneFailed);
     extension.allows_failure = fields.read("allow_failure", errors, Field::boolean).unwrap_or(false);
     extension.expression = expression;
+    extension.split = split.and_then(|field| read::integer(1..=domain::split::SHARDS_MAX)(&field, errors));
     extension.workspace = fields.read("workspace", errors, Field::word).unwrap_or_default();
     // An invalid matrix has been reported.
     let exclude = fields.take("exclude").filter(|_| has_no_matrix || !matrix.is_empty());

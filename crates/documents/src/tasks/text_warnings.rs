@@ -91,7 +91,7 @@ fn script_variables(definition: &Definition, place: &str) -> Vec<String> {
         .map_or(definition.runs_on_each_host(), |step| definition.has_host_axis(step))
         .then_some(HOST_AXIS);
 
-    let axes = step.into_iter().flat_map(|step| step.matrix.keys()).map(String::as_str).chain(host);
+    let axes = step.into_iter().flat_map(|step| step.axes()).chain(host);
     let parameters =
         definition.parameters.keys().map(|name| Script::variable(Script::PARAMETER_PREFIX, name));
     parameters.chain(axes.map(|name| Script::variable(Script::AXIS_PREFIX, name))).collect()

@@ -25,7 +25,7 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
                 format!("in a workflow, name the step, as in `/previous/result/STEP/…`; {advice}"),
             );
         }
-        let has_items = definition.action.steps().iter().any(|it| it.name == step && !it.matrix.is_empty());
+        let has_items = definition.action.steps().iter().any(|it| it.name == step && it.has_items());
         let below = parameter.previous_pointer().and_then(|pointer| pointer.split('/').nth(2));
         if has_items && below.is_some_and(|key| key.parse::<u32>().is_err()) {
             let detail =

@@ -416,6 +416,13 @@ impl<'a> Fields<'a> {
         read(self, errors)
     }
 
+    /// Reports a field that belongs elsewhere. Unlike one that is taken, it is never suggested.
+    pub fn refuse(&mut self, name: &str, detail: &str, errors: &mut ValidationErrors) {
+        if self.entries.remove(name).is_some() {
+            errors.add(self.pointer_to(name), detail);
+        }
+    }
+
     /// Ignores read-only fields that clients may send back.
     pub fn ignore(&mut self, names: &[&str]) {
         for name in names {

@@ -2,7 +2,7 @@
 //! misspellings.
 
 /// Names to suggest, the best first, and the words that stand for them: in lower case, without `_` and `-`.
-const SYNONYMS: [(&[&str], &[&str]); 34] = [
+const SYNONYMS: [(&[&str], &[&str]); 35] = [
     (
         &["script"],
         &["run", "command", "commands", "cmd", "exec", "bashcommand", "code", "sh", "bash", "shell"],
@@ -48,6 +48,7 @@ const SYNONYMS: [(&[&str], &[&str]); 34] = [
         ],
     ),
     (&["matrix"], &["strategy", "foreach", "parallel"]),
+    (&["split"], &["shards", "shard", "parallelism"]),
     (&["finally"], &["handleron", "errors", "errorhandler", "onfailure", "post"]),
     (&["notify", "notifications"], &["notification", "notifications", "mailon", "emailonfailure"]),
     (&["max_concurrent"], &["concurrency", "maxactiveruns"]),

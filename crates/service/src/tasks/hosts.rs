@@ -24,7 +24,7 @@ fn unsuited(agent: &Agent, needs: &HostRequirement) -> &'static str {
     } else if matches!(needs.work, Requirement::Extension(RequirementExtension::Reboot(..))) {
         "too old for a step with `reboots`: upgrade its agent"
     } else {
-        "too old for a task with `script`, `workspace` or its own `env`: upgrade its agent"
+        "too old for a task with `script`, `workspace`, `split` or its own `env`: upgrade its agent"
     }
 }
 

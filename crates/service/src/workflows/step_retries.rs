@@ -8,12 +8,14 @@ use escapement_boxed::boxed;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
+use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::Rejection;
 use escapement_domain::start::{REASON_BYTES_MAX, Way};
 use escapement_domain::task::sealed::Sealed;
+use escapement_domain::workflow::split::{SplitState, receipt};
 use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RecalledWorkflow, RetryFrom};
 use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
@@ -440,12 +442,14 @@ fn ended_steps(
         let counted = items.filter(|(_, row)| is_kept || row.status == Status::Succeeded);
         let is_read = keeps_all_results || read.contains(&usize::from(step.position));
         let hosts = hosts.get(&step.position).filter(|_| !is_kept);
+        let mut results = results(own.chain(counted.clone()).filter(|_| is_read));
+        results.extend(recalled_split(step).filter(|_| !is_kept).map(|split| split.to_kept()));
         KeptStep {
             step: step.position,
             status: Some(status),
             items: step.total,
-            succeeded: counted.clone().filter(|_| !is_kept).map(|(item, _)| item).collect(),
-            results: results(own.chain(counted).filter(|_| is_read)),
+            succeeded: counted.filter(|_| !is_kept).map(|(item, _)| item).collect(),
+            results,
             hosts: hosts.into_iter().flat_map(|by_item| by_item.values().cloned()).collect(),
             calls: Vec::new(),
             retry_items: Vec::new(),
@@ -453,6 +457,24 @@ fn ended_steps(
         }
     };
     ended.into_iter().map(recalled).collect()
+}
+
+/// What the shards of a step have agreed on, according to those whose work a retry may keep.
+fn recalled_split(step: &WorkflowStep) -> Option<SplitState> {
+    let mut split = None::<SplitState>;
+    for (item, row) in &step.items {
+        let shard = row.binding.as_ref()?.extension.shard.as_ref()?;
+        let split = split.get_or_insert_default();
+        split.history = shard.history;
+
+        if row.status == Status::Succeeded || row.retry_items.is_some() {
+            let mut compared = row.attempts.iter().filter(|it| it.failure != Some(FailureClass::Inputs));
+            if let Some(agreed) = shard.receipt.or_else(|| compared.find_map(|it| receipt(&it.artifacts))) {
+                split.receipts.insert(item / shard.count, agreed);
+            }
+        }
+    }
+    split
 }
 
 /// The results of a step, up to the one that makes them too long. The state machine then discards them, as it did

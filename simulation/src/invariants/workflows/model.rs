@@ -263,7 +263,7 @@ impl RunModel {
             values.retain(|value| excluded().all(|other| *other != value.to_string()));
             u32::try_from(values.len()).ok()
         };
-        self.step(step).matrix.values().map(length).product()
+        self.step(step).matrix.values().map(length).chain(self.step(step).extension.split.map(Some)).product()
     }
 
     /// The value at a pointer into a parameter, or into the result of a step without a matrix.

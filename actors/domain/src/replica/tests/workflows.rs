@@ -2,6 +2,7 @@
 
 mod joins;
 mod rollouts;
+mod split;
 mod workspaces;
 
 use std::collections::BTreeMap;

@@ -256,6 +256,10 @@ impl<'a> Adaptation<'a> {
             self.drop_missing_pools(step);
             let has_workspace = has_workspace && step["workspace"] != "none";
             self.adapt_action(&mut step["action"], &inherited, has_workspace);
+            // In one directory, shards would overwrite each other's reports.
+            if step["split"].is_number() && !has_workspace {
+                step["max_parallel"] = 1.into();
+            }
             // The only user decides.
             remove(&mut step["approval"], "role");
             remove(&mut step["approval"], "not_requester");

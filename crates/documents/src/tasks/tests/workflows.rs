@@ -86,6 +86,29 @@ fn both_forms_have_the_same_definition_and_every_field_is_kept() {
 }
 
 #[test]
+fn split_is_exported_and_is_refused_where_shards_cannot_work() {
+    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["--shard={{matrix.shard}}"] });
+    let mut task = workflow(json!({ "b": { "split": 4, "max_parallel": 2, "action": action } }));
+    let definition = accepted(&task);
+    let exported = Value::from(minimal_fields(&definition_json(&definition), &defaults()));
+    assert_eq!(exported["steps"], task["steps"]);
+    refused(&json!({ "name": "n", "split": 2, "action": action }), "/split", "a field of a step");
+    task["workspace"] = true.into();
+    both_refused(task, "/b/split", "`workspace: own`");
+
+    step_refused(json!({ "split": 2 }), "/split", "requires a script");
+    for (mut fields, detail) in [
+        (json!({ "split": 0 }), "256"),
+        (json!({ "split": 2, "matrix": { "shard": [1] } }), "adds the axis"),
+        (json!({ "split": 2, "hosts": { "names": ["a"], "run": "each" } }), "on each host"),
+        (json!({ "split": 256, "matrix": { "n": Vec::from_iter(0..40) } }), "more than 10000"),
+    ] {
+        fields["action"] = action.clone();
+        step_refused(fields, "/split", detail);
+    }
+}
+
+#[test]
 fn the_order_of_steps_depends_only_on_their_needs_and_names() {
     let names = |steps: &str| {
         let text = format!(r#"{{"name":"n","trigger":{{"type":"manual"}},"steps":{{{steps}}}}}"#);

@@ -17,6 +17,7 @@ mod moves;
 mod retry;
 mod rollout;
 mod run;
+mod split;
 mod stalls;
 mod values;
 mod workspace;
@@ -305,16 +306,21 @@ impl Replica {
                     self.tasks.get(*slot).map(|task| Vec::from_iter(self.open_before_backlog(task).copied()));
                 open.into_iter().flatten().for_each(|run| self.stop_workflow(run, CancelCause::TaskDeleted));
             }
-            _ => {}
+            event => self.note_receipt(event),
         }
     }
 
     fn evolve_workflow(&mut self, record: &Record, event: &WorkflowEvent) {
         let tenant = record.header.tenant;
         match event {
-            WorkflowEvent::MatrixExpanded { run, step, matrix, .. } => {
+            WorkflowEvent::MatrixExpanded { task, run, step, matrix, .. } => {
                 let sequence = self.is_metered().then_some(record.header.sequence);
-                self.workflows.change(*run, |run| run.expanded((*step).into(), matrix, sequence));
+                let history =
+                    self.task(tenant, *task).and_then(|task| Some(task.activity.tests.as_ref()?.last));
+                self.workflows.change(*run, |run| {
+                    run.expanded((*step).into(), matrix, sequence);
+                    run.pin_history((*step).into(), history.unwrap_or(0));
+                });
             }
             WorkflowEvent::WorkflowResumed { run, version, definition, kept, from, requesters, .. } => {
                 let plan = self.workflows.plan_of(definition);

@@ -193,7 +193,7 @@ impl Decider<'_, '_> {
         }
         let matrix = match &planned.each_host {
             Some(hosts) => self.matrix_of_hosts(step, hosts),
-            None if planned.step.matrix.is_empty() => {
+            None if !planned.step.has_items() => {
                 return vec![if self.lacks_host(&self.run.rules_of(self.whole, planned)) {
                     self.skipped(step, None, SkipReason::HostUnavailable { since: Since })
                 } else {
@@ -204,15 +204,18 @@ impl Decider<'_, '_> {
                 let written = |axis: &Axis| if let Axis::Values(text) = axis { text.len() } else { 0 };
                 self.context
                     .charge(2 * JSON_BYTE_COST * planned.step.matrix.values().map(written).sum::<usize>());
-                Matrix::of(&planned.step.matrix, &values).map(|matrix| {
-                    let exclusions = &planned.step.extension.exclude;
-                    if !exclusions.is_empty() {
-                        let bytes: usize = matrix.all_values().map(Sealed::size).sum();
-                        let visits = planned.step.matrix.len() * matrix.combinations() as usize;
-                        self.context.charge((JSON_BYTE_COST + exclusions.len()) * bytes + visits);
-                    }
-                    matrix.without(exclusions)
-                })
+                let split = planned.step.extension.split;
+                Matrix::of(&planned.step.matrix, &values).and_then(|matrix| matrix.split(split)).map(
+                    |matrix| {
+                        let exclusions = &planned.step.extension.exclude;
+                        if !exclusions.is_empty() {
+                            let bytes: usize = matrix.all_values().map(Sealed::size).sum();
+                            let visits = planned.step.axes().count() * matrix.combinations() as usize;
+                            self.context.charge((JSON_BYTE_COST + exclusions.len()) * bytes + visits);
+                        }
+                        matrix.without(exclusions)
+                    },
+                )
             }
         };
         self.expanded(step, matrix)
@@ -381,6 +384,7 @@ impl Decider<'_, '_> {
             extension: BindingExtension {
                 is_whole_task: self.run.plan.steps[step].step.extension.is_whole_task,
                 rollout_host: item.and_then(|item| self.rollout_host(step, item)),
+                shard: item.and_then(|item| self.run.shard(step, item)),
                 ..BindingExtension::default()
             }
             .into(),

@@ -9,6 +9,7 @@ use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
+use crate::workflow::split::SplitState;
 use crate::workflow::{KeptStep, Plan, RecalledWorkflow, WorkflowEvent, WorkflowRejection};
 
 impl ApplyContext<'_> {
@@ -89,8 +90,8 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
         let succeeded: BTreeSet<u32> = before.succeeded.iter().copied().collect();
         let continues = !before.calls.is_empty() || !before.retry_items.is_empty();
         if !succeeded.is_empty() || !before.hosts.is_empty() || continues {
-            let results =
-                before.results.iter().filter(|(item, _)| succeeded.contains(item)).cloned().collect();
+            let mut results = before.results.clone();
+            results.retain(|(item, _)| succeeded.contains(item) || *item == SplitState::ITEM);
             kept.push(KeptStep { status: None, results, ..before.clone() });
         }
     }

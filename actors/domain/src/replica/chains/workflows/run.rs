@@ -19,6 +19,7 @@ use crate::record::Hash;
 use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES};
 use crate::task::sealed::Sealed;
 use crate::template::first_line;
+use crate::workflow::split::SplitState;
 use crate::workflow::{KeptRollout, KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
 
 /// Bytes of an item and of its error in the error of the run.
@@ -114,6 +115,8 @@ pub(super) struct StepState {
     /// Whether it could not start for lack of a valid value, its workspace or an approval. `allow_failure` does not cover that.
     #[serde(with = "Since::<24>")]
     pub(super) lacked_inputs: bool,
+    #[serde(with = "Since::<24>")]
+    pub(super) split: Option<Box<SplitState>>,
     /// The bytes of its matrix and its retry items, which are too many to measure after each change.
     #[serde(skip)]
     value_bytes: usize,
@@ -187,6 +190,7 @@ impl WorkflowRun {
         bytes += self.hosts.as_ref().map_or(0, |hosts| hosts.bytes(self.steps.len()));
         for step in &self.steps {
             bytes += RUN_BYTES + step.value_bytes;
+            bytes += step.split.as_ref().map_or(0, |split| VALUE_BYTES * split.receipts.len());
             if step.result_bytes > 0 && !step.has_too_long_results() {
                 bytes += VALUE_BYTES * step.results.len() + step.result_bytes as usize;
             }
@@ -458,7 +462,12 @@ impl WorkflowRun {
             if !planted::has(Bug::RepeatedItem) {
                 state.kept_items = step.succeeded.iter().copied().collect();
             }
-            step.results.iter().for_each(|(item, result)| state.add_result(*item, result));
+            for (item, result) in &step.results {
+                match self.plan.steps[usize::from(step.step)].step.extension.split {
+                    Some(count) if *item == SplitState::ITEM => state.keep_split(step, count, result),
+                    _ => state.add_result(*item, result),
+                }
+            }
         }
 
         if let Some((rollout, (first, _))) = KeptRollout::of_steps(kept).zip(self.plan.rollout()) {

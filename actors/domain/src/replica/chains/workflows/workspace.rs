@@ -83,16 +83,20 @@ impl Replica {
         })
     }
 
-    /// How to start again if a step's workspace is lost. A call is retried through the run at the top.
+    /// How to start again if a step's workspace is lost.
     pub(in crate::replica) fn workspace_remedy(&self, open: &Execution) -> String {
+        format!("{} repeats the steps in a new one", self.retry_command(open, Workspace::SET_UP_STEP))
+    }
+
+    /// The command that repeats an execution's run from a step. A call is retried through the run at the top.
+    pub(super) fn retry_command<'a>(&'a self, open: &Execution, mut step: &'a str) -> String {
         let mut run = open.run();
-        let mut step = Workspace::SET_UP_STEP;
         while let Some(caller) = self.executions.get(&run).and_then(|whole| whole.caller())
             && let Some((.., planned)) = self.executions.get(&caller.step).and_then(|it| self.step_of(it))
         {
             run = caller.run;
             step = &planned.name;
         }
-        format!("`escapement run retry {run} --from {step}` repeats the steps in a new one")
+        format!("`escapement run retry {run} --from {step}`")
     }
 }

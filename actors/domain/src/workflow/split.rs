@@ -1,0 +1,106 @@
+//! Steps with `split`: each combination of the matrix runs as several *shards*, which divide a list of tests.
+//!
+//! A shard is a matrix item with one more axis. Each computes the whole division, and keeps it as its *receipt*. Equal receipts
+//! prove that each name was in exactly one shard. Does not contain: how a list is divided.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Step;
+use crate::codec;
+use crate::execution::artifact::Artifact;
+use crate::task::action::Action;
+use crate::task::sealed::Sealed;
+
+/// The last axis of a shard's item. Its values are strings such as `2/4`.
+pub const AXIS: &str = "shard";
+/// The highest `split`.
+pub const SHARDS_MAX: u32 = 256;
+/// The path of the artifact with the division that an attempt has used.
+pub const RECEIPT_PATH: &str = ".escapement/test-split.txt";
+/// The variable with [`TestShard::index`].
+pub const INDEX_VARIABLE: &str = "ESCAPEMENT_SHARD_INDEX";
+/// The variable with [`TestShard::count`].
+pub const COUNT_VARIABLE: &str = "ESCAPEMENT_SHARD_COUNT";
+
+/// The place of an execution among the shards of its combination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TestShard {
+    /// Its number, from 1.
+    pub index: u32,
+    /// The number of shards.
+    pub count: u32,
+    /// See [`SplitState::history`].
+    pub history: u64,
+    /// The [`receipt`] of its combination, if that was known when it was created.
+    pub receipt: Option<u64>,
+}
+
+/// What the shards of a step must agree on. A retry of the run that keeps a shard keeps this too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SplitState {
+    /// The [end of the task's test history](crate::test_history::TestHistoryHead::last) when the step began.
+    pub history: u64,
+    /// The first [`receipt`] of each combination.
+    pub receipts: BTreeMap<u32, u64>,
+}
+
+impl SplitState {
+    /// The item under which it is among the results of a [`KeptStep`](super::KeptStep), which cannot gain a field.
+    pub const ITEM: u32 = u32::MAX;
+
+    /// Its entry in those results.
+    #[must_use]
+    pub fn to_kept(&self) -> (u32, Sealed) {
+        (Self::ITEM, Sealed::in_clear(codec::encode(self)))
+    }
+
+    pub(crate) fn of_kept(kept: &Sealed) -> Option<Self> {
+        codec::decode::<_, { codec::UNLIMITED }>("split", kept.open().ok()?).ok()
+    }
+}
+
+impl Step {
+    /// The names of the axes of its matrix, with that of its shards.
+    pub fn axes(&self) -> impl Iterator<Item = &str> {
+        self.matrix.keys().map(String::as_str).chain(self.extension.split.map(|_| AXIS))
+    }
+
+    /// Whether it has a matrix or shards.
+    #[must_use]
+    pub fn has_items(&self) -> bool {
+        !self.matrix.is_empty() || self.extension.split.is_some()
+    }
+}
+
+/// The beginning of the digest of an attempt's receipt, if it has one.
+#[must_use]
+pub fn receipt(artifacts: &[Artifact]) -> Option<u64> {
+    let artifact = artifacts.iter().rfind(|artifact| &*artifact.path == RECEIPT_PATH)?;
+    Some(u64::from_be_bytes(*artifact.sha256.0.first_chunk()?))
+}
+
+/// The JSON text that an item would have without `split`; `None` if it has no other axis.
+#[must_use]
+pub fn without_shard(item: &str) -> Option<String> {
+    let is_shard = |(_, value): &(&str, &str)| {
+        let numbers = value.strip_suffix("\"}").and_then(|value| value.split_once('/'));
+        numbers.is_some_and(|(index, count)| index.parse::<u32>().is_ok() && count.parse::<u32>().is_ok())
+    };
+    match item.rsplit_once(r#""shard":""#).filter(is_shard) {
+        Some(("{", _)) => None,
+        Some((others, _)) if let Some(others) = others.strip_suffix(',') => Some(format!("{others}}}")),
+        _ => Some(item.to_owned()),
+    }
+}
+
+/// Whether an action, as it was defined, refers to its shard, and so may leave the division to its test runner.
+#[must_use]
+pub fn names_shard(action: &Action) -> bool {
+    let encoded = codec::encode(action);
+    let text = String::from_utf8_lossy(&encoded);
+    ["MATRIX_SHARD", "matrix.shard", INDEX_VARIABLE].iter().any(|name| text.contains(name))
+}
