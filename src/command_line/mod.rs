@@ -248,6 +248,7 @@ impl Command {
             Self::Try(command) => command.run(start_temporary, connection, screen),
             Self::Config(command) => command.run(connection, screen),
             Self::Token(command) => command.run(connection, screen),
+            Self::OfNode(command) if let Some(outcome) = command.run_locally(screen) => outcome,
             Self::OfNode(command) => with_node(connection, async |client| command.run(&client, screen).await),
             Self::Cluster(ClusterCommand::OfNode(command)) => {
                 with_node(connection, async |client| command.run(&client, screen).await)

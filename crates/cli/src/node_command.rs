@@ -117,6 +117,12 @@ impl NodeCommand {
         matches!(self, Self::Export(_))
     }
 
+    /// Runs it if it needs no node.
+    pub fn run_locally(&self, screen: &mut Screen<'_>) -> Option<Result<(), Failure>> {
+        let Self::Tests(test_results::TestsCommand::Split(command)) = self else { return None };
+        Some(command.run(screen))
+    }
+
     /// The argument, if this is `get`.
     pub fn argument_of_get(&self) -> Option<String> {
         if let Self::Get(named) = self { Some(named.task.to_string()) } else { None }

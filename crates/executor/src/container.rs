@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::launcher::Launch;
 use super::script;
+use super::test_plan::splitter;
 use super::user::RunAs;
 use engine::Engine;
 use owner::{Owner, scope_label};
@@ -38,6 +39,8 @@ pub const ATTEMPT_FILES: &str = "/run/escapement";
 const OUTPUT_DIRECTORY: &str = "/run/escapement/output";
 /// Where a container finds its workspace.
 pub(crate) const WORKSPACE: &str = "/workspace";
+/// Where a shard finds `escapement tests split`: on the usual `PATH`, without hiding a binary that the image has installed.
+const SPLIT_SCRIPT: &str = "/usr/local/sbin/escapement";
 /// The longest `NAME=VALUE` that the engines read from a file of variables.
 const VARIABLE_BYTES_MAX: usize = 64 * 1024 - 2;
 /// The first and the longest delay between tries to remove a container.
@@ -250,6 +253,11 @@ fn share_attempt_files(
         let output = Launch::working_directory(directory);
         std::fs::set_permissions(&output, Permissions::from_mode(0o777))?;
         options.push(option(&output, Path::new(OUTPUT_DIRECTORY), false)?);
+    }
+    if splitter::channel(directory).is_dir() {
+        // A pipe can be written on a read-only mount.
+        options.push(option(&splitter::channel(directory), &splitter::channel(inside), true)?);
+        options.push(option(&splitter::script(directory), Path::new(SPLIT_SCRIPT), true)?);
     }
     let artifacts = Launch::artifacts(directory);
     if artifacts.is_dir() {

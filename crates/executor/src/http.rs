@@ -44,6 +44,7 @@ use super::callbacks::{CallbackGuard, Callbacks};
 use super::egress::{EgressRefused, EgressRule};
 use super::output::Transcript;
 use super::secrets::{MaskingExecutor, SecretUse};
+use super::test_plan::TestPlan;
 use super::{ArtifactExchange, AttemptFiles, ExecutorError, failed, failure};
 use connector::Connector;
 use pool::{Pool, SendFailure};
@@ -209,10 +210,12 @@ impl Client {
             return CallOutcome::Later(expected);
         }
         let end = end_of_call(status, body, retry_after, transcript);
-        match report {
-            Some(files) => CallOutcome::End(files.conclude(end, order.retry_items.as_deref()).await),
-            None => end.into(),
-        }
+        let Some((mut files, exchange)) = report.zip(self.exchange.get()) else { return end.into() };
+
+        let time_left = std::time::Duration::from(order.timeout).saturating_sub(now.saturating_sub(started));
+        let plan = Box::pin(TestPlan::of_call(&**exchange, order, time_left, transcript)).await;
+        files.expect(plan.expectations);
+        CallOutcome::End(files.conclude(end, order.retry_items.as_deref()).await)
     }
 
     /// Parses `Retry-After`, given in seconds or as an HTTP date.

@@ -43,6 +43,7 @@ mod rules;
 mod script;
 mod secrets;
 mod tenant_threads;
+pub mod test_plan;
 mod umask;
 mod user;
 mod users;

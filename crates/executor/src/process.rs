@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_actors::ports::{
-    ArtifactWriter, AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
+    AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::Action;
@@ -52,7 +52,7 @@ use super::secrets::{MaskingExecutor, SecretUse};
 use super::tenant_threads::TenantShares;
 use super::{ExecutorError, failed, failure};
 pub use artifacts::{ArtifactExchange, InputArtifact};
-use artifacts::{fetch_inputs, receive};
+use artifacts::{Prepared, receive};
 use end::{Stopped, Written, end, note_move};
 pub(crate) use environment::own_variables;
 use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
@@ -301,14 +301,15 @@ impl Inner {
         let no_guardian = |error: io::Error| format!("cannot start the program's guardian process: {error}");
         let mut delay_reason = "the artifacts of earlier steps are still being fetched";
         let ready = async {
-            let writer = self.prepare_artifacts(program, transcript).await?;
+            let files =
+                artifacts::prepare(self.exchange.get(), program, transcript, &mut delay_reason).await?;
             delay_reason = "too many programs are starting at once";
             let turn = self.next_to_start.of(&program.order.tenant, 1).acquire_owned().await;
             let start_permit = Arc::clone(&self.starting).acquire_owned().await.ok();
             drop(turn);
             delay_reason = "the program's guardian process is still starting";
             let guardian = self.launcher.guardian().await.map_err(no_guardian)?;
-            Ok::<_, String>((writer, start_permit, guardian))
+            Ok::<_, String>((files, start_permit, guardian))
         };
         let ready = tokio::select! {
             biased;
@@ -319,7 +320,7 @@ impl Inner {
             ready = ready => Some(ready),
             () = tokio::time::sleep(time_left()) => None,
         };
-        let (writer, start_permit, guardian) = match ready {
+        let (files, start_permit, guardian) = match ready {
             Some(Ok(ready)) => ready,
             Some(Err(error)) => return refuse(error),
             None => {
@@ -333,29 +334,10 @@ impl Inner {
             Ok(attempt) => {
                 // The guardian is now responsible for the directory.
                 prepared.0 = None;
-                attempt.supervise(left, program.order, cancel, transcript, writer).await
+                attempt.supervise(left, program, cancel, transcript, files).await
             }
             Err(error) => refuse(no_guardian(error)),
         }
-    }
-
-    /// Fetches the artifacts of earlier steps, and returns the writer for the program's own if it keeps any.
-    async fn prepare_artifacts(
-        &self,
-        program: &Program<'_>,
-        transcript: &Transcript,
-    ) -> Result<Option<Box<dyn ArtifactWriter>>, String> {
-        let exchange = self.exchange.get();
-        if let Some(exchange) =
-            exchange.filter(|_| program.order.execution.is_step() && !workspace::is_set_up(program.order))
-        {
-            fetch_inputs(exchange, program.order, program.directory, program.identity.run_as, transcript)
-                .await?;
-        }
-        program
-            .wanted()
-            .map(|_| exchange.ok_or("this node cannot store artifacts")?.create(program.order))
-            .transpose()
     }
 }
 
@@ -398,12 +380,13 @@ impl Attempt {
         let run = Launch::working_directory(directory);
         // Synchronous, because a background task would continue after this future is dropped.
         std::fs::create_dir_all(&run)?;
-        if let Some(run_as) = identity.run_as {
-            [directory, &run].into_iter().try_for_each(|directory| run_as.own(directory))?;
-        }
         let kill_grace = program.order.action.kill_grace().map(Duration::from);
         let launch = program
             .launch(inner, left.saturating_add(kill_grace.unwrap_or(GRACE_AT_TIMEOUT) + GUARDIAN_MARGIN))?;
+        // Only now, so that other programs of that user cannot redirect the writes of the scripts.
+        if let Some(run_as) = identity.run_as {
+            [&run, directory].into_iter().try_for_each(|directory| run_as.own(directory))?;
+        }
         let (from_guardian, mut to_guardian) = guardian.socket.into_split();
         let mut line = serde_json::to_vec(&launch)?;
         line.push(b'\n');
@@ -424,11 +407,12 @@ impl Attempt {
     async fn supervise(
         mut self,
         left: Duration,
-        order: &AttemptOrder,
+        program: &Program<'_>,
         cancel: CancellationToken,
         transcript: &Transcript,
-        writer: Option<Box<dyn ArtifactWriter>>,
+        Prepared { writer, mut splitter }: Prepared,
     ) -> Finished {
+        let order = program.order;
         let timeout = order.timeout;
         let out_of_time = tokio::time::sleep(
             left.saturating_add(self.kill_grace.unwrap_or_default() + GRACE_FOR_ARTIFACTS),
@@ -445,6 +429,7 @@ impl Attempt {
         let mut written = Written::default();
         let mut usage = None;
         let mut alarm = Box::pin(tokio::time::sleep(left));
+        let mut splitting = Box::pin(splitter.serve(order, transcript));
         let last = loop {
             tokio::select! {
                 biased;
@@ -480,8 +465,10 @@ impl Attempt {
                     alarm.set(tokio::time::sleep(self.stop(why, &mut stopped, transcript).await));
                 }
                 _ = &mut copying, if !copied => copied = true,
+                () = &mut splitting => {}
             }
         };
+        drop(splitting);
         if last.is_none() {
             self.kill();
         }
@@ -495,19 +482,24 @@ impl Attempt {
         let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };
         if let Some(writer) = writer {
             let mut files = AttemptFiles::new(writer, transcript);
-            if let Some(pattern) = order.action.junit() {
+            if let Some(pattern) = order.action.junit().filter(|_| !splitter.is_idle()) {
                 files.expect_reports(format!("this attempt wrote no test report that matches `{pattern}`"));
             }
             let cancelled = cancel.cancelled().then(|()| tokio::time::sleep(GRACE_FOR_ARTIFACTS));
             let deadline = select(Box::pin(out_of_time), Box::pin(cancelled)).map(drop);
-            if let Err(error) = receive(&mut files, self.from_guardian.get_mut(), deadline).await {
+            if program.wanted().is_some()
+                && let Err(error) = receive(&mut files, self.from_guardian.get_mut(), deadline).await
+            {
                 files.fail(&error);
+            } else {
+                splitter.complete(&mut files, &order.action, transcript).await;
             }
             let given = order.retry_items.as_deref();
             files
                 .finish(&mut finished, RetryItems { given, are_named_by_engine, engine: Engine::Program })
                 .await;
         }
+        splitter.judge(&mut finished.end, order, transcript);
         self.reap().await;
         finished
     }

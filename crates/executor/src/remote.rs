@@ -17,7 +17,7 @@ use crate::mask::Mask;
 use crate::output::Transcript;
 use crate::process::{own_variables, parse_file};
 use crate::secrets::substitute;
-use crate::{IdTokenSource, SecretSource, failure, items, with_checked_values};
+use crate::{IdTokenSource, SecretSource, failure, items, test_plan, with_checked_values};
 
 /// Whether a text can name a Kubernetes namespace: it is a DNS label.
 #[must_use]
@@ -36,6 +36,11 @@ pub fn prepare_remote_container(
     secrets: &SecretSource,
     id_tokens: &IdTokenSource,
 ) -> Result<(ContainerAction, BTreeMap<String, String>), AttemptFailure> {
+    if test_plan::must_split(&order.action) {
+        let error = "`escapement tests split` is not available on Kubernetes: pass {{matrix.shard}} to the runner's own option";
+        return Err(failure(FailureClass::NotAllowed, error));
+    }
+
     let mut action = order.action.clone();
     if let Some(values) = &order.values {
         action = with_checked_values(action, values).map_err(|error| failure(FailureClass::Inputs, error))?;

@@ -17,9 +17,13 @@ use futures::stream::{self, BoxStream};
 use tokio::fs::{DirBuilder, OpenOptions};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 
+use super::program::Program;
+use super::workspace::is_set_up;
 use crate::files::AttemptFiles;
 use crate::launcher::{Collected, Launch};
 use crate::output::Transcript;
+use crate::test_plan::splitter::Splitter;
+use crate::test_plan::{self, TestPlan};
 use crate::user::RunAs;
 
 /// Maximum lines about skipped files in an attempt's output.
@@ -59,17 +63,64 @@ impl std::fmt::Debug for InputArtifact {
     }
 }
 
+/// What an attempt needs while its program runs, and afterwards.
+pub(super) struct Prepared {
+    /// Present if it keeps any file.
+    pub(super) writer: Option<Box<dyn ArtifactWriter>>,
+    pub(super) splitter: Box<Splitter>,
+}
+
+/// Fetches the artifacts of earlier steps and the test plan. `delay_reason` says what it waits for.
+pub(super) async fn prepare(
+    exchange: Option<&Arc<dyn ArtifactExchange>>,
+    program: &Program<'_>,
+    transcript: &Transcript,
+    delay_reason: &mut &'static str,
+) -> Result<Prepared, String> {
+    let order = program.order;
+    let is_step = order.execution.is_step() && !is_set_up(order);
+    let is_shard = test_plan::shard_of(&order.action).is_some();
+    let has_plan = test_plan::is_announced(&order.action);
+
+    let mut plan_input = None;
+    if let Some(exchange) = exchange.filter(|_| is_step || has_plan) {
+        let mut inputs = exchange.inputs(order).await?;
+        plan_input = test_plan::take_input(&mut inputs);
+        if is_step {
+            write_inputs(inputs, program.directory, program.identity.run_as, transcript).await?;
+        }
+    }
+
+    let mut plan = TestPlan::default();
+    if has_plan {
+        *delay_reason = "the test history is still being read";
+        plan = match TestPlan::read(&order.tenant, plan_input).await {
+            Ok(plan) => plan,
+            Err(error) if is_shard => {
+                return Err(format!("cannot read the durations by which the tests are split: {error}"));
+            }
+            Err(error) => TestPlan::fallback(&error, transcript),
+        };
+    }
+    if !plan.expectations.quarantined.is_empty() {
+        transcript.watch_runner();
+    }
+
+    let keeps_files = is_shard || program.wanted().is_some();
+    let writer =
+        keeps_files.then(|| exchange.ok_or("this node cannot store artifacts")?.create(order)).transpose()?;
+    Ok(Prepared { writer, splitter: Box::new(Splitter::new(plan, &order.action, program.directory)?) })
+}
+
 /// Writes the artifacts of earlier steps into an attempt's directory. The program's user cannot enter that
 /// directory yet, so it cannot redirect the writes.
-pub(super) async fn fetch_inputs(
-    exchange: &Arc<dyn ArtifactExchange>,
-    order: &AttemptOrder,
+async fn write_inputs(
+    inputs: Vec<InputArtifact>,
     directory: &Path,
     run_as: Option<RunAs>,
     transcript: &Transcript,
 ) -> Result<(), String> {
     let root = Launch::artifacts(directory);
-    let inputs = exchange.inputs(order).await?;
     create_directories(&root, directory, run_as)
         .await
         .map_err(|error| format!("cannot create the directory for artifacts: {error}"))?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::run_values::VARIABLE_PREFIX;
 use escapement_domain::task::action::ProcessAction;
+use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE};
 use escapement_telemetry::traceparent;
 
 use super::super::file_rules::{Sandbox, is_within};
@@ -73,11 +74,12 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     if order.execution.is_step() {
         environment.insert("ESCAPEMENT_ARTIFACTS".into(), text(&Launch::artifacts(directory)));
     }
-    if let Some(items) = &order.retry_items {
+    if let Some(items) = order.retry_items.as_ref().filter(|items| items.trim_end() != "[]") {
         environment.insert("ESCAPEMENT_RETRY_ITEMS".into(), items.trim_end().into());
     }
-    let of_run =
-        order.action.env().into_iter().flatten().filter(|(name, _)| name.starts_with(VARIABLE_PREFIX));
+    let of_run = order.action.env().into_iter().flatten().filter(|(name, _)| {
+        name.starts_with(VARIABLE_PREFIX) || [INDEX_VARIABLE, COUNT_VARIABLE].contains(&name.as_str())
+    });
     environment.extend(of_run.map(|(name, value)| (name.clone(), value.clone())));
     environment.extend(crate::script::variables(order));
     environment

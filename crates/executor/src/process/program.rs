@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::run_values::VARIABLE_PREFIX;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::script::InterpreterSource;
 
@@ -15,6 +14,7 @@ use super::workspace::{add_variables, is_set_up};
 use super::{Inner, ResolvedRules, millis};
 use crate::container::{ATTEMPT_FILES, Container, ContainerHandle, WORKSPACE};
 use crate::launcher::{Launch, Limits, StablePath, Wanted};
+use crate::test_plan::{SCRIPT_VARIABLE, splitter};
 use crate::users::Identity;
 use crate::{descriptors, script, umask};
 
@@ -52,7 +52,7 @@ impl<'a> Program<'a> {
                     rules.policy.check(&action.program).map(|()| action.program.clone())?
                 };
                 rules.enforceable.clone()?;
-                let mut variables = action.env.keys().filter(|name| !name.starts_with(VARIABLE_PREFIX));
+                let mut variables = action.env.keys().filter(|name| !name.starts_with("ESCAPEMENT_"));
                 variables.try_for_each(|name| rules.env_deny.check(name))?;
                 (Work::Process(action, program), rules.identities.of(&order.tenant, action.user.as_deref())?)
             }
@@ -140,6 +140,13 @@ impl<'a> Program<'a> {
                     None => launch.chosen_directory = chosen_directory(action, &launch.env),
                 }
                 add_stable_variables(&mut launch);
+                if splitter::is_offered(&self.order.action) {
+                    launch
+                        .env
+                        .insert(SCRIPT_VARIABLE.into(), splitter::write_script(self.directory, seen_as)?);
+                    let first = format!("{}:", splitter::channel(seen_as).display());
+                    launch.env.entry("PATH".into()).or_default().insert_str(0, &first);
+                }
                 launch.program.clone_from(program);
                 launch.args.clone_from(&action.args);
                 if let Some(script) = &action.extension.script {
@@ -160,6 +167,12 @@ impl<'a> Program<'a> {
             Work::Container(container) => {
                 let mut variables = own_variables(self.order, Path::new(ATTEMPT_FILES));
                 add_variables(&self.order.action, Path::new(WORKSPACE), &mut variables);
+                if splitter::is_offered(&self.order.action) {
+                    variables.insert(
+                        SCRIPT_VARIABLE.into(),
+                        splitter::write_script(self.directory, Path::new(ATTEMPT_FILES))?,
+                    );
+                }
                 container.configure(&mut launch, variables)?;
             }
         }

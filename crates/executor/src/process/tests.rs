@@ -6,6 +6,7 @@ mod fork_server;
 mod leftovers;
 mod renames;
 mod scripts;
+mod splitting;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;

@@ -93,7 +93,47 @@ fn is_source(plan: &Plan, step: u16, position: usize) -> bool {
     }
 }
 
+impl Service {
+    /// Waits until this node's history has everything that it has applied. The caller's timeout bounds the wait.
+    pub(crate) async fn await_complete_history(&self) -> Result<(), ServiceError> {
+        let applied = self.deps.machine.applied();
+        while !self.deps.read_models.complete() {
+            tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
+        }
+        self.deps.read_models.wait_folded(applied).await?;
+        Ok(())
+    }
+}
+
 impl InputFinder<'_> {
+    /// As [`Self::inputs`], with the test plan of an attempt that may have one.
+    pub(crate) async fn inputs_and_plan(
+        &self,
+        execution: ExecutionId,
+    ) -> Result<Vec<InputArtifact>, ServiceError> {
+        let found = self.service.deps.machine.read(|replica| {
+            let attempt = replica.attempt(execution)?;
+            let is_shard = attempt.open.options().shard.is_some();
+            let needs = |action: &Action| match action {
+                Action::Http(call) => (false, call.junit),
+                _ => (true, is_shard || action.junit().is_some()),
+            };
+            match attempt.state.step_of(attempt.open) {
+                Some((_, _, planned)) => planned.step.action().map(needs),
+                None => Some(needs(&attempt.open.definition.open_definition().ok()?.action)),
+            }
+        });
+        let (needs_files, needs_plan) = found.unwrap_or((true, false));
+
+        let mut inputs = if needs_files { self.inputs(execution).await? } else { Vec::new() };
+        if needs_plan {
+            // After the files, whose positions an older node must agree on.
+            let position = inputs.partition_point(|input| input.link.is_none());
+            inputs.insert(position, self.service.test_result_service().plan_input(execution));
+        }
+        Ok(inputs)
+    }
+
     /// The artifacts of the steps that precede an open execution's step.
     pub(crate) async fn inputs(&self, execution: ExecutionId) -> Result<Vec<InputArtifact>, ServiceError> {
         let Some((step, plan)) = self.step_with_sources(execution) else {
@@ -148,13 +188,8 @@ impl InputFinder<'_> {
     }
 
     async fn views(&self, step: StepOfRun, plan: &Plan) -> Result<Arc<Inputs>, ServiceError> {
-        let deps = &self.service.deps;
-        // The ancestors ended before this attempt was granted. The attempt's timeout bounds both waits.
-        let granted = deps.machine.applied();
-        while !deps.read_models.complete() {
-            tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
-        }
-        deps.read_models.wait_folded(granted).await?;
+        // The ancestors ended before this attempt was granted.
+        self.service.await_complete_history().await?;
         if let Some((_, views)) = self.cache.0.lock().iter().find(|(cached, _)| *cached == step) {
             return Ok(views.clone());
         }
@@ -197,7 +232,7 @@ impl ArtifactExchange for NodeExchange {
     fn inputs<'a>(&'a self, order: &'a AttemptOrder) -> BoxFuture<'a, Result<Vec<InputArtifact>, String>> {
         Box::pin(async move {
             let finder = InputFinder { service: &self.service, cache: &self.cache };
-            let inputs = finder.inputs(order.execution).await;
+            let inputs = finder.inputs_and_plan(order.execution).await;
             inputs.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))
         })
     }

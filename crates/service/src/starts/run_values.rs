@@ -25,6 +25,9 @@ impl<'a> StartService<'a> {
             return;
         };
 
+        if let Some(attempt) = replica.attempt(order.execution) {
+            self.test_result_service().announce_plan(attempt.state, attempt.open, &mut order.action);
+        }
         run.add_variables(&mut order.action);
         if let Some(values) = run.with_references(order.values.as_deref()) {
             order.values = Some(Arc::new(values));

@@ -1,6 +1,7 @@
 //! Tests of the files that programs keep, and of those that steps get.
 
 use bytes::Bytes;
+use escapement_actors::ports::ArtifactWriter;
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Hash;
@@ -18,8 +19,8 @@ const STEP: ExecutionId = ExecutionId(8 << 76);
 /// Stores artifacts in memory, and offers each step the same inputs.
 #[derive(Clone, Default)]
 pub(super) struct MemoryExchange {
-    inputs: Vec<(&'static str, Result<&'static str, &'static str>)>,
-    stored: Arc<Mutex<Vec<u8>>>,
+    pub(super) inputs: Vec<(&'static str, Result<&'static str, &'static str>)>,
+    pub(super) stored: Arc<Mutex<Vec<u8>>>,
     is_full: bool,
 }
 
@@ -52,14 +53,14 @@ impl ArtifactWriter for MemoryExchange {
 }
 
 /// One attempt of a step, on a node that keeps a mebibyte of artifacts.
-struct Scenario {
+pub(super) struct Scenario {
     root: TempDir,
-    exchange: MemoryExchange,
+    pub(super) exchange: MemoryExchange,
     users: ProcessUsers,
     policy: ProcessPolicy,
-    files: FileRules,
+    pub(super) files: FileRules,
     timeout: Span,
-    output: Arc<Captured>,
+    pub(super) output: Arc<Captured>,
 }
 
 impl Scenario {
@@ -79,12 +80,12 @@ impl Scenario {
     }
 
     /// Runs programs as another user if the tests run as root.
-    fn unprivileged() -> Self {
+    pub(super) fn unprivileged() -> Self {
         let others = rustix::process::geteuid().is_root().then(|| "54321:54321".parse().expect("a user"));
         Self { users: ProcessUsers { others, ..ProcessUsers::default() }, ..Self::new() }
     }
 
-    async fn run(&self, action: ProcessAction) -> Finished {
+    pub(super) async fn run(&self, action: ProcessAction) -> Finished {
         let rules = ProcessRules {
             users: self.users.clone(),
             artifact_bytes: 1 << 20,
@@ -123,7 +124,7 @@ fn paths(finished: &Finished) -> Vec<&str> {
 }
 
 #[track_caller]
-fn error_of(finished: &Finished) -> &str {
+pub(super) fn error_of(finished: &Finished) -> &str {
     let AttemptEnd::Failed(failure) = &finished.end else { panic!("it did not fail: {finished:?}") };
     &failure.error
 }

@@ -322,6 +322,11 @@ async fn podman_runs_a_container_and_stops_it_at_its_timeout() {
     scripted.extension.change(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
     let (end, _) = finish(host.path(), scripted).await;
     assert!(matches!(&end, AttemptEnd::Failed(it) if it.result.as_deref() == Some(r#"{"n":1}"#)), "{end:?}");
+    let shard = ContainerAction {
+        env: super::splitting::second_of_two(),
+        ..container("seq 4 | escapement tests split")
+    };
+    assert_eq!(finish(host.path(), shard).await.1.of(OutputStream::Stdout), ["2", "4"]);
     let keeping = ContainerAction {
         artifacts: vec!["*.txt".into()],
         ..container("echo kept > $ESCAPEMENT_OUTPUT_DIR/a.txt")

@@ -3,6 +3,7 @@
 //! Invariant: the files of an attempt are written by one request at a time, and only while the attempt runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use escapement_actors::dispatcher::{order_of, outcome_of};
 use escapement_actors::ports::ArtifactKey;
@@ -20,6 +21,9 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::ServiceError;
 use crate::agents::AgentService;
+
+/// How long a completion waits for its test plan, while its lease runs.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The files of one completion while they arrive. If it is dropped, nothing is kept.
 #[derive(Debug)]
@@ -121,6 +125,12 @@ impl<'a> AgentService<'a> {
         let Some(upload) = self.gateway.uploads.open(&self.deps.machine, (execution, token)) else {
             return Ok(None);
         };
+        let plan = tokio::time::timeout(PLAN_TIMEOUT, self.test_result_service().plan(execution)).await;
+        let plan = plan.unwrap_or_else(|_| {
+            tracing::warn!(%execution, "no quarantine applies to an attempt, because the test history is still being read");
+            Default::default()
+        });
+
         let turn = Arc::clone(&upload.lock().await.delivery);
         let turn = turn.lock_owned().await;
         let held = self.deps.machine.read(|replica| {
@@ -133,8 +143,10 @@ impl<'a> AgentService<'a> {
         let (secrets, _) = order.and_then(|order| self.resolve_references(&order).ok()).unwrap_or_default();
         let secrets: Vec<&str> = secrets.values().flatten().map(String::as_str).collect();
         let writer = store.create(ArtifactKey { tenant: open.tenant, task: open.task, execution, token });
+        let mut files = AttemptFiles::uploaded(writer, &secrets);
+        files.expect(plan.expectations);
         Ok(Some(Delivery {
-            files: AttemptFiles::uploaded(writer, &secrets),
+            files,
             node: dependencies.node,
             retry_items: open.retry_items.clone(),
             bytes_max: self.process_rules.get().artifact_bytes,

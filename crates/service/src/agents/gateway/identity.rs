@@ -182,7 +182,14 @@ impl<'a> AgentService<'a> {
         if !is_held {
             return Err(ServiceError::NoSuchExecution);
         }
-        InputFinder { service: &self, cache: &self.gateway.inputs }.inputs(execution).await
+
+        let finder = InputFinder { service: &self, cache: &self.gateway.inputs };
+        // An older agent would pass the plan to the program as an artifact.
+        if self.deps.machine.read(|replica| super::orders::knows_run_values(replica, &agent.id)) {
+            finder.inputs_and_plan(execution).await
+        } else {
+            finder.inputs(execution).await
+        }
     }
 
     /// Registers this node as a host, or changes its labels or report.

@@ -1,0 +1,68 @@
+//! Tests of the division of a list.
+
+use super::TestPlan;
+use super::balance::assign;
+use super::owners::Owners;
+use super::splitter::divide;
+
+#[test]
+fn a_case_belongs_to_the_name_that_its_runner_takes() {
+    let pairs = [
+        ("tests/test_a.py", "tests.test_a.Cart::test_b"),
+        ("./tests/test_ab.py", "tests.test_ab::test_a[tests/test_a.py]"),
+        ("tests/unit/test_a.py", "tests.unit.test_a::test_x"),
+        ("tests/test_b.py::Cart::test_x[a.b]", "tests.test_b.Cart::test_x[a.b]"),
+        ("tests/test_b.py::Cart::test_x[a b]", "tests.test_b.Cart::test_x[a b]"),
+        ("tests/test_b.py::test_y", "tests.test_b::test_y[1]"),
+        ("src/test/java/com/acme/CartTest.java", "com.acme.CartTest$Empty::pays"),
+        ("TaxTest#rounds", "com.acme.TaxTest::rounds"),
+        ("e2e/map.spec.js", "[phone] > map.spec.js::zooms"),
+        ("e2e/admin/map.spec.js", "[phone] > admin/map.spec.js::zooms"),
+        ("acme.example/shop", "acme.example/shop::TestPay"),
+        ("acme.example/shop/tax", "acme.example/shop/tax::TestPay/zero"),
+        ("cart::tests::pays", "shop::cart::tests::pays"),
+    ];
+    let owners = Owners::new(&pairs.map(|(name, _)| name));
+    for (position, (_, case)) in pairs.iter().enumerate() {
+        assert_eq!(owners.of(case), Some(position), "{case}");
+    }
+    assert_eq!(owners.of("tests.test_removed::test_a"), None);
+    assert_eq!(Owners::new(&["a/test_x.py", "b/test_x.py"]).of("test_x::t"), None);
+}
+
+#[test]
+fn each_name_is_in_one_shard_in_whatever_order_it_is_listed() {
+    for durations in [vec![], vec![("a::t".to_owned(), u64::MAX), ("b::t".into(), 0), ("gone::t".into(), 9)]]
+    {
+        for count in 1..=6 {
+            let mut plan = TestPlan { durations: durations.clone(), ..TestPlan::default() };
+            let lists = ["a.py\nb.py\nc.py\nnew.py", "new.py\r\n\nc.py\nb.py\na.py\nb.py\n"];
+            let divisions: Vec<_> =
+                (1..=count).map(|index| divide(lists[index % 2], &mut plan, index, count).unwrap()).collect();
+
+            let mut names: Vec<&str> = divisions.iter().flat_map(|division| division.part.lines()).collect();
+            names.sort_unstable();
+            assert_eq!(names, ["a.py", "b.py", "c.py", "new.py"]);
+            assert!(divisions.iter().all(|division| division.receipt == divisions[0].receipt));
+        }
+    }
+}
+
+#[test]
+fn a_shard_expects_only_the_cases_of_its_part() {
+    let durations = vec![("a::t".into(), 10), ("b::t".into(), 90), ("c::t".into(), 20)];
+    let mut plan = TestPlan { durations, ..TestPlan::default() };
+    plan.expectations.expected = ["a::t", "b::t", "c::t", "gone::t"].map(String::from).into();
+
+    assert_eq!(divide("c.py\nb.py\na.py", &mut plan, 2, 2).unwrap().part, "c.py\na.py\n");
+    assert_eq!(plan.expectations.expected, ["a::t", "c::t"]);
+}
+
+#[test]
+fn exchanges_repair_the_worst_case_of_the_greedy_division() {
+    // Without them, the slowest shard takes 15. The best possible is 12.
+    let weights = [7, 7, 6, 6, 5, 5, 4, 4, 4];
+    let mut loads = [0; 4];
+    assign(&weights, 4).iter().zip(weights).for_each(|(shard, weight)| loads[*shard] += weight);
+    assert!(loads.iter().all(|load| *load <= 13), "{loads:?}");
+}

@@ -1,0 +1,199 @@
+//! Derives an attempt's [`TestPlan`] from its task's history and quarantines.
+//!
+//! Invariant: a shard's durations depend only on the history up to the position that its step has pinned.
+
+use std::collections::BTreeMap;
+
+use escapement_boxed::boxed;
+use escapement_domain::execution::state::{Execution, Occurrence, Status};
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::replica::Replica;
+use escapement_domain::task::action::Action;
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::split::without_shard;
+use escapement_executor::InputArtifact;
+use escapement_executor::junit::{CaseResult, CaseStatus, is_stand_in};
+use escapement_executor::test_plan::{PLAN_PATH, TestPlan};
+use futures::StreamExt as _;
+
+use super::TestResultService;
+use super::history::{Case, History, Place};
+use super::loading::Budget;
+use super::merging::MergedCase;
+use super::recording::Extent;
+use crate::Service;
+use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
+
+/// The latest runs that a plan considers.
+const RUNS_MAX: usize = 30;
+/// A case's duration is the median of this many results, so that one slow night does not move it.
+const DURATION_SAMPLES: usize = 5;
+
+impl<'a> TestResultService<'a> {
+    /// Marks the action of an attempt whose plan would not be empty.
+    pub(crate) fn announce_plan(self, state: &Replica, open: &Execution, action: &mut Action) {
+        let is_shard = open.options().shard.is_some();
+        if is_shard
+            || action.junit().is_some()
+                && (open.retry_items.is_some() || !self.quarantined_in(state, open).is_empty())
+        {
+            TestPlan::announce(action, is_shard);
+        }
+    }
+
+    fn quarantined_in(self, state: &Replica, open: &Execution) -> Vec<String> {
+        let Some(task) = state.task(open.tenant, open.task) else { return Vec::new() };
+        task.activity.extension.exemptions.quarantined(self.now()).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// The plan as an input, which is computed when it is read.
+    pub(crate) fn plan_input(self, execution: ExecutionId) -> InputArtifact {
+        let service = Service::clone(&self);
+        let content = async move { Ok(service.test_result_service().plan(execution).await.encode().into()) };
+        InputArtifact {
+            path: PLAN_PATH.into(),
+            executable: false,
+            link: None,
+            is_optional: true,
+            content: futures::stream::once(content).boxed(),
+        }
+    }
+
+    /// The plan of a running attempt. One with a problem is otherwise empty.
+    pub(crate) async fn plan(self, execution: ExecutionId) -> TestPlan {
+        self.read_plan(execution).await.unwrap_or_else(|error| {
+            tracing::warn!(%execution, %error, "cannot read the test history for an attempt");
+            let mut plan = TestPlan::default();
+            plan.problem = Some(error.to_string());
+            plan
+        })
+    }
+
+    /// The position that a shard's step has pinned in an earlier round. The state forgets it when a retry keeps no shard, but
+    /// the rounds of a shard are merged, so its cases must stay.
+    fn first_pin(self, row: &ExecutionRow) -> Result<Option<u64>, ServiceError> {
+        let Occurrence::Step { run, round, step, since, .. } = row.occurrence else { return Ok(None) };
+        for round in 1..round {
+            let first = Occurrence::Step { run, round, step, item: Some(0), since };
+            let id = ExecutionId::of(row.task, first, row.scheduled_at);
+            if let Some(first) = self.deps.read_models.execution(row.tenant, id)? {
+                return Ok(first.binding.as_ref().and_then(|it| Some(it.extension.shard.as_ref()?.history)));
+            }
+        }
+        Ok(None)
+    }
+
+    #[boxed('a)]
+    async fn read_plan(self, execution: ExecutionId) -> Result<TestPlan, ServiceError> {
+        let mut plan = TestPlan::default();
+        let found = self.deps.machine.read(|replica| {
+            let attempt = replica.attempt(execution)?;
+            plan.expectations.quarantined = self.quarantined_in(attempt.state, attempt.open);
+            Some((
+                attempt.tenant,
+                attempt.state.tenant_name(attempt.open.tenant)?.clone(),
+                attempt.open.clone(),
+            ))
+        });
+        let (tenant, tenant_name, open) = found.ok_or(ServiceError::NoSuchExecution)?;
+        let pinned = open.options().shard.as_ref().map(|shard| shard.history);
+        let needs_history = pinned.is_some() || !plan.expectations.quarantined.is_empty();
+        if !needs_history && open.retry_items.is_none() {
+            return Ok(plan);
+        }
+
+        let last = pinned.unwrap_or_else(|| self.head(tenant, open.task).last);
+        // A part of the history would give this shard other durations than the rest.
+        self.await_complete_history().await?;
+        let row = self.deps.read_models.execution(tenant, execution)?.ok_or(ServiceError::NoSuchExecution)?;
+
+        if open.retry_items.is_some() {
+            let mut budget = Budget::share(self.clock().monotonic(), 1);
+            let tests = self.load(&tenant_name, &row, &mut budget).await?;
+            if let Some(tests) = tests.filter(|_| !budget.has_missing && !budget.is_exhausted) {
+                plan.expectations.earlier = tests.cases.into_iter().map(earlier_result).collect();
+            }
+        }
+        if !needs_history {
+            return Ok(plan);
+        }
+
+        let last = self.first_pin(&row)?.unwrap_or(last);
+        let complete = move |service: &Service| {
+            let extent = Extent { runs: RUNS_MAX, since: Timestamp::MIN };
+            let (mut history, _) = service.test_result_service().read_history(tenant, last, extent)?;
+            history.continue_renamed();
+
+            let place = (row.step_path().step, row.matrix_text().map(Into::into));
+            add_history(&mut plan, &history, &place, pinned.is_some());
+            Ok(plan)
+        };
+        self.offload(&tenant_name, complete).await
+    }
+}
+
+fn earlier_result(case: MergedCase) -> CaseResult {
+    CaseResult {
+        full_name: Some(case.full_name).filter(|full_name| *full_name != case.name),
+        name: case.name,
+        status: case.status,
+        duration_ms: None,
+        message: case.message.and_then(|message| message.lines().next().map(str::to_owned)),
+    }
+}
+
+/// Adds the expected cases of a place, and for a shard their durations.
+fn add_history(plan: &mut TestPlan, history: &History, place: &Place, is_shard: bool) {
+    let combination = |(_, item): &Place| match item.as_deref()? {
+        item if is_shard => without_shard(item),
+        item => Some(item.to_owned()),
+    };
+    let mut is_read: Vec<bool> = history
+        .places
+        .iter()
+        .map(|other| other.0 == place.0 && combination(other) == combination(place))
+        .collect();
+    // A new combination borrows the durations of the others, but may run other cases.
+    let is_new = !is_read.contains(&true);
+    if is_new {
+        is_read = history.places.iter().map(|other| other.0 == place.0).collect();
+    }
+    let cases: Vec<&Case> =
+        history.cases.iter().filter(|case| is_read.get(case.place) == Some(&true)).collect();
+
+    let mut records = history.latest_records();
+    records.reverse();
+    records.truncate(RUNS_MAX);
+    records.retain(|record| cases.iter().any(|case| case.outcome(*record).is_some()));
+    // A failed run may have stopped early, so only a successful one shows that a case was removed.
+    let last_success = records.iter().position(|record| history.runs[*record].status == Status::Succeeded);
+    let recent = last_success.map_or(&records[..], |position| &records[..=position]);
+
+    let expects_cases = !is_new && !plan.expectations.quarantined.is_empty();
+    let mut durations = BTreeMap::new();
+    for case in cases {
+        let Some(latest) = recent.iter().find_map(|record| case.outcome(*record)) else { continue };
+        if is_shard {
+            let results = records.iter().filter_map(|record| case.outcome(*record)?.duration_ms);
+            let mut samples: Vec<u64> = results.take(DURATION_SAMPLES).collect();
+            samples.sort_unstable();
+            let median = samples.get(samples.len().saturating_sub(1) / 2).copied().unwrap_or(0);
+            durations.insert(case.full_name.to_string(), median);
+        }
+
+        if expects_cases && !is_stand_in(case.name(), latest.message.as_deref()) {
+            // A flaky entry may be a hook or subtest, which is listed only when it fails.
+            let has_run = |record: &usize| {
+                case.outcome(*record)
+                    .is_some_and(|it| matches!(it.status, CaseStatus::Passed | CaseStatus::Failed))
+            };
+            match recent.iter().position(has_run) {
+                Some(0) => plan.expectations.expected.push(case.full_name.to_string()),
+                Some(_) => plan.expectations.formerly.push(case.full_name.to_string()),
+                None => {}
+            }
+        }
+    }
+    plan.durations = durations.into_iter().collect();
+}
