@@ -8,7 +8,6 @@ use escapement_formats::json::ValidationError;
 use escapement_service::reports::statistics::{
     EXECUTIONS_MAX, ExecutionAggregates, Statistics, StatisticsQuery,
 };
-use escapement_service::reports::table;
 
 use super::csv::file;
 use super::formatting::{counted, format_duration, size};
@@ -220,7 +219,8 @@ impl Line {
 
 pub(crate) async fn csv(visitor: Visitor) -> Page {
     let found = count(&visitor, None).await?;
-    Ok(file(PERIODS[found.index].0).body(table(&found.now)))
+    let table = visitor.call.service.report_service().csv(&visitor.caller, &found.now).await?;
+    Ok(file(PERIODS[found.index].0).body(table))
 }
 
 #[cfg(test)]

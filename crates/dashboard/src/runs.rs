@@ -62,6 +62,7 @@ struct ExecutionPage {
     /// What the buttons call it.
     noun: &'static str,
     has_tests: bool,
+    test_notes: Vec<String>,
     has_artifacts: bool,
     awaits_approval: bool,
     has_task: bool,
@@ -151,6 +152,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         may_edit,
         chain: Chain::of(&visitor, &row, chain_page).await?,
         has_tests: service.test_result_service().may_have_results(caller, &row),
+        test_notes: crate::test_results::notes(&visitor, &row).await,
         may_cancel: may_operate && is_open,
         may_retry: may_operate
             && (may_force || !needs_force)

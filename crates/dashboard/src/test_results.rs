@@ -3,17 +3,24 @@
 mod charts;
 mod trend;
 
+use std::time::Duration;
+
 use askama::Template;
-use escapement_api::handlers::test_results::{executions, respond_with_report, status};
+use escapement_api::handlers::test_results::{cause, executions, respond_with_report, status};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::timestamp::Span;
 use escapement_service::read_models::ExecutionRow;
-use escapement_service::test_results::{CaseCounts, CaseStatus, MergedCase};
+use escapement_service::test_results::{CaseCause, CaseCounts, CaseStatus, MergedCase};
 
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
 use super::paging::{first_row, fitted};
+
+/// The causes above the cases of a run.
+const CAUSES_MAX: usize = 10;
+/// How long the page of a run waits for the notes on its tests.
+const NOTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Template)]
 #[template(path = "test_results.html")]
@@ -29,6 +36,11 @@ struct TestsPage {
     search: String,
     /// The label of the button that retries the failed cases.
     retry: Option<String>,
+    /// The run, if the user can exclude it from flakiness.
+    excludable: Option<ExecutionId>,
+    test_notes: Vec<String>,
+    causes: Vec<CaseCause>,
+    has_one_cause: bool,
     problems: Vec<String>,
     /// The text and the path of each filter, and whether it is selected.
     filters: Vec<(String, String, bool)>,
@@ -47,6 +59,9 @@ struct CaseRow {
     step: String,
     detail: String,
     message: String,
+    is_quarantined: bool,
+    /// The path of the form that quarantines it.
+    quarantine: Option<String>,
 }
 
 impl TestsPage {
@@ -61,6 +76,10 @@ impl TestsPage {
             search_path: None,
             search: String::new(),
             retry: None,
+            excludable: None,
+            test_notes: Vec::new(),
+            causes: Vec::new(),
+            has_one_cause: false,
             problems,
             filters: Vec::new(),
             rows: Vec::new(),
@@ -73,6 +92,7 @@ impl TestsPage {
 pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let only = status(&mut parameters);
+    let cause = cause(&mut parameters);
     let search = parameters.text("search").unwrap_or_default();
     let start = first_row(&mut parameters);
     parameters.finish()?;
@@ -80,9 +100,20 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
     let tests = service.test_result_service().execution_tests(&visitor.caller, row.id).await?;
     let counts = tests.counts();
+    let remarks = service.test_result_service().remarks(&visitor.caller, &row).await?;
+    let may_operate = service.execution_service().may_control(&visitor.caller, &row).is_ok();
+    let excludable = remarks.run.as_ref().filter(|run| {
+        may_operate && run.status.is_final() && run.exclusion.is_none() && counts.failed + counts.flaky > 0
+    });
+    let mut causes = tests.causes();
+    // A cause of one case says no more than the list.
+    causes.retain(|it| cause.map_or(it.failed + it.flaky > 1, |only| only == it.cause));
+    causes.truncate(CAUSES_MAX);
+
     let path = |status: Option<CaseStatus>, start: usize| {
         let filter = status.map(|status| format!("&status={}", status.name())).unwrap_or_default();
-        format!("/executions/{}/tests?start={start}{filter}&search={}", row.id, encoded(&search))
+        let cause = cause.map(|cause| format!("&cause={cause}")).unwrap_or_default();
+        format!("/executions/{}/tests?start={start}{filter}{cause}&search={}", row.id, encoded(&search))
     };
     let part = search.trim().to_lowercase();
     let mut cases: Vec<&MergedCase> = tests
@@ -90,6 +121,7 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         .iter()
         .filter(|case| [&case.name, &case.full_name].iter().any(|name| name.to_lowercase().contains(&part)))
         .collect();
+    cases.retain(|case| cause.is_none() || case.cause() == cause);
     let filter = |status: CaseStatus| {
         let count = cases.iter().filter(|case| case.status == status).count();
         // The headline counts flaky cases as passed.
@@ -101,12 +133,19 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     let filters: Vec<_> =
         std::iter::once(all).chain(CaseStatus::ALL.into_iter().filter_map(filter)).collect();
     cases.retain(|case| only.is_none_or(|only| only == case.status));
-    let named = |case: &&MergedCase| CaseRow {
-        case: Some(link(
-            service.test_result_service().task_of(&visitor.caller, case).unwrap_or(row.task),
-            &case.full_name,
-        )),
-        ..case_row(&visitor, case)
+
+    let named = |case: &&MergedCase| {
+        let name = &case.full_name;
+        let task = service.test_result_service().task_of(&visitor.caller, case).unwrap_or(row.task);
+        let is_now = task == row.task && remarks.quarantined.iter().any(|it| it.full_name == *name);
+        let was = task == row.task && remarks.run.as_ref().is_some_and(|run| run.quarantined.contains(name));
+        CaseRow {
+            case: Some(link(task, name)),
+            is_quarantined: is_now || was,
+            quarantine: (may_operate && case.status.has_failed() && !is_now)
+                .then(|| quarantine_path(task, name)),
+            ..case_row(&visitor, case)
+        }
     };
     let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
     let retry = retry_label(&visitor, &row, counts).await;
@@ -123,11 +162,27 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         search_path: (counts.total() > 0).then(|| format!("/executions/{}/tests", row.id)),
         search: search.clone(),
         retry: retry.clone(),
+        excludable: excludable.map(|run| run.id),
+        test_notes: remarks.notes(),
+        causes: causes.clone(),
+        has_one_cause: cause.is_some(),
         filters: filters.clone(),
         rows: cases.iter().skip(start).take(limit).map(named).collect(),
         next: (cases.len() > start + limit).then(|| path(only, start + limit)),
         ..TestsPage::new(&visitor, row.task, headline.clone(), tests.problems.clone())
     })))
+}
+
+/// The notes on the tests of a run that has ended. If they take too long, only the page of its results has them.
+pub(crate) async fn notes(visitor: &Visitor, row: &ExecutionRow) -> Vec<String> {
+    if !row.status.is_final() || row.id.is_step() {
+        return Vec::new();
+    }
+    let remarks = visitor.call.service.test_result_service().remarks(&visitor.caller, row);
+    match actix_web::rt::time::timeout(NOTES_TIMEOUT, remarks).await {
+        Ok(Ok(remarks)) => remarks.notes(),
+        _ => Vec::new(),
+    }
 }
 
 /// The label of the button that retries the failed cases, if the user can.
@@ -187,6 +242,10 @@ fn link(task: TaskId, name: &str) -> (String, String) {
     (name.to_owned(), format!("/tasks/{task}/tests?case={}", encoded(name)))
 }
 
+fn quarantine_path(task: TaskId, name: &str) -> String {
+    format!("/tasks/{task}/tests/quarantine?case={}", encoded(name))
+}
+
 fn case_row(visitor: &Visitor, case: &MergedCase) -> CaseRow {
     let duration = case.duration_ms.map(|millis| format_duration(Span(millis)));
     let attempts = (case.attempts > 1).then(|| format!("{} attempts", case.attempts));
@@ -199,6 +258,8 @@ fn case_row(visitor: &Visitor, case: &MergedCase) -> CaseRow {
         step: case.source.label(),
         detail: attempts.into_iter().chain(duration).collect::<Vec<_>>().join(", "),
         message: case.message.clone().unwrap_or_default(),
+        is_quarantined: false,
+        quarantine: None,
     }
 }
 

@@ -71,6 +71,7 @@ struct RunPage {
     may_cancel: bool,
     may_edit: bool,
     has_tests: bool,
+    test_notes: Vec<String>,
     /// Whether a step has named the cases that a retry could repeat.
     has_failed_cases: bool,
     chart: Option<RolloutChart>,
@@ -253,6 +254,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
         may_cancel: may_operate && !row.status.is_final(),
         may_edit: task.is_some_and(|task| caller.may_change_task(&task).is_ok()),
         has_tests: service.test_result_service().may_have_results(caller, &row),
+        test_notes: crate::test_results::notes(visitor, &row).await,
         has_failed_cases: run.has_failed_cases(),
         chart: hosts_step.and_then(|step| RolloutChart::of(&run, step)),
         hosts: match hosts_step {

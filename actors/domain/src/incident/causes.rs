@@ -1,4 +1,5 @@
-//! Reports the causes of failures that appear while an incident is open, even if it is acknowledged.
+//! Reports the causes of failures that appear while an incident is open, even if it is acknowledged. A failure that is
+//! *worse*, as with a newly failing test case, counts as new whatever its error.
 //!
 //! Invariants: the pause between two such reports of an incident doubles from [`PAUSE_MIN`] to [`PAUSE_MAX`], and the causes
 //! that still wait are reported when it ends; a cause of more than a fifth of the waiting failures is never displaced.
@@ -62,22 +63,35 @@ impl Causes {
     }
 
     fn remember(&mut self, cause: Cause) {
+        self.known.retain(|known| *known != cause);
         if self.known.len() == KNOWN_MAX {
             self.known.remove(0);
         }
         self.known.push(cause);
     }
 
+    /// A worse failure has the event type [`ERROR_CHANGED`].
     pub(super) fn add(&mut self, failure: &Detail, announce: bool) {
         let cause = Cause::of(&failure.reason);
         if !announce {
             return self.remember(cause);
         }
 
-        let displaced = if self.waiting.len() == WAITING_MAX { self.waiting.pop() } else { None };
+        let displaced = match self.position(cause) {
+            Some(position) => Some(self.waiting.remove(position)),
+            None if self.waiting.len() == WAITING_MAX => self.waiting.pop(),
+            None => None,
+        };
         let reason = first_line(&headline(&failure.reason).replace('\n', " "), ERROR_BYTES_MAX).into();
         let example = Detail { event: ERROR_CHANGED.into(), reason, ..failure.clone() };
-        self.waiting.push(WaitingCause { cause, weight: displaced.map_or(0, |it| it.weight), example });
+        let weight = displaced.map_or(0, |it| it.weight);
+        if *failure.event == *ERROR_CHANGED {
+            // The message describes the execution of the first cause.
+            let weight = self.waiting.first().map_or(weight, |first| first.weight.max(weight));
+            self.waiting.insert(0, WaitingCause { cause, weight, example });
+        } else {
+            self.waiting.push(WaitingCause { cause, weight, example });
+        }
     }
 
     pub(super) fn count(&mut self, failure: &Detail) {
@@ -120,13 +134,17 @@ impl Tracker {
                     None => cause == Cause::of(&open.detail.reason),
                 };
 
-                let is_reminded = *is_worse || self.policy.remind_every == Span::ZERO;
-                let has_own_reminder = is_reminded && open.acknowledged.is_none();
+                if is_known && !is_worse {
+                    return None;
+                }
+
+                let has_own_reminder = self.policy.remind_every == Span::ZERO && open.acknowledged.is_none();
                 // An adopted streak has no recorded cause to compare with.
-                let is_first = open.is_adopted && open.detail.reason.is_empty();
+                let is_first = open.is_adopted && open.detail.reason.is_empty() && !is_worse;
                 let is_reported = *announce && !has_own_reminder && !is_first;
-                let seen = || CauseSeen(subject.clone(), detail.clone(), is_reported, Since);
-                (!is_known).then(|| IncidentEvent::Extension(seen()))
+                let event = if *is_worse { ERROR_CHANGED.into() } else { detail.event.clone() };
+                let detail = Detail { event, ..detail.clone() };
+                Some(IncidentEvent::Extension(CauseSeen(subject.clone(), detail, is_reported, Since)))
             }
             Signal::Clear { subject, .. } if !Defect::ForgottenCause.is_planted() => {
                 self.causes.get(subject)?.due_at().map(|_| reported(subject))

@@ -64,10 +64,15 @@ impl ApplyContext<'_> {
                         });
                         continue;
                     }
+                    let mut own = signal.clone();
                     if self.replica.supports(Capability::NewCauses) {
                         self.decide_incidents(tenant, name, |tracker, _| tracker.observe_cause(signal));
+                        // The report of a new cause replaces the reminder.
+                        if let Signal::Problem { subject, is_worse, .. } = &mut own {
+                            *is_worse &= subject.kind != Kind::Failure;
+                        }
                     }
-                    self.decide_incidents(tenant, name, |tracker, now| tracker.observe(signal, now));
+                    self.decide_incidents(tenant, name, |tracker, now| tracker.observe(&own, now));
                 }
                 vec![IncidentEvent::Observed { log: *log, up_to: *up_to }]
             }

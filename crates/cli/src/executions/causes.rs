@@ -1,11 +1,15 @@
 //! Prints why an execution or a run has failed.
 
 use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::screen::Screen;
 use escapement_client::table::visible;
 use escapement_responses::List;
 use escapement_responses::causes::FailureCause;
 
 use super::log_renderer::LogRenderer;
+use crate::test_results::remarks::tests_section;
 
 /// Groups of failures, each with its last lines of output. Empty if the node is too old to know them, or refuses.
 pub(crate) async fn causes_of(
@@ -27,6 +31,20 @@ pub(crate) async fn causes_section(execution: &str, others: &str, client: &Clien
 
     let are_allowed = others.is_empty() && causes.iter().all(|cause| cause.is_allowed);
     format!("\n{}:\n{text}", if are_allowed { "allowed failures" } else { "why it failed" })
+}
+
+/// Prints the causes and the notes on tests that follow the sheet of an execution.
+pub(super) async fn print_sections(
+    execution: &str,
+    has_failures: bool,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    if screen.output != Output::Table {
+        return Ok(());
+    }
+    let causes = if has_failures { causes_section(execution, "", client).await } else { String::new() };
+    screen.text(&(causes + &tests_section(execution, client).await))
 }
 
 async fn fetch(execution: &str, client: &Client) -> Vec<FailureCause> {

@@ -2,7 +2,6 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use escapement_client::client::{Client, Request};
-use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, json_text, or_dash, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened};
@@ -19,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::bulk::BulkCommand;
 use super::cancel::{CANCEL_EXAMPLES, CancelOptions};
-use super::causes::causes_section;
+use super::causes::print_sections;
 use super::errors::ErrorsOptions;
 use super::execution_ref::ExecutionRef;
 use super::filter::SearchOptions;
@@ -212,10 +211,7 @@ impl ExecutionCommand {
                 screen.response(&response, |execution, zone| sheet(execution, &extension, zone))?;
                 let shown: Execution = response.parse()?;
                 let has_failures = shown.error.is_some() || !extension.failed_steps.is_empty();
-                if screen.output == Output::Table && has_failures {
-                    screen.text(&causes_section(&shown.id, "", client).await)?;
-                }
-                Ok(())
+                print_sections(&shown.id, has_failures, client, screen).await
             }
             Self::Cancel(options) => options.run(client, screen).await,
             Self::Bulk(command) => command.run(client, screen).await,

@@ -30,6 +30,7 @@ use crate::executions::logs::LogsOptions;
 use crate::tasks::task::ResolvedTask;
 use crate::tasks::task_run::{POLL_INTERVAL_MAX, wait_for};
 use crate::tasks::versions::version;
+use crate::test_results::remarks::tests_section;
 
 const EXAMPLES: &str = "Examples:
   escapement run show release#412        a run by its number; `release` alone is the latest
@@ -202,7 +203,8 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let set_up = set_up_of(&run, client).await;
     let sheet = sheet(&run, first.as_ref(), set_up.as_ref(), &options, screen.zone);
     let tables = tables(&run, &extension, &defined, screen.zone);
-    screen.formatted(&format!("{sheet}{causes}{tables}{advice}"))
+    let tests = tests_section(id, client).await;
+    screen.formatted(&format!("{sheet}{causes}{tests}{tables}{advice}"))
 }
 
 /// The steps of the definition that a workflow's run started with, unless that version was pruned.

@@ -85,7 +85,11 @@ impl Charts {
             let y = TOP + failure_rate(counts) / range * (BOTTOM - TOP);
             let text =
                 format!("{}{}", counts.pass_rate()?, if run.is_incomplete { ", incomplete" } else { "" });
-            Some(point(column, run, y, text, counts.failed > 0 || run.is_incomplete))
+            let first = run.first_counts.and_then(CaseCounts::pass_rate);
+            let first = first.map(|rate| format!(", {rate} before a manual retry")).unwrap_or_default();
+            let has_failed =
+                counts.failed > 0 || run.is_incomplete || run.first_counts.is_some_and(|it| it.failed > 0);
+            Some(point(column, run, y, text + &first, has_failed))
         });
         let spans: Vec<Span> = tested().filter_map(|(_, run, _)| run.duration).collect();
         let longest = spans.iter().max().map_or(1, |span| span.0.max(1));

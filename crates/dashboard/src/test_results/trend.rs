@@ -6,11 +6,11 @@ use escapement_api::request::Parameters;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_formats::csv::{self, Quoting};
 use escapement_service::test_results::{
-    CaseGroup, CaseStatus, CaseTrend, NEW_FAILURE_RUNS, TestRun, TestTrend,
+    CaseGroup, CaseStatus, CaseTrend, NEW_FAILURE_RUNS, QuarantinedCase, TestRun, TestTrend,
 };
 
 use super::charts::{Charts, date};
-use super::{icon, link, retry_label};
+use super::{icon, link, quarantine_path, retry_label};
 use crate::formatting::{StatusIcon, counted};
 use crate::frame::{Frame, Page, Visitor};
 use crate::paging::{excerpt, fitted};
@@ -38,6 +38,11 @@ struct TrendPage<'a> {
     /// The width of a column, in per cent.
     column: f64,
     groups: Vec<Group>,
+    /// The runs with notes, the latest first.
+    noted: Vec<(RunLink, String)>,
+    /// The quarantined cases, the stable ones first, each with the date of its end.
+    quarantined: Vec<(&'a QuarantinedCase, String)>,
+    may_operate: bool,
     next: Option<String>,
 }
 
@@ -74,6 +79,9 @@ struct GridRow {
     title: String,
     log: Option<ExecutionId>,
     message: String,
+    commits: Option<String>,
+    /// The path of the form that quarantines it, unless it is quarantined.
+    quarantine: Option<String>,
 }
 
 /// A result other than a success.
@@ -98,7 +106,12 @@ impl GridRow {
         let runs = &trend.runs;
         let ((failure, failed_in), since) = (&case.failure, &runs[case.since]);
         let cell = |(column, status): (usize, &Option<CaseStatus>)| {
+            let is_retried = case.retried.contains(&column);
             let (class, word) = match status {
+                _ if is_retried => ("m-flaky", "failed, and passed on a manual retry"),
+                Some(status) if status.has_failed() && runs[column].exclusion.is_some() => {
+                    ("m-skip", "failed in an excluded run")
+                }
                 Some(CaseStatus::Passed) => return None,
                 Some(CaseStatus::Failed) => ("m-fail", "failed"),
                 Some(CaseStatus::Flaky) => ("m-flaky", "passed on retry"),
@@ -114,7 +127,9 @@ impl GridRow {
             Some(Cell {
                 x: column as f64 * 100.0 / runs.len() as f64,
                 class,
-                mark: status.filter(|_| is_marked).map(icon),
+                mark: status
+                    .filter(|_| is_marked)
+                    .map(|it| icon(if is_retried { CaseStatus::Failed } else { it })),
                 title,
             })
         };
@@ -153,6 +168,8 @@ impl GridRow {
             title: since.title.clone().unwrap_or_default(),
             log: runs[*failed_in].is_retained.then_some(failure.source.execution),
             message: excerpt(failure.message.clone().unwrap_or_default()),
+            commits: case.commits_text(),
+            quarantine: (!case.is_quarantined).then(|| quarantine_path(task, &failure.full_name)),
         }
     }
 }
@@ -175,15 +192,41 @@ fn describe(group: CaseGroup) -> (CaseStatus, &'static str, String) {
 }
 
 fn headline(trend: &TestTrend, latest: Option<&TestRun>) -> String {
-    let count = |group| trend.cases.iter().filter(|case| case.group == group).count();
+    let count = |group| trend.cases.iter().filter(|case| case.group == group && !case.is_quarantined).count();
     let cases = |count| counted(count, "test case is", "test cases are");
     match (latest.and_then(|run| run.counts), count(CaseGroup::NewlyFailing)) {
         (None, _) => "No test results".into(),
         (_, new @ 1..) => format!("{} newly failing", cases(new)),
+        _ if latest.is_some_and(|run| run.usual_cases.is_some() && !run.is_incomplete) => {
+            "Far fewer test cases ran than usual".into()
+        }
         (Some(counts), _) if counts.failed > 0 => format!("{} failing", cases(counts.failed)),
         _ if latest.is_some_and(|run| run.is_incomplete) => "The last run's results are incomplete".into(),
         _ => "No test case is failing".into(),
     }
+}
+
+fn noted_runs(visitor: &Visitor, trend: &TestTrend) -> Vec<(RunLink, String)> {
+    let mut noted = Vec::new();
+    for run in trend.runs.iter().rev() {
+        let notes = run.notes();
+        if !notes.is_empty() && noted.len() < CASES_PER_GROUP_MAX {
+            let text = format!("on {}: {}", date(visitor.zone, run), notes.join("; "));
+            noted.push((RunLink::of(visitor, run), excerpt(text)));
+        }
+    }
+    noted
+}
+
+fn quarantined<'t>(visitor: &Visitor, trend: &'t TestTrend) -> Vec<(&'t QuarantinedCase, String)> {
+    let mut cases = Vec::new();
+    for is_stable in [true, false] {
+        for case in trend.quarantined.iter().filter(|case| case.is_stable() == is_stable) {
+            cases.push((case, visitor.zone.format_local(case.until, "%-d %b %H:%M")));
+        }
+    }
+    cases.truncate(CASES_PER_GROUP_MAX);
+    cases
 }
 
 fn as_csv(trend: &TestTrend) -> String {
@@ -213,9 +256,11 @@ pub(super) async fn show(
     let name = service.access_service().visible_name(caller, task).unwrap_or_else(|| DELETED_TASK.into());
     let latest = trend.runs.iter().rfind(|run| run.counts.is_some());
     let mut retry = None;
+    let mut may_operate = false;
     if let Some((run, counts)) = latest.filter(|run| run.is_retained).and_then(|run| Some((run, run.counts?)))
     {
         let row = service.execution_service().execution(caller, run.id).await?;
+        may_operate = service.execution_service().may_control(caller, &row).is_ok();
         retry = retry_label(visitor, &row, counts).await.map(|label| (run.id, label));
     }
     let charts = Charts::of(&trend.runs, visitor.zone);
@@ -271,6 +316,9 @@ pub(super) async fn show(
                 )
             }),
             groups,
+            noted: noted_runs(visitor, &trend),
+            quarantined: quarantined(visitor, &trend),
+            may_operate,
         }
     })))
 }

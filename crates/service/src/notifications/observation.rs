@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use escapement_domain::incident::{Detail, IncidentRequest, Kind, Log, Signal, Subject, Tracker};
 use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
@@ -21,6 +22,9 @@ use crate::error::ServiceError;
 /// Irrelevant events skipped before the position is recorded. Up to this many are read again after a leader
 /// change.
 const SKIPPED_EVENTS_MAX: u64 = 50_000;
+
+/// How long the signals of one batch of events wait for test results.
+const TEST_RESULTS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One version of a notification, reading one log.
 pub(super) struct Observer<'a> {
@@ -125,7 +129,51 @@ impl<'a> Observer<'a> {
         for record in records {
             translator.read(record).await;
         }
-        translator.into_signals()
+        let mut signals = translator.into_signals();
+        Box::pin(self.mark_new_test_failures(&tracker, &mut signals)).await;
+        signals
+    }
+
+    /// Marks a failure during an incident as worse if a test case has begun to fail. Its error may be the same as before.
+    async fn mark_new_test_failures(&self, tracker: &Tracker, signals: &mut [(u64, Signal)]) {
+        let tests = self.service.test_result_service();
+        let deadline = self.service.clock().monotonic() + TEST_RESULTS_TIMEOUT;
+        for position in 0..signals.len() {
+            let (earlier, rest) = signals.split_at_mut(position);
+            let Signal::Problem { subject, detail, announce: true, is_worse } = &mut rest[0].1 else {
+                continue;
+            };
+            let (Kind::Failure, Some(task), Some(id)) = (subject.kind, subject.task, detail.execution) else {
+                continue;
+            };
+            let task = self.service.task_service().find_task(self.caller.tenant(), task);
+            if task.is_none_or(|task| task.activity.tests.is_none()) {
+                continue;
+            }
+
+            // The tracker does not have the signals of this batch yet.
+            let mut previous = tracker.incidents().get(subject).map(|open| &open.detail);
+            for (_, signal) in &*earlier {
+                if let Signal::Problem { subject: of, detail, .. } = signal
+                    && of == subject
+                {
+                    previous = Some(detail);
+                }
+            }
+            let Some(previous) = previous else { continue };
+            let Ok(run) = self.service.execution_service().execution(&self.caller, id).await else {
+                continue;
+            };
+
+            let timeout = deadline.saturating_sub(self.service.clock().monotonic());
+            *is_worse = match tests.news(&self.caller, &run, timeout).await {
+                // The incident has seen the round before a manual retry.
+                Some(news) if previous.execution >= Some(id) => news.is_round_worse,
+                Some(news) => news.is_worse,
+                // A needless message is better than a hidden failure.
+                None => true,
+            };
+        }
     }
 
     /// Submits the signals of the events read so far. Returns whether the notification accepted them.

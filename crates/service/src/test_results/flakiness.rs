@@ -68,6 +68,7 @@ impl FlakyCases {
         }
         let mut cases: Vec<FlakyCase> = found.into_values().collect();
         cases.sort_by_key(|case| (Reverse(case.flaky), Reverse(case.failed), case.results));
-        Self { cases, executions: window.records().count(), problems: window.problems.clone() }
+        let counted = window.runs.iter().filter(|(run, record)| record.is_some() && run.exclusion.is_none());
+        Self { cases, executions: counted.count(), problems: window.problems.clone() }
     }
 }

@@ -3,14 +3,18 @@
 //! A record has the changes since the record before. A *base* has every case, so that older records are not
 //! needed. Invariant: the stored types never change, except as the [`codec`] allows.
 
+mod moves;
+mod renames;
+
 use std::collections::{BTreeMap, HashMap};
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
-use escapement_domain::codec;
+use escapement_domain::codec::{self, Since};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::workflow::split::without_shard;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
@@ -33,7 +37,7 @@ const WHOLE_MESSAGES_BYTES_MAX: usize = 32 << 10;
 const MESSAGES_BYTES_MAX: usize = 128 << 10;
 const SHORT_MESSAGE_BYTES: usize = 150;
 
-/// A step and its matrix item. Both are absent outside a workflow.
+/// A step and its matrix item, from format 24 without the shard. Both are absent outside a workflow.
 pub(super) type Place = (Option<Arc<str>>, Option<Arc<str>>);
 
 /// How a case ended in a run.
@@ -42,8 +46,12 @@ pub(super) struct Outcome {
     pub(super) status: CaseStatus,
     /// Counted only for a case that has failed.
     attempts: u32,
-    duration_ms: Option<u64>,
+    pub(super) duration_ms: Option<u64>,
     pub(super) message: Option<Box<str>>,
+    /// For a case that has failed in a shard, the position in [`RunDetails::shards`] from 1. Other cases change their shard
+    /// too often to store it.
+    #[serde(with = "Since::<24>")]
+    shard: u16,
 }
 
 /// What a record says about its run as a whole.
@@ -61,6 +69,23 @@ pub(super) struct RunSummary {
     pub(super) gaps: Vec<String>,
     /// The attempts of its execution, which for a workflow are its rounds.
     pub(super) attempts: u32,
+    #[serde(with = "Since::<24>")]
+    pub(super) details: RunDetails,
+}
+
+/// The part of a summary that format 24 has added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RunDetails {
+    /// The commit of its workspace.
+    pub(super) commit: Option<String>,
+    /// The full names of the cases that have failed in quarantine.
+    pub(super) quarantined: Vec<String>,
+    /// Playwright's projects, in the order of the reports.
+    pub(super) projects: Vec<String>,
+    /// Whether the places of its cases leave out the shard.
+    pub(super) joins_shards: bool,
+    /// The execution and the matrix item of each shard in which a case has failed.
+    pub(super) shards: Vec<(ExecutionId, Arc<str>)>,
 }
 
 /// The record of one run. Places and cases are numbered in the order in which they appear since the base.
@@ -89,6 +114,8 @@ pub(super) struct Case {
     changes: Vec<(usize, Option<Outcome>)>,
     /// Its number since the base, if it has appeared since.
     number: Option<usize>,
+    /// The places from which it has moved, each with the first record in which it was elsewhere.
+    former_places: Vec<(usize, usize)>,
 }
 
 /// The fold of consecutive records.
@@ -98,6 +125,8 @@ pub(super) struct History {
     pub(super) runs: Vec<RunSummary>,
     pub(super) cases: Vec<Case>,
     pub(super) places: Vec<Place>,
+    /// The projects of all runs.
+    pub(super) projects: Vec<String>,
     executions: Vec<BTreeMap<usize, ExecutionId>>,
     place_positions: HashMap<Place, usize>,
     case_positions: HashMap<(usize, Arc<str>), usize>,
@@ -127,6 +156,7 @@ impl RunSummary {
             problems: tests.problems.clone(),
             gaps: tests.gaps.clone(),
             attempts: row.attempt,
+            details: RunDetails::default(),
         }
     }
 
@@ -136,8 +166,33 @@ impl RunSummary {
     }
 }
 
+impl RunDetails {
+    /// The value of [`Outcome::shard`] for a failure in a shard.
+    fn number_of_shard(&mut self, source: &CaseSource) -> u16 {
+        let known = self.shards.iter().rposition(|(execution, _)| *execution == source.execution);
+        if known.is_none() {
+            self.shards.push((source.execution, source.matrix.clone().unwrap_or_default()));
+        }
+        u16::try_from(known.map_or(self.shards.len(), |position| position + 1)).unwrap_or(0)
+    }
+}
+
+/// The place of a source, whichever shard it is.
+pub(super) fn combination_of(source: &CaseSource) -> Place {
+    (source.step.clone(), source.matrix.as_deref().and_then(without_shard).map(Into::into))
+}
+
+/// Appends the projects that are not yet known.
+pub(super) fn add_projects(known: &mut Vec<String>, projects: &[String]) {
+    for project in projects {
+        if !known.contains(project) {
+            known.push(project.clone());
+        }
+    }
+}
+
 impl Outcome {
-    fn of(case: &MergedCase, message_bytes_max: usize) -> Self {
+    fn of(case: &MergedCase, shard: u16, message_bytes_max: usize) -> Self {
         let message =
             case.message.as_deref().map(|text| &text[..text.floor_char_boundary(message_bytes_max)]);
         Self {
@@ -145,6 +200,7 @@ impl Outcome {
             attempts: if case.status.has_failed() { case.attempts } else { 0 },
             duration_ms: case.duration_ms,
             message: message.filter(|text| !text.is_empty()).map(Into::into),
+            shard,
         }
     }
 
@@ -202,7 +258,7 @@ impl Case {
 
 impl History {
     /// The record that continues the history with a run. Failed cases must come first.
-    pub(super) fn next_record(&self, summary: RunSummary, cases: &[MergedCase]) -> RunRecord {
+    pub(super) fn next_record(&self, mut summary: RunSummary, cases: &[MergedCase]) -> RunRecord {
         let is_base = self.needs_base(summary.scheduled_at);
         let empty = SinceBase::default();
         let known = if is_base { &empty } else { &self.since_base };
@@ -211,8 +267,13 @@ impl History {
         let (mut new_places, mut new_cases) = (Vec::new(), Vec::new());
         let (mut changes, mut executions, mut message_bytes) = (BTreeMap::new(), BTreeMap::new(), 0);
         let mut is_present = vec![false; known.cases.len()];
+        let mut added = HashMap::new();
         for case in cases {
-            let place = (case.source.step.clone(), case.source.matrix.clone());
+            let place = match summary.details.joins_shards {
+                true => combination_of(&case.source),
+                false => (case.source.step.clone(), case.source.matrix.clone()),
+            };
+            let is_in_shard = place.1 != case.source.matrix;
             let full_name = Arc::<str>::from(&*case.full_name);
             let position = self.place_positions.get(&place).filter(|_| !is_base);
             let stored = position.and_then(|at| self.case_positions.get(&(*at, full_name.clone())));
@@ -222,12 +283,20 @@ impl History {
                 new_places.push(place.clone());
                 count
             });
-            if case.status.has_failed() {
+
+            // A name that several shards report keeps its worst result.
+            if is_in_shard && added.insert((place, full_name.clone()), place).is_some() {
+                continue;
+            }
+            let mut shard = 0;
+            if case.status.has_failed() && is_in_shard {
+                shard = summary.details.number_of_shard(&case.source);
+            } else if case.status.has_failed() {
                 executions.insert(place, case.source.execution);
             }
             let number = if let Some((number, outcome)) = stored {
                 is_present[number] = true;
-                if outcome.is_some_and(|outcome| outcome.describes(case)) {
+                if outcome.is_some_and(|outcome| outcome.shard == shard && outcome.describes(case)) {
                     continue;
                 }
                 number
@@ -239,7 +308,7 @@ impl History {
                 ));
                 known.cases.len() + new_cases.len() - 1
             };
-            let outcome = Outcome::of(case, message_limit(message_bytes));
+            let outcome = Outcome::of(case, shard, message_limit(message_bytes));
             message_bytes += outcome.message.as_deref().map_or(0, str::len);
             changes.insert(number, Some(outcome));
         }
@@ -291,6 +360,7 @@ impl History {
                         // A first push would allocate four, and most cases only appear and disappear.
                         changes: Vec::with_capacity(2),
                         number: None,
+                        former_places: Vec::new(),
                     });
                     self.cases.len() - 1
                 });
@@ -308,6 +378,7 @@ impl History {
         let placed = |(place, execution): (usize, _)| Some((*self.since_base.places.get(place)?, execution));
         self.executions.push(record.executions.into_iter().filter_map(placed).collect());
         self.since_base.records.push(record.bytes);
+        add_projects(&mut self.projects, &record.summary.details.projects);
         self.runs.push(record.summary);
     }
 
@@ -318,11 +389,23 @@ impl History {
         records.into_values().collect()
     }
 
+    /// The first record of a run.
+    pub(super) fn first_record(&self, run: ExecutionId) -> Option<usize> {
+        self.runs.iter().position(|it| it.id == run)
+    }
+
     /// A case's result in a record. One of a step that had no failure names the execution of its run.
     pub(super) fn result(&self, case: &Case, record: usize) -> Option<MergedCase> {
         let (outcome, run) = (case.outcome(record)?, &self.runs[record]);
-        let (step, matrix) = self.places.get(case.place)?.clone();
-        let execution = self.executions[record].get(&case.place).copied().unwrap_or(run.id);
+        let former = case.former_places.iter().find(|(until, _)| record < *until);
+        let place = former.map_or(case.place, |(_, place)| *place);
+        let (step, matrix) = self.places.get(place)?.clone();
+        let shard = outcome.shard.checked_sub(1).and_then(|at| run.details.shards.get(usize::from(at)));
+        let (execution, matrix) = match shard {
+            Some((execution, item)) => (*execution, Some(item.clone())),
+            None => (self.executions[record].get(&place).copied().unwrap_or(run.id), matrix),
+        };
+
         Some(MergedCase {
             name: case.name().to_owned(),
             full_name: case.full_name.to_string(),

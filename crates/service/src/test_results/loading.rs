@@ -9,12 +9,13 @@ use escapement_boxed::boxed;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::test_history::has_results;
-use escapement_executor::junit::AttemptResults;
+use escapement_domain::workflow::split::receipt;
+use escapement_executor::junit::{AttemptResults, projects_of};
 use futures::future::join_all;
 
 use super::TestResultService;
 use super::copies::RunKey;
-use super::history::RunSummary;
+use super::history::{RunDetails, RunSummary, add_projects, combination_of};
 use super::merging::{CaseSource, ExecutionTests, MergedCase, Merger};
 use super::recording::Extent;
 use crate::error::ServiceError;
@@ -113,6 +114,12 @@ pub(super) struct Recorded {
     cases: Vec<MergedCase>,
 }
 
+/// The results of an execution, and what its record has besides.
+pub(super) struct Loaded {
+    pub(super) tests: ExecutionTests,
+    pub(super) details: RunDetails,
+}
+
 /// Limits a list of problems.
 pub(super) fn bounded(mut problems: Vec<String>) -> Vec<String> {
     let omitted = problems.len().saturating_sub(PROBLEMS_MAX);
@@ -133,6 +140,16 @@ impl<'a> TestResultService<'a> {
         row: &Arc<ExecutionRow>,
         budget: &mut Budget,
     ) -> Result<Option<ExecutionTests>, ServiceError> {
+        Ok(self.load_with_details(tenant, row, budget).await?.map(|loaded| loaded.tests))
+    }
+
+    #[boxed('a)]
+    pub(super) async fn load_with_details(
+        self,
+        tenant: &str,
+        row: &Arc<ExecutionRow>,
+        budget: &mut Budget,
+    ) -> Result<Option<Loaded>, ServiceError> {
         budget.has_missing = false;
         let tests = self.load_files(tenant, row, None, budget).await?;
         if !budget.has_missing {
@@ -147,7 +164,7 @@ impl<'a> TestResultService<'a> {
         self.load_files(tenant, row, Some(recorded), budget).await
     }
 
-    fn recorded(self, row: &ExecutionRow) -> Result<Option<Recorded>, ServiceError> {
+    pub(super) fn recorded(self, row: &ExecutionRow) -> Result<Option<Recorded>, ServiceError> {
         let run = run_of(row);
         let extent = Extent { runs: usize::MAX, since: row.fired_at.unwrap_or(row.scheduled_at) };
         let (history, _) = self.read_history(row.tenant, self.head(row.tenant, row.task).last, extent)?;
@@ -165,9 +182,11 @@ impl<'a> TestResultService<'a> {
         row: &Arc<ExecutionRow>,
         recorded: Option<Recorded>,
         budget: &mut Budget,
-    ) -> Result<Option<ExecutionTests>, ServiceError> {
+    ) -> Result<Option<Loaded>, ServiceError> {
         let groups = self.groups_of(tenant, row, budget).await?;
         let mut files = files_of(row, &groups);
+        // The row may be that of an earlier round.
+        files.retain(|file| row.id.is_step() || !row.status.is_final() || file.attempt_of_run <= row.attempt);
         if files.is_empty() {
             return Ok(None);
         }
@@ -186,7 +205,18 @@ impl<'a> TestResultService<'a> {
         budget.has_missing |= contents.iter().any(Result::is_err);
         budget.has_unreachable |=
             contents.iter().any(|it| matches!(it, Err(ArtifactReadError::Unreachable(_))));
-        Ok(Some(self.offload(tenant, move |_| merged(&groups, recorded, &files, contents, unreported)).await))
+
+        let row = row.clone();
+        let merge = move |service: &crate::Service| {
+            let mut projects = Vec::new();
+            for content in contents.iter().flatten() {
+                add_projects(&mut projects, &projects_of(content));
+            }
+            let tests = merged(&row, &groups, recorded, &files, contents, unreported);
+            let details = service.test_result_service().details_of(&row, &groups, &tests, projects);
+            Loaded { tests, details }
+        };
+        Ok(Some(self.offload(tenant, merge).await))
     }
 
     /// The executions of each step and matrix item of a run, or else the execution itself.
@@ -257,6 +287,7 @@ fn unreported(groups: &[Vec<Arc<ExecutionRow>>], files: &[ResultFile]) -> Vec<St
 }
 
 fn merged(
+    root: &ExecutionRow,
     groups: &[Vec<Arc<ExecutionRow>>],
     recorded: Option<Recorded>,
     files: &[ResultFile],
@@ -265,6 +296,8 @@ fn merged(
 ) -> ExecutionTests {
     let mut mergers: BTreeMap<usize, Merger> = BTreeMap::new();
     let (mut warnings, mut last_problems) = (Vec::new(), BTreeMap::new());
+    // By combination, the recorded cases whose shard is unknown.
+    let mut unplaced = Vec::new();
     if let Some(Recorded { summary, cases }) = recorded {
         let mut positions = BTreeMap::new();
         positions.extend(
@@ -274,11 +307,21 @@ fn merged(
                 .map(|it| (it.step_path().step, it.matrix_text()))
                 .zip(0..),
         );
+        for source in groups.iter().filter_map(|rows| rows.last()).map(|row| source_of(row)) {
+            let place = combination_of(&source);
+            if place.1 != source.matrix && unplaced.last().is_none_or(|(last, _)| *last != place) {
+                unplaced.push((place, BTreeMap::new()));
+            }
+        }
         for case in cases {
             if let Some(group) =
                 positions.get(&(case.source.step.clone(), case.source.matrix.as_deref())).copied()
             {
                 mergers.entry(group).or_default().start_with(case);
+            } else if let Some((_, cases)) =
+                unplaced.iter_mut().find(|(it, _)| it.0 == case.source.step && it.1 == case.source.matrix)
+            {
+                cases.insert(case.full_name.clone(), case);
             }
         }
         // A later attempt may have made up for a gap in its step and item.
@@ -299,7 +342,14 @@ fn merged(
                     file.group,
                     results.problems.iter().map(|it| file.problem(it)).collect::<Vec<_>>(),
                 );
-                mergers.entry(file.group).or_default().add(&file.source, file.round, results.cases);
+                let merger = mergers.entry(file.group).or_default();
+                let place = combination_of(&file.source);
+                if let Some((_, cases)) = unplaced.iter_mut().find(|(it, _)| *it == place) {
+                    for case in results.cases.iter().filter_map(|it| cases.remove(it.full_name())) {
+                        merger.start_with(case);
+                    }
+                }
+                merger.add(&file.source, file.round, results.cases);
             }
             Ok(Err(_)) => gaps.push(file.problem("its results have an unknown format")),
             Err(error) => {
@@ -310,7 +360,15 @@ fn merged(
     gaps.extend(last_problems.into_values().flatten());
     gaps.sort_unstable();
     gaps.dedup();
-    let cases = mergers.into_values().flat_map(Merger::finish).collect();
+
+    let mut cases: Vec<_> = mergers.into_values().flat_map(Merger::finish).collect();
+    for (_, rest) in unplaced {
+        if !root.id.is_step() {
+            cases.extend(rest.into_values());
+        } else if !rest.is_empty() {
+            warnings.push("the files of this shard are unavailable: its passed and skipped cases are listed only with its run".into());
+        }
+    }
     let mut tests =
         ExecutionTests { cases, problems: bounded([&gaps[..], &warnings].concat()), gaps: bounded(gaps) };
     tests.sort();
@@ -331,7 +389,16 @@ fn grouped(run: &ExecutionRow, rows: Vec<Arc<ExecutionRow>>) -> Vec<Vec<Arc<Exec
     let same_item = |rounds: BTreeMap<u32, Arc<ExecutionRow>>| {
         let workflow = run.workflow.as_ref()?;
         let latest = Arc::clone(rounds.values().next_back().filter(|latest| workflow.counts(latest))?);
-        Some(rounds.into_values().filter(|row| row.matrix_text() == latest.matrix_text()).collect())
+        // A shard of another list had cases that now belong to other shards.
+        let list_of = |row: &ExecutionRow| {
+            row.binding.as_ref()?.extension.shard.as_ref()?;
+            row.attempts.iter().rev().find_map(|attempt| receipt(&attempt.artifacts))
+        };
+        let list = rounds.values().rev().find_map(|row| list_of(row));
+        let is_same = |row: &Arc<ExecutionRow>| {
+            row.matrix_text() == latest.matrix_text() && list_of(row).or(list) == list
+        };
+        Some(rounds.into_values().filter(is_same).collect())
     };
     groups.into_values().filter_map(same_item).collect()
 }

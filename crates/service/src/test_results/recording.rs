@@ -4,26 +4,32 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
+use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::test_history::{TestHistoryHead, TestRecordPart};
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::workflow::Workspace;
 use escapement_security::Principal;
 use tokio::sync::Notify;
 
 use super::TestResultService;
-use super::history::{History, RunRecord, RunSummary};
-use super::loading::Budget;
+use super::history::{History, RunDetails, RunRecord, RunSummary};
+use super::loading::{Budget, Loaded};
+use super::{CaseStatus, ExecutionTests};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
 
 /// How often runs with results are checked for their end.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,6 +38,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 const UNREACHABLE_TIMEOUT: Span = Span::hours(24);
 /// Bytes of records after which a read goes no further back than the next base.
 const READ_BYTES_MAX: usize = 128 << 20;
+/// The length of a SHA-256 commit id.
+const COMMIT_DIGITS_MAX: usize = 64;
 /// The subject of the records in the audit log.
 const SUBJECT: &str = "test-history";
 
@@ -41,6 +49,27 @@ pub(super) struct Extent {
     pub(super) runs: usize,
     /// A time before which nothing is needed.
     pub(super) since: Timestamp,
+}
+
+/// A run as it was before its first manual retry, if it has had one.
+pub(super) fn first_round(row: &ExecutionRow) -> Option<Arc<ExecutionRow>> {
+    let attempt = match row.workflow {
+        Some(_) => 1,
+        None => row.attempts.iter().find(|attempt| attempt.precedes_manual_retry)?.number,
+    };
+    (attempt < row.attempt).then(|| Arc::new(ExecutionRow { attempt, status: Status::Failed, ..row.clone() }))
+}
+
+/// The commit that the set-up of a run's workspace has resolved.
+fn commit_of(groups: &[Vec<Arc<ExecutionRow>>]) -> Option<String> {
+    let set_up = groups
+        .iter()
+        .flatten()
+        .rfind(|row| row.step_name() == Some(Workspace::SET_UP_STEP) && row.result.is_some())?;
+    let result: serde_json::Value = serde_json::from_str(set_up.result.as_ref()?.text()?).ok()?;
+    let commit = result["commit"].as_str()?;
+    (commit.len() <= COMMIT_DIGITS_MAX && commit.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .then(|| commit.into())
 }
 
 impl<'a> TestResultService<'a> {
@@ -152,6 +181,41 @@ impl<'a> TestResultService<'a> {
         is_done
     }
 
+    /// Empty while a node may be unable to read them.
+    pub(super) fn details_of(
+        self,
+        row: &ExecutionRow,
+        groups: &[Vec<Arc<ExecutionRow>>],
+        tests: &ExecutionTests,
+        projects: Vec<String>,
+    ) -> RunDetails {
+        if !self.deps.machine.read(|replica| replica.supports(Capability::TestRunDetails)) {
+            return RunDetails::default();
+        }
+        let exemptions = self.deps.machine.read(|replica| {
+            replica.task(row.tenant, row.task).map(|task| task.activity.extension.exemptions.clone())
+        });
+        let exemptions = exemptions.unwrap_or_default();
+
+        let mut quarantined = Vec::new();
+        for case in tests.cases.iter().take_while(|case| case.status == CaseStatus::Failed) {
+            let quarantine =
+                exemptions.quarantine(&case.full_name, row.started_at.unwrap_or(row.scheduled_at));
+            if quarantine.is_some_and(|it| row.finished_at.is_none_or(|end| it.since <= end))
+                && !quarantined.contains(&case.full_name)
+            {
+                quarantined.push(case.full_name.clone());
+            }
+        }
+        RunDetails {
+            commit: commit_of(groups),
+            quarantined,
+            projects,
+            joins_shards: true,
+            shards: Vec::new(),
+        }
+    }
+
     /// Returns false if it waits for a node.
     #[boxed('a)]
     async fn record_run(
@@ -161,15 +225,31 @@ impl<'a> TestResultService<'a> {
         run: ExecutionId,
     ) -> Result<bool, ServiceError> {
         let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
-        let head = self.head(tenant, task);
+        let mut head = self.head(tenant, task);
         // An older row would lack the results, and the record would end the wait without them.
         self.await_applied_history().await?;
         let (mut budget, now) = (Budget::for_recording(self.clock().monotonic()), self.now());
         let (mut content, mut is_base) = (Vec::new(), false);
+        let mut row = self.deps.read_models.execution(tenant, run)?;
+        let mut loaded = None;
+        // A script can retry a run before its end is recorded.
+        if let Some(first) = row.as_deref().and_then(first_round) {
+            let own = first.clone();
+            if self.offload(&name, move |it| it.test_result_service().recorded(&own)).await?.is_none() {
+                loaded = self.load_with_details(&name, &first, &mut budget).await?;
+            }
+            if loaded.is_some() {
+                row = Some(first);
+                // This record does not cover the latest results, so the run keeps waiting.
+                head.unrecorded.entry(run).and_modify(|covers| *covers -= 1);
+            }
+        }
+        if let Some(row) = row.as_ref().filter(|_| loaded.is_none()) {
+            loaded = self.load_with_details(&name, row, &mut budget).await?;
+        }
+
         // Without results, an empty record ends the wait.
-        if let Some(row) = self.deps.read_models.execution(tenant, run)?
-            && let Some(mut tests) = self.load(&name, &row, &mut budget).await?
-        {
+        if let Some((row, Loaded { mut tests, details })) = row.zip(loaded) {
             let has_waited = row.finished_at.is_some_and(|at| now.since(at) >= UNREACHABLE_TIMEOUT);
             if !row.status.is_final() || budget.has_unreachable && !has_waited {
                 return Ok(false);
@@ -179,7 +259,8 @@ impl<'a> TestResultService<'a> {
             let encode = move |service: &crate::Service| {
                 let extent = Extent { runs: 0, since: Timestamp::MIN };
                 let (history, _) = service.test_result_service().read_history(tenant, last, extent)?;
-                let record = history.next_record(RunSummary::of(&row, &tests, now), &tests.cases);
+                let summary = RunSummary { details, ..RunSummary::of(&row, &tests, now) };
+                let record = history.next_record(summary, &tests.cases);
                 Ok::<_, ServiceError>((record.compress(), record.is_base))
             };
             (content, is_base) = self.offload(&name, encode).await?;

@@ -13,9 +13,10 @@ use escapement_security::Permission;
 use super::TestResultService;
 use super::flakiness::FlakyCases;
 use super::history::{History, RunSummary};
-use super::loading::{Budget, bounded};
+use super::loading::{Budget, Loaded, bounded};
 use super::merging::{ExecutionTests, MergedCase};
-use super::recording::Extent;
+use super::recording::{Extent, first_round};
+use super::remarks::{COMPARED_RUNS, annotate};
 use super::search::{NAMES_MAX, best_matches};
 use super::trend::{TestRun, TestTrend, Window};
 use crate::caller::{Caller, Consistency};
@@ -174,8 +175,16 @@ impl<'a> TestResultService<'a> {
         for (run, results) in runs.iter_mut().filter(|(_, results)| !results.is_empty()) {
             let Ok(row) = self.execution_service().find_execution(caller, *run) else { break };
             let tests = self.load_files(caller.tenant(), &row, None, &mut budget).await?;
-            let Some(tests) = tests.filter(|_| !budget.has_missing && !budget.is_exhausted) else { break };
-            *results = tests.cases.into_iter().filter(|case| names.contains(&case.full_name)).collect();
+            let Some(Loaded { tests, .. }) = tests.filter(|_| !budget.has_missing && !budget.is_exhausted)
+            else {
+                break;
+            };
+            let mut exact = tests.cases;
+            exact.retain(|case| names.contains(&case.full_name));
+            // An old file may have a case under its former name.
+            if exact.len() >= results.len() {
+                *results = exact;
+            }
         }
         let executions = runs.len();
         Ok(CaseHistory {
@@ -220,7 +229,7 @@ impl<'a> TestResultService<'a> {
     }
 
     /// The query for the latest executions of a task, which must exist.
-    async fn latest(
+    pub(super) async fn latest(
         self,
         caller: &Caller,
         task: TaskId,
@@ -267,17 +276,35 @@ impl<'a> TestResultService<'a> {
             .iter()
             .filter(|row| row.attempt > 0 && (row.number.is_none() || head.unrecorded.contains_key(&row.id)))
         {
-            let tests = self.load(caller.tenant(), row, &mut budget).await?;
+            let mut rounds = Vec::new();
+            for round in [Some(row.clone()), first_round(row)].into_iter().flatten() {
+                let loaded = self.load_with_details(caller.tenant(), &round, &mut budget).await?;
+                if let Some(Loaded { tests, details }) = loaded {
+                    let summary = RunSummary { details, ..RunSummary::of(&round, &tests, self.now()) };
+                    rounds.push((summary, tests.cases));
+                }
+            }
             // Without its later attempts, a flaky case would count as failed.
             if budget.is_exhausted {
                 problems
                     .push("there are more results than one request can read; older ones are left out".into());
                 break;
             }
-            unrecorded.extend(tests.map(|tests| (RunSummary::of(row, &tests, self.now()), tests.cases)));
+            unrecorded.append(&mut rounds);
         }
-        let (now, extent) =
-            (self.now(), Extent { runs: query.limit + 1, since: query.from.unwrap_or(Timestamp::MIN) });
+
+        // The history is read from its end, and a run is judged by those before it.
+        let mut runs = query.limit.max(COMPARED_RUNS) + 1;
+        if query.before.is_some() {
+            let latest =
+                self.deps.read_models.executions(tenant, &ExecutionQuery { before: None, ..query })?;
+            let number =
+                |rows: &[Arc<ExecutionRow>]| rows.iter().find_map(|row| row.number).map_or(0, u64::from);
+            runs += usize::try_from(number(&latest.items).saturating_sub(number(&rows))).unwrap_or(0);
+        }
+        let extent = Extent { runs, since: query.from.unwrap_or(Timestamp::MIN) };
+        let exemptions = task.activity.extension.exemptions.clone();
+        let now = self.now();
         let is_exhausted = budget.is_exhausted;
         let fold = move |service: &crate::Service| {
             let (mut history, is_cut) =
@@ -288,19 +315,24 @@ impl<'a> TestResultService<'a> {
             for (summary, cases) in unrecorded.into_iter().rev() {
                 history.apply(history.next_record(summary, &cases));
             }
-            let runs = runs_of(&history, &rows, query, now);
+            history.continue_renamed();
+            history.follow_moves();
+
+            let mut runs = runs_of(&history, &rows, query, now);
+            annotate(&mut runs, &history, &exemptions);
             for run in runs.iter().rev().filter_map(|(_, record)| history.runs.get((*record)?)) {
                 problems
                     .extend(run.problems.iter().map(|problem| format!("execution {}: {problem}", run.id)));
             }
-            Ok(Window { history, runs, problems: bounded(problems), is_cut: is_cut || is_exhausted })
+            let is_cut = is_cut || is_exhausted;
+            Ok(Window { history, runs, problems: bounded(problems), is_cut, exemptions, now })
         };
         self.offload(caller.tenant(), fold).await
     }
 }
 
 /// The latest runs of a query: those with results, and those that ended without any.
-fn runs_of(
+pub(super) fn runs_of(
     history: &History,
     rows: &[Arc<ExecutionRow>],
     query: ExecutionQuery,
@@ -318,6 +350,11 @@ fn runs_of(
             counts,
             is_incomplete: !it.gaps.is_empty(),
             is_retained,
+            commit: None,
+            first_counts: None,
+            usual_cases: None,
+            exclusion: None,
+            quarantined: Vec::new(),
         }
     };
     let mut runs = BTreeMap::new();

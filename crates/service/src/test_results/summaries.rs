@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 
+use super::remarks::{NAMED_CASES_MAX, listed, up_to};
 use super::service::{EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
 use super::trend::{CaseGroup, CaseTrend, TestRun, Window};
 use super::{FlakyCases, TestResultService};
@@ -21,8 +22,9 @@ const REPORT_CANDIDATES_MAX: usize = 10_000;
 const REPORT_TASKS_MAX: usize = 20;
 /// Cases that a report lists: of each task that still fail, and of all that are flaky.
 const REPORT_CASES_MAX: usize = 10;
-/// Cases that a notification names, and how long it waits for them.
-const NOTIFIED_CASES_MAX: usize = 5;
+/// Runs of a task whose cases a report's CSV adds up.
+const SUMMED_RUNS_MAX: usize = 5_000;
+/// How long a message waits for the newly failing cases.
 const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn label(case: &CaseTrend) -> String {
@@ -62,18 +64,31 @@ fn task_lines(name: &str, mut window: Window, from: Timestamp) -> (Vec<String>, 
             "{name}: {runs} {}: {counts}{rate}{before}",
             if runs == 1 { "run" } else { "runs" }
         ));
-        let is_failing =
-            |case: &&CaseTrend| matches!(case.group, CaseGroup::NewlyFailing | CaseGroup::StillFailing);
+        let is_failing = |case: &&CaseTrend| case.group <= CaseGroup::StillFailing && !case.is_quarantined;
         let failing: Vec<_> = trend.cases.iter().filter(is_failing).collect();
         for case in failing.iter().take(REPORT_CASES_MAX) {
             let runs =
                 case.results[case.since..].iter().filter(|it| **it == Some(CaseStatus::Failed)).count();
             let since = if runs == 1 { "its last run".into() } else { format!("its last {runs} runs") };
-            lines.push(format!("{name}: still fails: {}, in {since}", label(case)));
+            let commits = case.commits_text().map(|text| format!("; {text}")).unwrap_or_default();
+            lines.push(format!("{name}: still fails: {}, in {since}{commits}", label(case)));
         }
         let more = failing.len().saturating_sub(REPORT_CASES_MAX);
         lines.extend((more > 0).then(|| format!("{name}: {more} more still fail")));
     }
+
+    let mut notes = Vec::new();
+    for (run, _) in window.runs.iter().rev() {
+        let label = run.number.map_or_else(|| run.id.to_string(), |number| format!("#{number}"));
+        notes.extend(run.notes().iter().map(|note| format!("{label}: {note}")));
+    }
+    notes.truncate(REPORT_CASES_MAX);
+    for case in &trend.quarantined {
+        let advice = case.advice().map(|advice| format!("; {advice}")).unwrap_or_default();
+        notes.push(format!("quarantined until {}: {} ({}){advice}", case.until, case.full_name, case.reason));
+    }
+    lines.extend(notes.iter().map(|note| format!("{name}: {note}").replace(char::is_control, " ")));
+
     if window.is_cut
         || window.runs.iter().any(|(run, _)| run.is_incomplete)
         || trend.runs.len() == EXECUTIONS_MAX
@@ -127,37 +142,94 @@ impl<'a> TestResultService<'a> {
         Ok(sections.into_iter().filter(|(_, lines)| !lines.is_empty()).collect())
     }
 
-    /// Names the cases that are newly failing in a run, the newest first; `None` if no case failed.
+    /// The sum of the cases of a task's runs in a period; `None` if it has none, or too many to read.
     #[boxed('a)]
+    pub(crate) async fn case_totals(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        (from, to): TimeWindow,
+    ) -> Result<Option<CaseCounts>, ServiceError> {
+        let newest = ExecutionQuery::newest(SUMMED_RUNS_MAX + 1);
+        let query = ExecutionQuery { task: Some(task), from: Some(from), to: Some(to), ..newest };
+        let _turn = self.take_turn(caller, LargeRead::Tests).await;
+        let window = self.window(caller, query, self.budget(1)).await?;
+        let (runs, counts) = totals(window.runs.iter().map(|(run, _)| run));
+        Ok((runs > 0 && !window.is_cut && window.runs.len() <= SUMMED_RUNS_MAX).then_some(counts))
+    }
+
+    /// `None` if the results cannot be read in time.
+    #[boxed('a)]
+    pub(crate) async fn news(self, caller: &Caller, run: &ExecutionRow, timeout: Duration) -> Option<News> {
+        let id = run.id;
+        let reading = async {
+            let _turn = self.take_turn(caller, LargeRead::NotifiedTests).await;
+            let window = self.window(caller, up_to(run, EXECUTIONS_DEFAULT), self.budget(1)).await.ok()?;
+            Some(self.compute(caller, move || News::of(&window, id)).await)
+        };
+        tokio::time::timeout(timeout, reading).await.ok()?
+    }
+
+    /// Names the cases that are newly failing in a run, the newest first; `None` if there is nothing to say.
     pub(crate) async fn new_failures(self, caller: &Caller, run: &ExecutionRow) -> Option<String> {
         if !run.status.is_failure() || !self.may_have_results(caller, run) {
             return None;
         }
-        let (id, before) = (run.id, Some(escapement_domain::identifier::ExecutionId(run.id.0 + 1)));
-        let query =
-            ExecutionQuery { task: Some(run.task), before, ..ExecutionQuery::newest(EXECUTIONS_DEFAULT) };
-        let reading = async {
-            let _turn = self.take_turn(caller, LargeRead::NotifiedTests).await;
-            let window = self.window(caller, query, self.budget(1)).await.ok()?;
-            Some(self.compute(caller, move || window.trend()).await)
-        };
-        let trend = tokio::time::timeout(NOTIFICATION_TIMEOUT, reading).await.ok()??;
-        let last = trend.runs.iter().rposition(|run| run.id == id)?;
-        let failed = trend.cases.iter().filter(|case| case.results[last] == Some(CaseStatus::Failed));
-        // A run may have had no notification, while an incident was open.
-        let (new, known): (Vec<_>, Vec<_>) = failed.partition(|case| case.group == CaseGroup::NewlyFailing);
-        let name = |case: &&CaseTrend| match trend.runs[case.since].number.filter(|_| case.since < last) {
+        Some(self.news(caller, run, NOTIFICATION_TIMEOUT).await?.text).filter(|text| !text.is_empty())
+    }
+}
+
+/// What a notification needs to know about the cases of a failed run. Quarantined cases are left out.
+#[derive(Default)]
+pub(crate) struct News {
+    pub(super) text: String,
+    /// Whether a case began to fail in this run.
+    pub(crate) is_worse: bool,
+    /// Whether one began to fail in its latest round.
+    pub(crate) is_round_worse: bool,
+}
+
+impl News {
+    pub(super) fn of(window: &Window, id: ExecutionId) -> Self {
+        let trend = window.trend();
+        let Some(last) = trend.runs.iter().rposition(|run| run.id == id) else { return Self::default() };
+        let mut cases = trend.cases;
+        cases.retain(|case| case.results[last] == Some(CaseStatus::Failed) && !case.is_quarantined);
+        let has_failures = !cases.is_empty();
+        cases.retain(|case| case.group == CaseGroup::NewlyFailing);
+
+        // One message can stand for several runs.
+        let name = |case: &CaseTrend| match trend.runs[case.since].number.filter(|_| case.since < last) {
             Some(number) => format!("{} (since #{number})", label(case)),
             None => label(case),
         };
-        let mut names = new.iter().take(NOTIFIED_CASES_MAX).map(name).collect::<Vec<_>>().join(", ");
-        if new.len() > NOTIFIED_CASES_MAX {
-            names += &format!(" and {} more", new.len() - NOTIFIED_CASES_MAX);
+        let mut names: Vec<String> = cases.iter().map(name).collect();
+        let mut parts = Vec::new();
+        if let Some(first) = cases.first() {
+            // The commits follow the last case to which they apply.
+            let alike =
+                cases.iter().take(NAMED_CASES_MAX).take_while(|it| it.commits == first.commits).count();
+            names[alike - 1].extend(first.commits_text().map(|text| format!(" ({text})")));
+            parts.push(format!("newly failing: {}", listed(&names)));
+        } else if has_failures {
+            parts.push("no test case is newly failing".into());
         }
-        match (new.len(), known.len()) {
-            (0, 0) => None,
-            (0, _) => Some("no test case is newly failing".into()),
-            _ => Some(format!("newly failing: {names}")),
-        }
+        parts.extend(trend.runs[last].shortfall());
+
+        let is_worse = cases.first().is_some_and(|case| case.since == last);
+        Self { text: parts.join("; "), is_worse, is_round_worse: is_worse && fails_anew(window, last) }
     }
+}
+
+/// Whether a case fails in a run's latest round, and did not in the round before.
+fn fails_anew(window: &Window, run: usize) -> bool {
+    let Some(record) = window.runs[run].1 else { return false };
+    let runs = &window.history.runs;
+    let earlier = (0..record)
+        .filter(|it| runs[*it].id == runs[record].id && runs[*it].attempts < runs[record].attempts);
+    let Some(earlier) = earlier.max_by_key(|it| runs[*it].attempts) else { return true };
+    window.history.cases.iter().any(|case| {
+        let fails = |record| case.outcome(record).is_some_and(|it| it.status == CaseStatus::Failed);
+        fails(record) && !fails(earlier)
+    })
 }

@@ -1,5 +1,9 @@
 //! Merging attempts, and the history of cases.
 
+mod identity;
+
+mod nights;
+
 use std::sync::Arc;
 
 use escapement_domain::command::{AttemptOutcome, Programs};
@@ -107,7 +111,7 @@ fn cases_are_grouped_by_their_latest_results() {
 fn record(history: &mut History, day: i64, mut cases: Vec<MergedCase>) -> (bool, usize) {
     cases.sort_by_key(|case| case.status);
     let (id, scheduled_at) = (ExecutionId(day.unsigned_abs().into()), Timestamp(day * 86_400_000));
-    let (number, title, duration, counts, problems, gaps, attempts) = Default::default();
+    let (number, title, duration, counts, problems, gaps, attempts, details) = Default::default();
     let summary = RunSummary {
         id,
         number,
@@ -119,6 +123,7 @@ fn record(history: &mut History, day: i64, mut cases: Vec<MergedCase>) -> (bool,
         problems,
         gaps,
         attempts,
+        details,
     };
     let stored = history.next_record(summary, &cases).compress();
     let record = RunRecord::decompress(&stored).expect("readable");

@@ -5,17 +5,21 @@ use std::collections::BTreeSet;
 
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::test_exemption::Exemptions;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 
 use super::history::{Case, History};
 use super::merging::MergedCase;
+use super::remarks::QuarantinedCase;
 
 /// A case that began to fail in this many of the latest runs is newly failing.
 pub const NEW_FAILURE_RUNS: usize = 7;
 /// A case is flaky if it changes between failing and passing this often, within this many consecutive results.
 const FLIPS_MIN: usize = 3;
 const FLIP_RESULTS: usize = 10;
+/// Digits of an abbreviated commit.
+const COMMIT_DIGITS: usize = 10;
 
 /// What has become of a case that failed at least once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +73,16 @@ pub struct TestRun {
     pub is_incomplete: bool,
     /// Whether its execution still exists.
     pub is_retained: bool,
+    /// The commit of its workspace.
+    pub commit: Option<String>,
+    /// The numbers of its cases before its first manual retry, if it has had one.
+    pub first_counts: Option<CaseCounts>,
+    /// How many cases usually run, if far fewer did here.
+    pub usual_cases: Option<usize>,
+    /// Why it is excluded from flakiness, if it is.
+    pub exclusion: Option<String>,
+    /// The full names of the cases that have failed in quarantine.
+    pub quarantined: Vec<String>,
 }
 
 /// One case in one step and matrix item.
@@ -83,6 +97,14 @@ pub struct CaseTrend {
     pub since: usize,
     /// Its last failure, and the position of that run.
     pub failure: (MergedCase, usize),
+    /// The positions of the runs in which it failed until a manual retry.
+    pub retried: Vec<usize>,
+    /// If it fails: the commit with which it last passed, and that with which it then failed.
+    pub commits: Option<[String; 2]>,
+    /// Whether it is quarantined now.
+    pub is_quarantined: bool,
+    /// Its results without those of excluded runs.
+    counted: Vec<Option<CaseStatus>>,
 }
 
 /// The results of a task's latest runs.
@@ -97,6 +119,8 @@ pub struct TestTrend {
     pub others: usize,
     /// Why the results may be incomplete.
     pub problems: Vec<String>,
+    /// The cases that are quarantined now.
+    pub quarantined: Vec<QuarantinedCase>,
 }
 
 /// Some runs, each with its record in the history.
@@ -106,12 +130,15 @@ pub(super) struct Window {
     pub(super) problems: Vec<String>,
     /// Whether older runs are left out for their size.
     pub(super) is_cut: bool,
+    pub(super) exemptions: Exemptions,
+    pub(super) now: Timestamp,
 }
 
 impl Window {
-    /// A case's status in each run.
+    /// A case's status in each run; `None` in one that is excluded from flakiness.
     pub(super) fn statuses(&self, case: &Case) -> Vec<Option<CaseStatus>> {
-        self.runs.iter().map(|(_, record)| Some(case.outcome((*record)?)?.status)).collect()
+        let counted = |(run, record): &(TestRun, Option<usize>)| record.filter(|_| run.exclusion.is_none());
+        self.runs.iter().map(|run| Some(case.outcome(counted(run)?)?.status)).collect()
     }
 
     pub(super) fn records(&self) -> impl DoubleEndedIterator<Item = usize> {
@@ -129,37 +156,90 @@ impl Window {
         let (mut others, places) =
             (current.clone().count(), current.map(|case| case.place).collect::<BTreeSet<_>>());
         let is_earlier = |record: &usize| {
-            self.runs.first().is_some_and(|(first, _)| self.history.runs[*record].id < first.id)
+            let id = self.history.runs[*record].id;
+            self.runs.first().is_some_and(|(first, _)| id < first.id)
+                && self.exemptions.exclusion(id).is_none()
         };
-        let (before, mut cases) = (self.history.latest_records().into_iter().rfind(is_earlier), Vec::new());
-        // A case that its step no longer reports has been removed or renamed.
-        let exists = |case: &&Case| is_current(case) || !places.contains(&case.place);
-        for case in self.history.cases.iter().filter(|case| case.has_ever_failed()).filter(exists) {
-            let results = self.statuses(case);
-            let Some((mut group, since)) = group_of(&results) else { continue };
-            let outcome_before = before.and_then(|record| case.outcome(record));
-            if (group, since) == (CaseGroup::NewlyFailing, 0)
-                && outcome_before.is_some_and(|it| it.status == CaseStatus::Failed)
-            {
-                group = CaseGroup::StillFailing;
-            }
-            let Some(run) = results.iter().rposition(|it| it.is_some_and(CaseStatus::has_failed)) else {
-                continue;
-            };
-            others -= usize::from(is_current(case));
-            cases.extend(self.result(case, run).map(|it| CaseTrend {
-                group,
-                results,
-                since,
-                failure: (it, run),
-            }));
+        let before = self.history.latest_records().into_iter().rfind(is_earlier);
+        let mut first_rounds = Vec::new();
+        for (position, (run, _)) in self.runs.iter().enumerate().filter(|(_, it)| it.0.first_counts.is_some())
+        {
+            first_rounds.extend(self.history.first_record(run.id).map(|record| (position, record)));
         }
+
+        // A case that its step no longer reports has been removed or renamed, unless its shard is running or has crashed.
+        let is_whole = |run: &TestRun| run.counts.is_some() && run.status.is_final() && !run.is_incomplete;
+        let recent = &self.runs[self.runs.iter().rposition(|(run, _)| is_whole(run)).unwrap_or(0)..];
+        let exists = |case: &&Case| {
+            !places.contains(&case.place)
+                || recent.iter().any(|(_, it)| it.and_then(|it| case.outcome(it)).is_some())
+        };
+        let mut cases = Vec::new();
+        for case in self.history.cases.iter().filter(|case| case.has_ever_failed()).filter(exists) {
+            if let Some(trend) = self.trend_of(case, before, &first_rounds) {
+                others -= usize::from(is_current(case));
+                cases.push(trend);
+            }
+        }
+
         cases.sort_by_cached_key(|case| {
-            let flakiness = if case.group == CaseGroup::Flaky { flaky_runs(&case.results).len() } else { 0 };
+            let flakiness = if case.group == CaseGroup::Flaky { case.flaky_runs() } else { 0 };
             (case.group, Reverse((flakiness, case.since)))
         });
         let runs = self.runs.iter().map(|(run, _)| run.clone()).collect();
-        TestTrend { runs, cases, others, problems: self.problems.clone() }
+        TestTrend { runs, cases, others, problems: self.problems.clone(), quarantined: self.quarantined() }
+    }
+
+    /// `before` is the record before the window. `first_rounds` has the position and the first record of each retried run.
+    fn trend_of(
+        &self,
+        case: &Case,
+        before: Option<usize>,
+        first_rounds: &[(usize, usize)],
+    ) -> Option<CaseTrend> {
+        let status = |record: Option<usize>| Some(case.outcome(record?)?.status);
+        let results: Vec<_> = self.runs.iter().map(|(_, record)| status(*record)).collect();
+        let counted = self.statuses(case);
+
+        let last_failed = counted.iter().rposition(|it| it.is_some_and(CaseStatus::has_failed));
+        let mut failure = last_failed.and_then(|run| Some((run, self.runs[run].1?)));
+        let mut retried = Vec::new();
+        for &(run, record) in first_rounds {
+            if status(Some(record)) == Some(CaseStatus::Failed) && results[run] == Some(CaseStatus::Passed) {
+                retried.push(run);
+                failure = failure.max(counted[run].map(|_| (run, record)));
+            }
+        }
+        let (failed_in, record) = failure?;
+
+        let (mut group, since) = match group_of(&counted) {
+            None | Some((CaseGroup::Fixed, _)) if retried.contains(&failed_in) => {
+                (CaseGroup::Fixed, failed_in)
+            }
+            other => other?,
+        };
+        if (group, since) == (CaseGroup::NewlyFailing, 0) && status(before) == Some(CaseStatus::Failed) {
+            group = CaseGroup::StillFailing;
+        }
+
+        let has_passed = |status| matches!(status, Some(CaseStatus::Passed | CaseStatus::Flaky));
+        let good = match results[..since].iter().rposition(|status| has_passed(*status)) {
+            Some(run) => self.runs[run].1,
+            None => before.filter(|_| has_passed(status(before))),
+        };
+        let commit = |record: Option<usize>| self.history.runs[record?].details.commit.clone();
+        let commits =
+            commit(good).zip(commit(self.runs[since].1)).filter(|_| group <= CaseGroup::StillFailing);
+        Some(CaseTrend {
+            group,
+            results,
+            since,
+            failure: (self.history.result(case, record)?, failed_in),
+            retried,
+            commits: commits.map(Into::into),
+            is_quarantined: self.exemptions.quarantine(&case.full_name, self.now).is_some(),
+            counted,
+        })
     }
 }
 
@@ -209,16 +289,32 @@ pub(super) fn group_of(results: &[Option<CaseStatus>]) -> Option<(CaseGroup, usi
     }
 }
 
+/// Abbreviates a commit.
+#[must_use]
+pub fn short_commit(commit: &str) -> &str {
+    commit.get(..COMMIT_DIGITS).unwrap_or(commit)
+}
+
 impl CaseTrend {
+    /// Its [commits](Self::commits) in words.
+    #[must_use]
+    pub fn commits_text(&self) -> Option<String> {
+        let [good, bad] = self.commits.as_ref()?.each_ref().map(|commit| short_commit(commit));
+        Some(match good == bad {
+            true => format!("passed before with the same commit {bad}"),
+            false => format!("last good commit {good}, first bad commit {bad}"),
+        })
+    }
+
     /// The number of runs in which it failed by chance.
     #[must_use]
     pub fn flaky_runs(&self) -> usize {
-        flaky_runs(&self.results).len()
+        flaky_runs(&self.counted).len()
     }
 
     /// The number of runs in which it was not skipped.
     #[must_use]
     pub fn runs(&self) -> usize {
-        verdicts(&self.results).len()
+        verdicts(&self.counted).len()
     }
 }

@@ -11,14 +11,14 @@ use crate::openapi::parameters::ReadConsistency;
 use crate::problem::Problem;
 use crate::request::Call;
 
-/// Renders a report: returns the `text/` subtype and the body.
-type Write = fn(&Report) -> (&'static str, String);
+#[derive(Clone, Copy)]
+enum Format {
+    Html,
+    Text,
+    Csv,
+}
 
-const FORMATS: [(&str, Write); 3] = [
-    ("html", |report| ("html", report.page())),
-    ("text", |report| ("plain", report.text())),
-    ("csv", |report| ("csv", report.table())),
-];
+const FORMATS: [(&str, Format); 3] = [("html", Format::Html), ("text", Format::Text), ("csv", Format::Csv)];
 
 /// Parses a ratio into thousandths.
 fn objective(text: &str) -> Result<u32, String> {
@@ -60,9 +60,13 @@ pub(crate) async fn report(call: Call) -> Result<HttpResponse, Problem> {
         compliance: parameters.flag("compliance"),
         objective: parameters.read("objective", objective),
     };
-    let write = parameters.choice("format", &FORMATS).unwrap_or(FORMATS[0].1);
+    let format = parameters.choice("format", &FORMATS).unwrap_or(Format::Html);
     parameters.finish()?;
     let report = Report::make(&call.service, &caller, query).await?;
-    let (kind, body) = write(&report);
+    let (kind, body) = match format {
+        Format::Html => ("html", report.page()),
+        Format::Text => ("plain", report.text()),
+        Format::Csv => ("csv", call.service.report_service().csv(&caller, report.statistics()).await?),
+    };
     Ok(HttpResponse::Ok().content_type(format!("text/{kind}; charset=utf-8")).body(body))
 }

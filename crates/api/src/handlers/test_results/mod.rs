@@ -2,8 +2,9 @@
 
 use actix_web::HttpResponse;
 use actix_web::http::header::CONTENT_DISPOSITION;
+use escapement_domain::execution::cause::Cause;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestHistory, TestResults, TestStatus};
-use escapement_responses::test_trend::{TestGroup, TestTrend};
+use escapement_responses::test_trend::{TestGroup, TestSummary, TestTrend};
 use escapement_service::Caller;
 use escapement_service::test_results::{CaseGroup, CaseStatus, EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
 
@@ -21,6 +22,7 @@ type HandlerResult = Result<HttpResponse, Problem>;
     params(
         ExecutionInPath,
         ("status" = Option<TestStatus>, Query, description = "Filter by status"),
+        ("cause" = Option<String>, Query, description = "Only the failed and flaky cases with this cause of the summary"),
         Paging,
         ReadConsistency,
     ),
@@ -34,17 +36,51 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     let id = call.execution()?;
     let status = status(&mut parameters);
+    let cause = cause(&mut parameters);
     let limit = parameters.limit();
-    let listing = Listing::new("tests", caller.tenant()).filtered(&format!("{id} {status:?}"));
+    let filter = format!("{id} {status:?}{}", cause.map(|it| it.to_string()).unwrap_or_default());
+    let listing = Listing::new("tests", caller.tenant()).filtered(&filter);
     let start = start(&mut parameters, &listing);
     parameters.finish()?;
-    let tests = call.service.test_result_service().execution_tests(&caller, id).await?;
+    let mut tests = call.service.test_result_service().execution_tests(&caller, id).await?;
     let counts = tests.counts().into();
+    tests.cases.retain(|case| cause.is_none() || case.cause() == cause);
     let mut cases =
         tests.cases.into_iter().filter(|case| status.is_none_or(|only| only == case.status)).skip(start);
     let items = cases.by_ref().take(limit).map(TestCase::from).collect();
     let next_cursor = cases.next().map(|_| listing.cursor(&((start + limit) as u64).to_be_bytes()));
     Ok(HttpResponse::Ok().json(TestResults { counts, items, next_cursor, problems: tests.problems }))
+}
+
+/// Returns what the counts of an execution's test cases do not show: quarantines, the result before a manual retry, missing
+/// cases, and the causes of the failures.
+#[utoipa::path(
+    get, path = "/api/executions/{id}/tests/summary", operation_id = "get_test_summary", tag = "executions",
+    params(
+        ExecutionInPath,
+        ("causes" = Option<bool>, Query, description = "Also group the failed and flaky cases by cause"),
+        ReadConsistency,
+    ),
+    responses(
+        (status = 200, description = "The summary", body = TestSummary),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn summary(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let with_causes = parameters.flag("causes");
+    parameters.finish()?;
+
+    let row = call.service.execution_service().execution(&caller, call.execution()?).await?;
+    let remarks = call.service.test_result_service().remarks(&caller, &row).await?;
+    let mut summary = TestSummary::of(&remarks, &[]);
+    if with_causes {
+        let tests = call.service.test_result_service().execution_tests(&caller, row.id).await?;
+        summary = TestSummary::of(&remarks, &tests.causes());
+        summary.notes.extend(tests.problems);
+    }
+    Ok(HttpResponse::Ok().json(summary))
 }
 
 /// Lists the results of one test case in a task's latest executions.
@@ -167,6 +203,12 @@ pub async fn respond_with_report(call: &Call, caller: &Caller) -> HandlerResult 
 /// Consumes `cursor`, which has the position of the first case.
 fn start(parameters: &mut Parameters, listing: &Listing) -> usize {
     parameters.cursor(|text| usize::try_from(u64::from_be_bytes(listing.position(text)?)).ok()).unwrap_or(0)
+}
+
+/// Consumes `cause`.
+pub fn cause(parameters: &mut Parameters) -> Option<Cause> {
+    let refusal = "expected the 16 hexadecimal digits of a cause, as `tests causes` lists them";
+    parameters.read("cause", |text| text.parse().map_err(|_| refusal.to_owned()))
 }
 
 /// Consumes `group`.

@@ -78,3 +78,27 @@ fn the_released_format_reports_no_new_cause() {
     fixture.fail_with(&["routine", "new"]);
     assert_eq!(fixture.reasons(), ["routine"]);
 }
+
+#[test]
+fn a_worse_failure_is_reported_although_its_cause_is_known() {
+    let mut fixture = Fixture::new(policy(&[CHAT, PAGER]));
+    let worsen = |fixture: &mut Fixture, error| {
+        let detail = fixture.detail("TaskFailed", 1, error);
+        fixture.observe(&[Signal::Problem { subject: subject(1), detail, announce: true, is_worse: true }]);
+    };
+    fixture.fail_with(&["1 failed"]);
+    assert_eq!(fixture.reasons(), ["1 failed"]);
+    worsen(&mut fixture, "2 failed");
+    assert_eq!(fixture.reasons(), ["2 failed"]);
+
+    fixture.acknowledge(1, None).expect("it is open");
+    fixture.fail_with(&["other", "other"]);
+    worsen(&mut fixture, "3 failed");
+    worsen(&mut fixture, "4 failed");
+    fixture.assert_reproducible();
+    assert!(fixture.reasons().is_empty());
+
+    fixture.wait(Span::minutes(1));
+    assert_eq!(fixture.reasons(), ["4 failed; also: other"]);
+    assert_eq!(fixture.deliver(PAGER), ["opened t1#1"]);
+}
