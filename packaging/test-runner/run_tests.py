@@ -57,6 +57,11 @@ UPLOAD_SECONDS_MAX = 60.0
 PROGRESS_PERCENT = 10
 # The counts that a retry carries over. `passed` includes `flaky`.
 SETTLED = ("passed", "skipped", "flaky")
+# What Mocha, unittest, JUnit, Go, Jest and Node.js list for a failed hook, subtest or file. No passing run has such an entry.
+STAND_IN = re.compile(
+    r'"(before|after) (each|all)" hook|(^|::)(setUp|tearDown)(Class|Module)\b|\._FailedTest::|::test\w* [(\[]|::$'
+    r"|(^|::)(initializationError|executionError|classMethod|TestMain)$|Test suite failed to run|\.[cm]?[jt]sx?$"
+)
 
 
 class Broken(Exception):
@@ -120,6 +125,7 @@ class Case:
     state: str = "passed"
     message: str = ""
     node_id: str | None = None
+    is_flaky: bool = False
 
     def label(self) -> str:
         return f"{self.classname}::{self.name}" if self.classname else self.name
@@ -130,7 +136,10 @@ class Case:
                 self.state, self.message = "failed", first_lines(part.get("message") or part.text or "")
             elif part.tag == "skipped" and self.state == "passed":
                 self.state = "skipped"
+            elif part.tag in ("flakyFailure", "flakyError"):
+                self.is_flaky = True
         for entry in element.iter("property"):
+            self.is_flaky |= entry.get("name") == "was_rerun"
             if entry.get("name") == "node_id":
                 self.node_id = entry.get("value")
 
@@ -189,8 +198,9 @@ class Runner:
         """Has the runner write its results to the file, and run the cases of a retry alone."""
 
     def item(self, case: Case) -> str | None:
-        """What a retry chooses the case by."""
-        return case.label()
+        """What a retry chooses the case by, if it can."""
+        is_stand_in = case.state == "failed" and STAND_IN.search(case.label())
+        return None if is_stand_in else case.label()
 
     def is_complete(self) -> bool:
         """Whether every case was run."""
@@ -388,7 +398,8 @@ def counts_of(runner: Runner, cases: list[Case]) -> dict[str, int]:
     requested = set(runner.retry)
     repeated = [case.state for case in cases if runner.item(case) in requested]
     others = [case.state for case in cases if runner.item(case) not in requested]
-    count = {"passed": others.count("passed"), "skipped": others.count("skipped"), "flaky": 0}
+    flaky = sum(case.is_flaky and case.state == "passed" for case in cases if runner.item(case) not in requested)
+    count = {"passed": others.count("passed"), "skipped": others.count("skipped"), "flaky": flaky}
     if runner.settled:
         # A runner may repeat more than it was asked to. Those cases are counted already, unless they fail now.
         count = {name: runner.settled[name] for name in SETTLED}
@@ -558,7 +569,7 @@ class Campaign(threading.Thread):
             report["failed_items"] = outcome.failed_items
         if junit and junit.is_file():
             # Even an empty list is sent. Without one, Escapement would take the failed cases from the report.
-            items = {} if outcome.status == PASSED else {"failed_items": []}
+            items: dict[str, Any] = {} if outcome.status == PASSED else {"failed_items": []}
             try:
                 return self.complete_with_report({**items, **report}, junit)
             except (Refused, OSError) as why:
@@ -701,16 +712,36 @@ def main() -> int:
 
 # As a plugin of pytest, beside the files of its campaign
 
+# The cases that have ended. One that is rerun counts once.
+ENDED: set[str] = set()
 
-def pytest_collection_modifyitems(config: Any, items: list[Any]) -> None:
-    """Leaves only the cases of a retry, and has each tell its exact name in JUnit XML."""
+
+def pytest_collection_modifyitems(config: Any, items: list[Any]) -> Iterator[None]:
+    """Leaves only the cases of a retry, and has each tell its exact name in JUnit XML.
+
+    It selects after all other plugins, and from all collected cases. pytest-split would otherwise split the retry's cases
+    again, and with new durations it may move them to another group.
+    """
+    collected = list(items)
+    yield
     chosen = set(json.loads(Path(__file__).with_name("retry").read_bytes()))
     if chosen:
         left_out = [item for item in items if item.nodeid not in chosen]
-        items[:] = [item for item in items if item.nodeid in chosen]
+        items[:] = {item.nodeid: item for item in [*items, *collected] if item.nodeid in chosen}.values()
         config.hook.pytest_deselected(items=left_out)
     for item in items:
         item.user_properties.append(("node_id", item.nodeid))
+
+
+# As a program, this file runs without pytest.
+if "pytest" in sys.modules:
+    sys.modules["pytest"].hookimpl(hookwrapper=True, tryfirst=True)(pytest_collection_modifyitems)
+
+
+def pytest_runtest_setup(item: Any) -> None:
+    """Marks a case that pytest-rerunfailures repeats."""
+    if getattr(item, "execution_count", 1) == 2:
+        item.user_properties.append(("was_rerun", True))
 
 
 def pytest_collection_finish(session: Any) -> None:
@@ -719,7 +750,8 @@ def pytest_collection_finish(session: Any) -> None:
 
 def pytest_runtest_logreport(report: Any) -> None:
     """Adds a byte for each case that ended; pytest-xdist tells of it in a worker, and again where results are gathered."""
-    if report.when == "teardown" and "PYTEST_XDIST_WORKER" not in os.environ:
+    if report.when == "teardown" and "PYTEST_XDIST_WORKER" not in os.environ and report.nodeid not in ENDED:
+        ENDED.add(report.nodeid)
         with Path(__file__).with_name("ended").open("ab") as ended:
             ended.write(b".")
 

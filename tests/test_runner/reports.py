@@ -3,9 +3,10 @@
 
     reports.py BINARY
 
-Runs pytest, cargo-nextest, `node --test`, Jest, CTest and Maven Surefire as the programs of tasks, each on a small
-project whose cases are known. Installs pytest and Jest in a temporary directory. Needs cargo-nextest, Node.js, npm,
-CMake, a JDK, Maven, and Debian's libsurefire-java and junit4.
+Runs pytest with plugins, xmlrunner, cargo-nextest, `node --test`, Jest, Mocha, Playwright (without a browser), CTest
+and Maven Surefire as the programs of tasks, each on a small project whose cases are known. Installs the Python and npm
+packages in a temporary directory. Needs cargo-nextest, Node.js, npm, CMake, a JDK, Maven, and Debian's
+libsurefire-java and junit4.
 """
 
 import json
@@ -47,10 +48,21 @@ class Run:
     build: str = "true"
     # Whether the report's `tests` differs from its number of cases, which `problems` must then say.
     is_miscounted: bool = False
+    attempts: int = 1
+    # The status of a second run, for which all failed cases are quarantined.
+    in_quarantine: str | None = None
 
 
 SHOP, CART, STOCK = "tests.test_shop", "com.example.CartTest", "com.example.StockTest"
 NODE = "node --test --test-reporter=junit --test-reporter-destination=report.xml"
+RUN_TESTS = f"python {HERE.parents[1]}/packaging/test-runner/run_tests.py"
+RAMP, AFTER = '"before each" hook: ramp for "docks"', '"after all" hook for "stops"'
+XMLRUNNER = "python -m xmlrunner discover --output-file report.xml"
+UNITTEST_CASES = {
+    "passed": ["test_port.Crane::test_lifts", "test_port.Gate::test_lanes", "test_tug.Tug::test_pulls"],
+    "flaky": ["unittest.suite._ErrorHolder > setUpClass (test_port.Crane)", "test_port.Gate::test_opens",
+              "test_port.Gate::test_lanes (lane=1)", "unittest.loader._FailedTest::test_tug"],
+}
 RUNS = [
     Run(
         "pytest", "pytest", "pytest --junitxml=report.xml", "report.xml",
@@ -68,6 +80,8 @@ RUNS = [
         },
         # pytest's `tests` counts both elements of `test_fails_twice`.
         is_miscounted=True,
+        # Teardowns have failed.
+        in_quarantine="failed",
     ),
     Run(
         "nextest", "nextest", "cargo nextest run --offline", "target/nextest/default/report.xml",
@@ -75,6 +89,7 @@ RUNS = [
         cases={"passed": ["shop::cart::adds"], "flaky": ["shop::flaky"],
                "failed": ["shop::stock::adds", "shop::api::cart::adds"]},
         ids={"shop cart::adds": "shop::cart::adds", "shop::api cart::adds": "shop::api::cart::adds"},
+        in_quarantine="succeeded",
     ),
     Run(
         # The exit code is hidden, so that the report alone must fail the attempt. A suite's `tests` counts its
@@ -95,14 +110,51 @@ RUNS = [
     Run(
         "jest", "jest", "jest --runInBand --reporters=default --reporters=jest-junit", "junit.xml",
         cases={
-            # jest-junit writes a `todo` exactly like a passed case, but leaves it out of `tests`.
-            "passed": ["cart twice (2)", "cart empty adds", "cart pays by card", "cart unfinished", "stock adds",
-                       "stock > loads"],
+            "passed": ["cart twice (2)", "cart empty adds", "cart pays by card", "stock adds", "stock > loads"],
             "failed": ["cart adds", "cart twice", "cart pays by cash", "cart > loads"],
-            "skipped": ["cart skipped"],
+            "skipped": ["cart skipped", "cart unfinished"],
         },
         ids={"cart › adds": "cart adds", "cart › empty › adds": "cart empty adds"},
-        is_miscounted=True,
+    ),
+    Run(
+        # Without the property `status`, only the suite's total shows the `todo`.
+        "jest-todo", "jest-todo", "jest --runInBand --reporters=jest-junit", "junit.xml",
+        cases={"passed": ["waits"], "skipped": ["unfinished"]},
+    ),
+    Run(
+        "mocha", "mocha", "mocha --reporter xunit --reporter-option output=report.xml", "report.xml",
+        cases={"passed": ["ferry::docks", "ferry::sails", "bus::stops"], "flaky": [f"ferry::{RAMP}", f"bus::{AFTER}"]},
+        # Neither reporter counts a hook.
+        attempts=2, is_miscounted=True,
+    ),
+    Run(
+        "mocha-junit", "mocha", "mocha --reporter mocha-junit-reporter", "test-results.xml",
+        cases={"passed": ["ferry > docks::ferry docks", "ferry > sails::ferry sails", "bus > stops::bus stops"],
+               "flaky": [f"ferry > {RAMP}::ferry {RAMP}", f"bus > {AFTER}::bus {AFTER}"]},
+        attempts=2, is_miscounted=True,
+    ),
+    Run("xmlrunner", "unittest", XMLRUNNER, "report.xml", UNITTEST_CASES, attempts=2),
+    Run("xmlrunner-wrapped", "unittest", f"{RUN_TESTS} --junit report.xml {XMLRUNNER}", "report.xml", UNITTEST_CASES,
+        attempts=2),
+    Run(
+        "playwright", "playwright", "sh -c 'playwright test ${ESCAPEMENT_RETRY_ITEMS:+--last-failed}'", "report.xml",
+        cases={"passed": ["[desktop] > map.spec.js::zooms", "[tablet] > map.spec.js::zooms"],
+               "flaky": ["[phone] > map.spec.js::zooms"]},
+        ids={"[phone] › map.spec.js › zooms": "[phone] > map.spec.js::zooms"},
+        attempts=2,
+    ),
+    Run(
+        "rerunfailures", "reruns", "pytest --reruns 2 --junitxml=report.xml", "report.xml",
+        cases={"passed": ["test_it::test_always"], "flaky": ["test_it::test_third_time"],
+               "failed": ["test_it::test_never"]},
+        is_miscounted=True, in_quarantine="succeeded",
+    ),
+    Run("exitfirst", "reruns", "pytest -x --junitxml=report.xml", "report.xml",
+        cases={"failed": ["test_it::test_third_time"]}, in_quarantine="failed"),
+    Run(
+        "pytest-split", "groups", f"{RUN_TESTS} --report report.xml pytest --splits 2 --group 2", "report.xml",
+        cases={"passed": ["test_it::test_n[2]"], "flaky": ["test_it::test_n[3]"]},
+        attempts=2,
     ),
     Run(
         "ctest", "ctest", "ctest --test-dir build --output-junit report.xml", "build/report.xml",
@@ -132,7 +184,7 @@ RUNS = [
 
 
 def install(place: Path) -> None:
-    """Installs pytest and Jest concurrently. Jest looks for its reporter in the directories above a project."""
+    """Installs the runners concurrently. Jest looks for its reporter in the directories above a project."""
     for name in ("package.json", "package-lock.json"):
         shutil.copy(HERE / name, place)
     with ThreadPoolExecutor() as pool:
@@ -175,8 +227,12 @@ def execute(run: Run, api: Any, place: Path) -> Any:
     program, *arguments = shlex.split(run.command)
     action = {"type": "process", "program": shutil.which(program, path=environment["PATH"]), "args": arguments,
               "directory": str(directory), "env": environment, "junit": run.junit}
-    task = {"name": run.name, "trigger": {"type": "manual"}, "action": action, "retry": {"max_attempts": 1}}
-    task_id = api.ask("POST", "/api/scheduled-tasks/", task)["id"]
+    retry = {"max_attempts": run.attempts, "initial_delay": "10ms"}
+    task = {"name": run.name, "trigger": {"type": "manual"}, "action": action, "retry": retry}
+    return run_task(run, api, api.ask("POST", "/api/scheduled-tasks/", task)["id"])
+
+
+def run_task(run: Run, api: Any, task_id: str) -> Any:
     execution = api.ask("POST", f"/api/scheduled-tasks/{task_id}/run")
     deadline = time.monotonic() + RUN_SECONDS_MAX
     while execution["status"] not in released.FINAL:
@@ -215,6 +271,12 @@ def check(run: Run, binary: str, api: Any, place: Path) -> bool:
     for printed, full_name in run.ids.items():
         history = json.loads(command_line("tests", "history", run.name, printed, "--output", "json"))
         compare(f"the history of `{printed}`", [case["full_name"] for case in history["items"]], [full_name])
+    if run.in_quarantine:
+        until = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 2 * 86_400))
+        for name in run.cases["failed"]:
+            command_line("tests", "quarantine", run.name, name, "--until", until, "--reason", "known")
+        again = run_task(run, api, execution["task_id"])
+        compare(f"the status in quarantine ({again.get('error')})", again["status"], run.in_quarantine)
     if not results["items"]:
         differences.append(command_line("execution", "logs", execution["id"]))
     print("\n".join([f"{run.name}: {'FAILED' if differences else 'ok'}, {counts['total']} cases", *differences]))

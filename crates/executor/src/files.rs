@@ -9,12 +9,13 @@ use escapement_boxed::boxed;
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::record::Hash;
+use escapement_domain::workflow::split::RECEIPT_PATH;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use sha2::{Digest as _, Sha256};
 
 use crate::failure;
-use crate::junit::{Engine, RESULTS_PATH, ReportReader, RetryItems};
+use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems};
 use crate::mask::{Ending, Mask};
 use crate::output::Transcript;
 
@@ -38,6 +39,7 @@ pub struct AttemptFiles {
     has_own_items: bool,
     notices: usize,
     reports: Option<ReportReader>,
+    expectations: Expectations,
 }
 
 impl std::fmt::Debug for AttemptFiles {
@@ -61,6 +63,7 @@ impl AttemptFiles {
             has_own_items: false,
             notices: 0,
             reports: None,
+            expectations: Expectations::default(),
         }
     }
 
@@ -81,6 +84,11 @@ impl AttemptFiles {
     /// Leaves the retry items to the engine, even if it names none.
     pub fn use_own_items(&mut self) {
         self.has_own_items = true;
+    }
+
+    /// Sets the cases against which the reports are judged.
+    pub fn expect(&mut self, expectations: Expectations) {
+        self.expectations = expectations;
     }
 
     /// Makes it a problem if no report arrives.
@@ -213,12 +221,17 @@ impl AttemptFiles {
     async fn conclude_tests(&mut self, end: &mut AttemptEnd, items: RetryItems<'_>) {
         let Some(mut reports) = self.reports.take() else { return };
         // Programs send their reports first, so an error among them may have cost one.
-        if let Some(error) = self.error.clone().filter(|_| self.kept.iter().all(|kept| kept.junit)) {
+        if let Some(error) = self
+            .error
+            .clone()
+            .filter(|_| self.kept.iter().all(|kept| kept.junit || &*kept.path == RECEIPT_PATH))
+        {
             reports.add_problem(error).await;
         }
         let transcript = self.transcript.clone();
-        let results =
-            reports.finish(end, items, |line| transcript.iter().for_each(|it| it.system(line.clone()))).await;
+        let incomplete_line = transcript.as_ref().and_then(Transcript::incomplete_line);
+        let note = |line: String| transcript.iter().for_each(|it| it.system(line.clone()));
+        let results = reports.finish(end, items, &self.expectations, incomplete_line, note).await;
         if self.is_broken {
             return;
         }

@@ -4,7 +4,10 @@
 //! Does not contain: finding and opening the reports (see the guardian), or merging attempts (see the service).
 
 mod collector;
+mod names;
+mod quarantine;
 mod results;
+mod retries;
 mod suites;
 #[cfg(test)]
 mod tests;
@@ -18,7 +21,12 @@ use escapement_actors::ports::AttemptEnd;
 use tokio::sync::{mpsc, oneshot};
 
 use self::collector::Collector;
-pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
+pub use self::names::{is_stand_in, numbered, undated};
+use self::quarantine::Evidence;
+pub use self::quarantine::Expectations;
+pub(crate) use self::quarantine::shows_incomplete_run;
+pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
+pub use self::retries::Retry;
 pub(crate) use self::verdict::{Engine, RetryItems};
 use crate::mask::Mask;
 
@@ -89,27 +97,30 @@ impl ReportReader {
     }
 
     /// Applies the results to the attempt's end, and returns them in their stored form. `note` gets the lines
-    /// for the attempt's output.
+    /// for the attempt's output. `incomplete_line` is a line of that output which [shows an incomplete run](shows_incomplete_run).
     pub(crate) async fn finish(
         mut self,
         end: &mut AttemptEnd,
         items: RetryItems<'_>,
+        expectations: &Expectations,
+        incomplete_line: Option<String>,
         mut note: impl FnMut(String),
     ) -> Vec<u8> {
         if !self.has_input {
             self.add_problem(self.absence.clone()).await;
         }
         drop(self.input);
-        let results = match self.parser.await {
-            Ok(collector) => collector.finish(matches!(end, AttemptEnd::Succeeded { .. })),
-            Err(_) => AttemptResults {
-                problems: vec!["internal error while reading the test reports".into()],
-                ..AttemptResults::default()
-            },
-        };
-        *end = verdict::apply(&results, end.clone(), items, &mut note);
-        // Strings and integers always serialize.
-        let stored = on_thread(move || serde_json::to_vec(&results).unwrap_or_default());
+        let mut collector = self.parser.await.unwrap_or_else(|_| {
+            let mut empty = Collector::new(Mask::default());
+            empty.add_problem("internal error while reading the test reports".into());
+            empty
+        });
+        let evidence = Evidence { incomplete_line, ..std::mem::take(&mut collector.evidence) };
+        let projects = std::mem::take(&mut collector.projects);
+        let results = collector.finish(matches!(end, AttemptEnd::Succeeded { .. }));
+
+        *end = verdict::apply(&results, end.clone(), items, expectations, &evidence, &mut note);
+        let stored = on_thread(move || results.stored(projects));
         stored.await.unwrap_or_default()
     }
 }

@@ -6,8 +6,8 @@
 //! masked before anything is split or omitted.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use escapement_actors::ports::{Clock, OutputChunk, OutputSink, OutputStream};
 use escapement_domain::execution::progress;
@@ -15,6 +15,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
+use super::junit::shows_incomplete_run;
 use super::mask::{Ending, Mask};
 
 /// Size of the read buffer.
@@ -40,6 +41,8 @@ struct Inner {
     bound: usize,
     mask: Mask,
     is_interrupted: AtomicBool,
+    watches_runner: AtomicBool,
+    incomplete_line: OnceLock<String>,
     lines: Mutex<Lines>,
 }
 
@@ -66,7 +69,16 @@ impl Transcript {
     pub(crate) fn masked(sink: Arc<dyn OutputSink>, clock: Arc<dyn Clock>, bound: usize, mask: Mask) -> Self {
         let is_interrupted = AtomicBool::new(false);
         let lines = Mutex::default();
-        Self(Arc::new(Inner { sink, clock, bound, mask, is_interrupted, lines }))
+        Self(Arc::new(Inner {
+            sink,
+            clock,
+            bound,
+            mask,
+            is_interrupted,
+            watches_runner: AtomicBool::new(false),
+            incomplete_line: OnceLock::new(),
+            lines,
+        }))
     }
 
     pub(crate) fn mask(&self) -> &Mask {
@@ -76,6 +88,16 @@ impl Transcript {
     /// Records that the program is being stopped, so its output may end in the middle of a secret.
     pub(crate) fn interrupt(&self) {
         self.0.is_interrupted.store(true, Ordering::Relaxed);
+    }
+
+    /// Starts to search the output for a line in which a test runner says that its report is incomplete.
+    pub(crate) fn watch_runner(&self) {
+        self.0.watches_runner.store(true, Ordering::Relaxed);
+    }
+
+    /// The first line that [`Self::watch_runner`] has found.
+    pub(crate) fn incomplete_line(&self) -> Option<String> {
+        self.0.incomplete_line.get().cloned()
     }
 
     /// Writes a message from the scheduler. These are few, so they do not count toward the limit.
@@ -150,6 +172,9 @@ impl Inner {
     /// Writes a line if it fits in the head, and otherwise buffers it in the tail.
     fn line(&self, stream: OutputStream, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).into_owned();
+        if self.watches_runner.load(Ordering::Relaxed) && shows_incomplete_run(&text) {
+            let _ = self.incomplete_line.set(text.trim_matches(['!', ' ']).to_owned());
+        }
         let chunk = OutputChunk { at: self.clock.now(), stream, text };
         let end = (self.bound / TAIL_DIVISOR).min(TAIL_BYTES_MAX);
         let mut lines = self.lines.lock();

@@ -155,7 +155,10 @@ impl LeasedJob {
             timer_key: timer.map(|timer| timer.key.to_string()),
             parameters: job.parameters.as_deref().and_then(raw),
             payload: job.payload.as_deref().and_then(raw),
-            retry_items: open.retry_items.as_ref().and_then(|items| raw(items.text()?)),
+            retry_items: open
+                .retry_items
+                .as_ref()
+                .and_then(|items| raw(items.text().filter(|list| list.trim_end() != "[]")?)),
             lease_token: job.token.to_string(),
             lease_until: job.until.to_string(),
             lease_ms: job.holds.0,

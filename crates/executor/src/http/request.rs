@@ -99,7 +99,8 @@ fn with_items(
     accepts_body: bool,
     transcript: &Transcript,
 ) -> Option<String> {
-    let Some(items) = &order.retry_items else { return action.body.clone() };
+    let items = order.retry_items.as_ref().filter(|items| items.trim_end() != "[]");
+    let Some(items) = items else { return action.body.clone() };
     let accepts_body = accepts_body || action.body.is_some();
     let body = items::in_body(action.body.as_deref(), items).filter(|_| accepts_body);
     if body.is_none() {

@@ -3,12 +3,14 @@
 //! Invariants: every text is masked before it is truncated. The results are bounded, and failures are the
 //! last to be dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
+use escapement_domain::execution::cause::headline;
 use sha2::{Digest as _, Sha256};
 
-use super::results::{AttemptResults, CaseResult, CaseStatus};
+use super::quarantine::Evidence;
+use super::results::{AttemptResults, CaseResult, CaseStatus, PROBABLY_TODO};
 use super::suites::Runner;
 use super::xml::{self, Entry, SUITE_CASE, TEXT_BYTES_MAX};
 use crate::mask::{Ending, Mask};
@@ -17,8 +19,11 @@ use crate::mask::{Ending, Mask};
 const NAME_BYTES_MAX: usize = 1_000;
 /// Bytes of a case's message.
 const MESSAGE_BYTES_MAX: usize = 2_000;
-/// Bytes of all messages of an attempt. Later cases are stored without one.
+/// Bytes of all messages of an attempt.
 const MESSAGES_BYTES_MAX: usize = 1 << 20;
+/// Beyond that, failures keep the line by which they are grouped, for this many bytes more.
+const HEADLINES_BYTES_MAX: usize = 2 << 20;
+const HEADLINE_BYTES_MAX: usize = 400;
 /// Bytes of the names of an attempt's cases, each with [`CASE_OVERHEAD_BYTES`].
 const CASES_BYTES_MAX: usize = 24 << 20;
 /// The part of [`CASES_BYTES_MAX`] that only failed and flaky cases may use.
@@ -27,9 +32,15 @@ const CASE_OVERHEAD_BYTES: usize = 56;
 /// Problems that are listed individually, and the bytes of each.
 const PROBLEMS_MAX: usize = 10;
 const PROBLEM_BYTES_MAX: usize = 500;
+/// Playwright projects whose order is stored.
+const PROJECTS_MAX: usize = 100;
 
 /// The results of an attempt while its reports are read.
+#[derive(Default)]
 pub(super) struct Collector {
+    pub(super) evidence: Evidence,
+    pub(super) projects: Vec<String>,
+    suite: OpenSuite,
     mask: Mask,
     /// By full name.
     cases: BTreeMap<String, Case>,
@@ -44,6 +55,17 @@ pub(super) struct Collector {
     omitted_cases: usize,
     problems: Vec<String>,
     omitted_problems: usize,
+}
+
+/// The cases of the current suite whose status depends on the total that it declares.
+#[derive(Default)]
+struct OpenSuite {
+    /// The keys of those that may be Jest's `todo`, and the number of those that are marked as one.
+    possible_todos: Vec<String>,
+    marked_todos: usize,
+    /// The keys of those that pytest lists again after what looks like a pass, and the number of such entries.
+    repeated: BTreeSet<String>,
+    repetitions: usize,
 }
 
 /// An entry, with those of its reruns.
@@ -61,25 +83,14 @@ struct Case {
 
 impl Collector {
     pub(super) fn new(mask: Mask) -> Self {
-        Self {
-            mask,
-            cases: BTreeMap::new(),
-            numbers: BTreeMap::new(),
-            report: 0,
-            reruns: 0,
-            warnings: Vec::new(),
-            case_bytes: 0,
-            message_bytes: 0,
-            omitted_cases: 0,
-            problems: Vec::new(),
-            omitted_problems: 0,
-        }
+        Self { mask, ..Self::default() }
     }
 
     /// Adds the cases of a report, as far as it is readable.
     pub(super) fn read(&mut self, path: &str, file: impl Read) {
         self.report += 1;
-        match xml::read(file, &mut |entry| self.add(entry)) {
+        self.suite = OpenSuite::default();
+        match xml::read(file, self) {
             Err(error) => self.add_problem(format!("cannot read {path}: {error}")),
             Ok(Some(mismatch)) if self.warnings.len() < PROBLEMS_MAX => {
                 self.warnings
@@ -103,7 +114,7 @@ impl Collector {
         let full_name = bounded_name(self.mask.text(entry.full_name.clone()));
         let Some(first) = self.cases.get(&full_name) else { return full_name };
         let is_rerun = match entry.runner {
-            Runner::UniqueNames => first.has_failed || first.report == self.report,
+            Runner::Pytest | Runner::UniqueNames => first.has_failed || first.report == self.report,
             Runner::Gradle => first.has_failed && !first.has_passed,
             // pytest under another suite name, which reports a failed teardown as a second entry.
             Runner::Other => first.report == self.report && entry.summary.starts_with("failed on teardown"),
@@ -122,10 +133,10 @@ impl Collector {
         }
     }
 
-    fn add(&mut self, entry: Entry) {
+    pub(super) fn add(&mut self, entry: Entry) {
         let key = self.key_of(&entry);
-        let Entry { name, status, duration_ms, summary, text, .. } = entry;
-        let name = Some(bounded_name(self.mask.text(name))).filter(|name| *name != key);
+        let status = entry.status;
+        let name = Some(bounded_name(self.mask.text(entry.name.clone()))).filter(|name| *name != key);
         let is_failure = status.has_failed();
         if !self.cases.contains_key(&key) {
             let bytes =
@@ -136,6 +147,9 @@ impl Collector {
             }
             self.case_bytes = bytes;
         }
+        self.observe(&key, &entry);
+
+        let Entry { duration_ms, summary, text, .. } = entry;
         let case =
             self.cases.entry(key).or_insert_with(|| Case { name, report: self.report, ..Case::default() });
         let is_first_cause = status != CaseStatus::Passed && !case.has_failed && !case.was_flaky;
@@ -143,11 +157,88 @@ impl Collector {
         if is_first_cause && self.message_bytes < MESSAGES_BYTES_MAX / if is_failure { 1 } else { 4 } {
             case.message = message(&self.mask, summary, text, is_failure);
             self.message_bytes += case.message.as_ref().map_or(0, String::len);
+        } else if is_first_cause
+            && is_failure
+            && self.message_bytes < MESSAGES_BYTES_MAX + HEADLINES_BYTES_MAX
+        {
+            case.message = message(&self.mask, summary, text, true)
+                .map(|text| truncated(headline(&text), HEADLINE_BYTES_MAX));
+            self.message_bytes += case.message.as_ref().map_or(0, String::len);
         }
         case.has_failed |= status == CaseStatus::Failed;
         case.has_passed |= matches!(status, CaseStatus::Passed | CaseStatus::Flaky);
         case.was_flaky |= status == CaseStatus::Flaky;
         case.duration_ms = case.duration_ms.max(duration_ms);
+    }
+
+    /// Notes what an entry shows about its suite and its runner, before it is added to its case.
+    fn observe(&mut self, key: &str, entry: &Entry) {
+        match entry.status {
+            CaseStatus::Failed => {
+                key.clone_into(&mut self.evidence.last_failure);
+                self.evidence.ran_after_failure = 0;
+                self.evidence.abnormal.extend(entry.is_abnormal.then(|| key.to_owned()));
+            }
+            CaseStatus::Skipped => {
+                self.suite.marked_todos += usize::from(entry.may_be_todo && entry.summary == "todo")
+            }
+            CaseStatus::Passed | CaseStatus::Flaky => {
+                self.evidence.ran_after_failure += 1;
+                if entry.may_be_todo && !self.cases.contains_key(key) {
+                    self.suite.possible_todos.push(key.to_owned());
+                }
+            }
+        }
+
+        if entry.runner == Runner::Pytest {
+            self.evidence.is_pytest = true;
+            if let Some(case) = self.cases.get_mut(key).filter(|case| case.has_passed && !case.has_failed) {
+                // Only the last entry says how it ended.
+                case.has_passed = false;
+                self.suite.repeated.insert(key.to_owned());
+                self.suite.repetitions += 1;
+            }
+        }
+        if let Some(project) = entry.project.clone().map(|project| self.mask.text(project))
+            && self.projects.len() < PROJECTS_MAX
+            && !self.projects.contains(&project)
+        {
+            self.projects.push(project);
+        }
+    }
+
+    /// Settles the cases of a suite by its totals. Returns the number of entries that its runner does not count.
+    pub(super) fn end_suite(&mut self, declared: Option<usize>, listed: usize) -> usize {
+        let OpenSuite { possible_todos, marked_todos, repeated, repetitions } =
+            std::mem::take(&mut self.suite);
+        // pytest also counts subtests, which it does not list.
+        self.evidence.has_unlisted |= declared > Some(listed) && !self.evidence.is_pytest;
+        let surplus = listed.saturating_sub(declared.unwrap_or(listed));
+
+        // pytest counts a case that it was asked to run twice, but not a failure that it repeats.
+        for key in &repeated {
+            let Some(case) = self.cases.get_mut(key).filter(|case| !case.has_failed) else { continue };
+            if declared == Some(listed) {
+                case.has_passed = true;
+            } else if case.has_passed {
+                case.was_flaky = true;
+                case.message = Some("passed in a rerun".into());
+            }
+        }
+        if repetitions > 0 {
+            return repetitions.min(surplus);
+        }
+
+        // jest-junit leaves a `todo` out of the total. If more cases took no time, the last ones are the best guess.
+        let Some(passed) = possible_todos.len().checked_sub(surplus.saturating_sub(marked_todos)) else {
+            return 0;
+        };
+        for key in &possible_todos[passed..] {
+            let Some(case) = self.cases.get_mut(key) else { continue };
+            case.has_passed = false;
+            case.message = Some(if passed == 0 { "todo" } else { PROBABLY_TODO }.into());
+        }
+        surplus
     }
 
     pub(super) fn finish(mut self, has_program_succeeded: bool) -> AttemptResults {

@@ -2,6 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The message of a case that counts as Jest's `todo`, although another of its suite may be that.
+pub(super) const PROBABLY_TODO: &str =
+    "probably a todo: jest-junit writes it like a case that passed in less than 1 ms";
+/// The start of stored results that have projects.
+const PROJECTS_FIELD: &str = r#"{"projects":"#;
+
 /// How a test case ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -73,6 +79,12 @@ impl CaseResult {
     pub fn full_name(&self) -> &str {
         self.full_name.as_ref().unwrap_or(&self.name)
     }
+
+    /// Whether it ran, or is only presumed to be skipped.
+    #[must_use]
+    pub fn may_have_run(&self) -> bool {
+        self.status != CaseStatus::Skipped || self.message.as_deref() == Some(PROBABLY_TODO)
+    }
 }
 
 /// The content of all reports of one attempt.
@@ -85,6 +97,28 @@ pub struct AttemptResults {
     /// Where the number of cases differs from that which a report declares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+impl AttemptResults {
+    /// Their JSON. The projects come first, so that [`projects_of`] does not have to parse the cases.
+    pub(super) fn stored(&self, projects: Vec<String>) -> Vec<u8> {
+        // Strings and integers always serialize.
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        match json.strip_prefix(b"{").filter(|_| !projects.is_empty()) {
+            Some(fields) => {
+                [format!("{PROJECTS_FIELD}{},", serde_json::Value::from(projects)).as_bytes(), fields]
+                    .concat()
+            }
+            None => json,
+        }
+    }
+}
+
+/// The Playwright projects in the stored results of an attempt, in the order of its reports.
+#[must_use]
+pub fn projects_of(stored: &[u8]) -> Vec<String> {
+    let Some(list) = stored.strip_prefix(PROJECTS_FIELD.as_bytes()) else { return Vec::new() };
+    Vec::deserialize(&mut serde_json::Deserializer::from_slice(list)).unwrap_or_default()
 }
 
 /// Numbers of test cases.

@@ -1,28 +1,20 @@
 //! The suites around the current element of a report: the names that they give a case, and their totals.
 
+use super::names::is_implied;
+
 /// The attributes of a suite that are read.
 pub(super) const ATTRIBUTES: [&str; 5] = ["name", "tests", "failures", "errors", "hostname"];
 /// Bytes of the names of all open suites. Further names are left out, because they are copied for each case.
 const NAMES_BYTES_MAX: usize = 900;
-/// The names that runners give a suite by default. They tell no cases apart.
-const DEFAULT_NAMES: [&str; 11] = [
-    "",
-    "pytest",
-    "pytest tests",
-    "nextest-run",
-    "jest tests",
-    "vitest tests",
-    "undefined",
-    "Mocha Tests",
-    "Root Suite",
-    "AllTests",
-    "(empty)",
-];
+/// The extensions of Playwright's test files.
+const SCRIPT_EXTENSIONS: [&str; 8] = ["js", "mjs", "cjs", "jsx", "ts", "mts", "cts", "tsx"];
 
 /// What a second entry with the same name means in a runner's reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Runner {
-    /// pytest and Go: no two tests have the same name, so it is the same case.
+    /// As [`Self::UniqueNames`]. pytest-rerunfailures writes a failure that it repeats like a pass.
+    Pytest,
+    /// Go: no two tests have the same name, so it is the same case.
     UniqueNames,
     /// A rerun if the first has failed, and otherwise another case.
     Gradle,
@@ -42,7 +34,9 @@ struct Suite {
     declares_failure: bool,
     /// The failures in the report before it.
     earlier_failures: usize,
-    has_host: bool,
+    host: String,
+    /// See [`Suites::open`].
+    is_playwright_style: bool,
     is_go: bool,
 }
 
@@ -56,8 +50,14 @@ pub(super) struct Suites {
 }
 
 impl Suites {
-    /// Starts a suite with the values of its [`ATTRIBUTES`].
-    pub(super) fn open(&mut self, depth: usize, [name, tests, failures, errors, host]: [String; 5]) {
+    /// Starts a suite with the values of its [`ATTRIBUTES`]. `is_playwright_style` says that it has no `errors` before its
+    /// `time`, which Vitest has. Their suites are alike otherwise, but only Playwright's `hostname` is not a host.
+    pub(super) fn open(
+        &mut self,
+        depth: usize,
+        [name, tests, failures, errors, host]: [String; 5],
+        is_playwright_style: bool,
+    ) {
         let bytes: usize = self.open.iter().map(|suite| suite.name.len()).sum();
         let number = |text: &String| text.trim().parse::<usize>().ok();
         self.open.last_mut().into_iter().for_each(|parent| parent.children += 1);
@@ -67,14 +67,21 @@ impl Suites {
             declared: number(&tests),
             declares_failure: [failures, errors].iter().any(|count| number(count) > Some(0)),
             earlier_failures: self.failures,
-            has_host: !host.is_empty(),
+            host: host[..host.floor_char_boundary(NAMES_BYTES_MAX)].to_owned(),
+            is_playwright_style,
             ..Suite::default()
         });
     }
 
-    /// Ends the suite at this depth, if there is one.
-    pub(super) fn close(&mut self, depth: usize) {
-        let Some(suite) = self.open.pop_if(|it| it.depth == depth) else { return };
+    /// The declared and the listed number of cases of the suite at this depth, if there is one.
+    pub(super) fn totals_at(&self, depth: usize) -> Option<(Option<usize>, usize)> {
+        self.open.last().filter(|suite| suite.depth == depth).map(|suite| (suite.declared, suite.cases))
+    }
+
+    /// Ends the suite at this depth. Its runner is known to leave `uncounted` of its entries out of the totals.
+    pub(super) fn close(&mut self, depth: usize, uncounted: usize) {
+        let Some(mut suite) = self.open.pop_if(|it| it.depth == depth) else { return };
+        suite.cases = suite.cases.saturating_sub(uncounted);
         self.open.last_mut().into_iter().for_each(|parent| parent.cases += suite.cases);
         // Node.js counts a suite's children, and the others its cases.
         let is_right =
@@ -108,21 +115,34 @@ impl Suites {
 
     /// A case's name after those of its suites, except for those that it begins with.
     pub(super) fn full_name(&self, name: &str) -> String {
-        let is_implied = |suite: &&str| {
-            DEFAULT_NAMES.contains(suite)
-                || name.strip_prefix(suite).is_some_and(|rest| rest.starts_with([' ', ':', '.', '$', '/']))
-        };
-        let suites = self.open.iter().map(|suite| &*suite.name).filter(|suite| !is_implied(suite));
+        let suites = self.open.iter().map(|suite| &*suite.name).filter(|suite| !is_implied(suite, name));
         suites.chain([name]).collect::<Vec<_>>().join(" > ")
+    }
+
+    /// The Playwright project of a case with this class name.
+    pub(super) fn project(&self, class: &str) -> Option<&str> {
+        let [root, file] = &self.open[..] else { return None };
+        let is_script =
+            class.rsplit_once('.').is_some_and(|(_, extension)| SCRIPT_EXTENSIONS.contains(&extension));
+        let is_playwright = file.is_playwright_style && !matches!(&*root.name, "vitest tests" | "bun test");
+        (is_playwright && is_script && file.name == class && !file.host.is_empty()).then_some(&file.host)
+    }
+
+    /// Whether jest-junit has written a case with this class name and name.
+    pub(super) fn is_jest(&self, class: &str, name: &str) -> bool {
+        matches!(&self.open[..], [root, _] if root.name == "jest tests" || class == name)
     }
 
     /// The runner of a case with this class name.
     pub(super) fn runner(&self, class: &str) -> Runner {
-        if self.open.iter().any(|suite| suite.is_go || matches!(&*suite.name, "pytest" | "pytest tests")) {
+        if self.open.iter().any(|suite| matches!(&*suite.name, "pytest" | "pytest tests")) {
+            return Runner::Pytest;
+        }
+        if self.open.iter().any(|suite| suite.is_go) {
             return Runner::UniqueNames;
         }
         match &self.open[..] {
-            [only] if only.has_host && only.name == class => Runner::Gradle,
+            [only] if !only.host.is_empty() && only.name == class => Runner::Gradle,
             _ => Runner::Other,
         }
     }

@@ -1,12 +1,15 @@
 //! Reports as the common runners write them, hostile reports, and their effect on an attempt.
 
+mod identity;
+mod quarantine;
+
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::test_history::mark_as_cases;
 
 use super::CaseStatus::{Failed, Flaky, Passed, Skipped};
 use super::collector::Collector;
-use super::{AttemptResults, CaseStatus, ReportReader, RetryItems, verdict};
+use super::{AttemptResults, CaseStatus, Evidence, Expectations, ReportReader, RetryItems, verdict};
 use crate::failure;
 use crate::mask::Mask;
 
@@ -39,9 +42,48 @@ fn exited(code: i32) -> AttemptEnd {
     failure(FailureClass::ExitCode(code), format!("exit code {code}")).into()
 }
 
+fn apply(
+    results: &AttemptResults,
+    end: AttemptEnd,
+    items: RetryItems<'_>,
+    note: &mut dyn FnMut(String),
+) -> AttemptEnd {
+    verdict::apply(results, end, items, &Expectations::default(), &Evidence::default(), note)
+}
+
+/// A report with a case for each `CLASS::NAME` or `NAME`. A leading `!` makes it fail, and a `-` skips it.
+fn report(cases: &[&str]) -> String {
+    let case = |text: &&str| {
+        let child = match &text[..1] {
+            "!" => "<failure/>",
+            "-" => "<skipped/>",
+            _ => "",
+        };
+        format!("<testcase name='{}'>{child}</testcase>", text.trim_start_matches(['!', '-']))
+    };
+    suite(&cases.iter().map(case).collect::<String>())
+}
+
+/// How an attempt with this report fails, if it does.
+fn failure_of(
+    report: &str,
+    end: AttemptEnd,
+    given: Option<&str>,
+    expectations: &Expectations,
+) -> Option<AttemptFailure> {
+    let mut collector = Collector::new(Mask::default());
+    collector.read("report.xml", report.as_bytes());
+    let evidence = std::mem::take(&mut collector.evidence);
+    let items = RetryItems { given, ..RetryItems::default() };
+    match verdict::apply(&collector.finish(false), end, items, expectations, &evidence, &mut drop) {
+        AttemptEnd::Failed(failure) => Some(failure),
+        _ => None,
+    }
+}
+
 fn judge(report: &str, end: AttemptEnd, items: RetryItems<'_>) -> (AttemptFailure, Vec<String>) {
     let mut notes = Vec::new();
-    match verdict::apply(&read(report), end, items, &mut |note| notes.push(note)) {
+    match apply(&read(report), end, items, &mut |note| notes.push(note)) {
         AttemptEnd::Failed(failure) => {
             let failed_items = failure.failed_items.map(|list| list.trim_end().into());
             (AttemptFailure { failed_items, ..failure }, notes)
@@ -154,10 +196,7 @@ fn a_declared_total_that_differs_is_reported_and_fails_nothing() {
     let nested = "<testsuite name='a' tests='1'><testsuite tests='2'><testcase name='x'/><testcase name='y'/></testsuite></testsuite>";
     assert_eq!(read(format!("<testsuites tests='2'>{nested}</testsuites>")).warnings, [""; 0]);
     let (results, mut notes) = (read(format!("<testsuites tests='3'>{nested}</testsuites>")), Vec::new());
-    assert_eq!(
-        verdict::apply(&results, SUCCEEDED, RetryItems::default(), &mut |note| notes.push(note)),
-        SUCCEEDED
-    );
+    assert_eq!(apply(&results, SUCCEEDED, RetryItems::default(), &mut |note| notes.push(note)), SUCCEEDED);
     assert_eq!(notes[0], "junit: report.xml: the report declares 3 test cases, but lists 2");
     let hidden = read("<testsuite tests='1' errors='0' failures='1'><testcase name='x'/></testsuite>");
     assert_eq!(hidden.warnings, ["report.xml: the report declares a failure, but lists none"]);
@@ -232,7 +271,8 @@ fn long_names_stay_distinct_and_messages_are_bounded() {
     let results = read(suite(&(0..600).map(case).collect::<String>()));
     assert_eq!(statuses(&results).len(), 600);
     assert!(results.cases.iter().all(|case| case.name.len() <= 1_000));
-    assert_eq!(results.cases.iter().filter(|case| case.message.is_some()).count(), 525);
+    assert_eq!((0..600).filter(|index| message(&results, *index).len() == 2_000).count(), 525);
+    assert_eq!((0..600).filter(|index| (1..=400).contains(&message(&results, *index).len())).count(), 75);
 }
 
 #[test]
@@ -294,20 +334,19 @@ fn a_retry_that_runs_no_case_fails_and_keeps_its_items() {
     }
     // The last is a retry after a collection error, whose name no later report has.
     for (cases, given) in [("", None), ("", Some("[]")), ("<testcase name='a'/>", Some(r#"["module"]"#))] {
-        assert_eq!(verdict::apply(&read(suite(cases)), SUCCEEDED, retry(given), &mut |_| {}), SUCCEEDED);
+        assert_eq!(apply(&read(suite(cases)), SUCCEEDED, retry(given), &mut |_| {}), SUCCEEDED);
     }
 }
 
 #[test]
 fn a_retry_must_report_the_failed_cases_but_not_the_items_of_an_engine() {
     let (first, second) =
-        (suite("<testcase name='b'><failure/></testcase>"), suite("<testcase name='m.a'/>"));
+        (suite("<testcase name='b'><failure/></testcase>"), suite("<testcase name='m.Db'/>"));
     let retry = |given| {
         let items = RetryItems { given: Some(given), ..RetryItems::default() };
-        verdict::apply(&read(&second), SUCCEEDED, items, &mut |_| {})
+        apply(&read(&second), SUCCEEDED, items, &mut |_| {})
     };
-    let AttemptEnd::Failed(failed) =
-        verdict::apply(&read(first), exited(1), RetryItems::default(), &mut |_| {})
+    let AttemptEnd::Failed(failed) = apply(&read(first), exited(1), RetryItems::default(), &mut |_| {})
     else {
         panic!("it succeeded");
     };
@@ -328,7 +367,7 @@ fn a_failure_outside_any_case_is_a_failed_case_that_does_not_narrow_the_retry() 
     assert_eq!(message(&results, 2), "setup\n\nrefused");
     let (ended, _) = judge(report, SUCCEEDED, RetryItems::default());
     assert_eq!(ended.error, "exit code 0, but 2 of 3 test cases failed: (suite), db::(suite)");
-    assert_eq!(ended.failed_items, None);
+    assert_eq!(ended.failed_items.as_deref(), Some("[]"));
 }
 
 #[tokio::test]
@@ -346,8 +385,10 @@ async fn reports_arrive_in_chunks_and_a_broken_one_does_not_hide_the_next() {
         }
     }
     let mut end = SUCCEEDED;
-    let results: AttemptResults =
-        serde_json::from_slice(&reader.finish(&mut end, RetryItems::default(), drop).await).expect("JSON");
+    let results: AttemptResults = serde_json::from_slice(
+        &reader.finish(&mut end, RetryItems::default(), &Expectations::default(), None, drop).await,
+    )
+    .expect("JSON");
     assert_eq!(results.cases.iter().map(|case| &*case.name).collect::<Vec<_>>(), ["c", "é"]);
     assert!(
         matches!(end, AttemptEnd::Failed(ended) if ended.error.starts_with("exit code 0, but cannot read b.xml"))

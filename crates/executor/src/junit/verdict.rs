@@ -7,26 +7,14 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
 use escapement_domain::test_history::{mark_as_cases, names_cases};
 
-use super::results::{AttemptResults, CaseCounts, CaseStatus};
-use super::xml::SUITE_CASE;
+use super::names::is_stand_in;
+use super::quarantine::{self, Evidence, Expectations};
+use super::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
+use super::retries::Retry;
 use crate::failure;
 
 /// Cases that an error names.
 const NAMED_MAX: usize = 3;
-/// The ends of such names in Surefire, Gradle, Go, Jest and Node.js. See [`is_placeholder`].
-const PLACEHOLDER_ENDINGS: [&str; 11] = [
-    "(unnamed)",
-    "::initializationError",
-    "::executionError",
-    "::classMethod",
-    "TestMain",
-    "Test suite failed to run",
-    ".js",
-    ".mjs",
-    ".cjs",
-    ".ts",
-    ".tsx",
-];
 
 /// What ran the tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +53,8 @@ pub(super) fn apply(
     results: &AttemptResults,
     end: AttemptEnd,
     items: RetryItems<'_>,
+    expectations: &Expectations,
+    evidence: &Evidence,
     note: &mut dyn FnMut(String),
 ) -> AttemptEnd {
     let counts: CaseCounts = results.cases.iter().map(|case| case.status).collect();
@@ -74,25 +64,68 @@ pub(super) fn apply(
     if counts.total() > 0 || results.problems.is_empty() {
         note(format!("junit: {counts}"));
     }
-    let unrepeated = unrepeated(results, items.given);
-    if !unrepeated.is_empty() {
-        note(format!("junit: failed earlier and did not run again: {}", listed(&unrepeated)));
+    // An engine that was stopped has not run all of its cases, so its failures are not all that remains.
+    match &end {
+        AttemptEnd::Succeeded { .. } => {}
+        AttemptEnd::Failed(ended) if items.engine.has_finished(ended.class) => {}
+        _ => return end,
     }
-    let failed = results.cases.iter().filter(|case| case.status == CaseStatus::Failed);
-    let shown: Vec<String> = failed.clone().map(|case| case.full_name().to_owned()).collect();
-    let mut failed: Vec<String> = failed.map(|case| case.name.clone()).collect();
+
+    let quarantine: BTreeSet<&str> = expectations.quarantined.iter().map(String::as_str).collect();
+    let mut failed = Vec::new();
+    let mut quarantined = Vec::new();
+    for case in results.cases.iter().filter(|case| case.status == CaseStatus::Failed) {
+        if !quarantine.contains(case.full_name()) {
+            failed.push(case.clone());
+        } else if evidence.abnormal.contains(case.full_name())
+            || is_stand_in(&case.name, case.message.as_deref())
+        {
+            note(format!("junit: quarantine does not excuse a crash or a failed hook: {}", case.full_name()));
+            failed.push(case.clone());
+        } else {
+            quarantined.push(case.clone());
+        }
+    }
+    if !quarantined.is_empty() {
+        note(format!("junit: failed in quarantine: {}", shown(&quarantined)));
+    }
+    let mut unrepeated = unrepeated(results, items.given, &expectations.earlier, !quarantined.is_empty());
+    // A quarantined case is among the items if its failure could not be excused.
+    let given = names_in(items.given);
+    unrepeated.retain(|case| {
+        !quarantine.contains(case.full_name())
+            || given.contains(&case.name)
+            || is_stand_in(&case.name, case.message.as_deref())
+    });
+    if !unrepeated.is_empty() {
+        note(format!("junit: failed earlier and did not run again: {}", shown(&unrepeated)));
+    }
+
     let finding = match results.problems.first() {
         _ if !failed.is_empty() => {
             // A retry that ran only the given cases says nothing about the size of the suite.
             let repeated = if is_narrowed(results, items.given) { "repeated " } else { "" };
-            format!("{} of {} {repeated}test cases failed: {}", failed.len(), counts.total(), listed(&shown))
+            format!("{} of {} {repeated}test cases failed: {}", failed.len(), counts.total(), shown(&failed))
         }
         Some(problem) => problem.clone(),
         None if is_empty_retry(results, items.given) => "the retry ran no test case".to_owned(),
         None if !unrepeated.is_empty() => {
-            format!("failed test cases did not run again: {}", listed(&unrepeated))
+            format!("failed test cases did not run again: {}", shown(&unrepeated))
         }
-        None => return end,
+        None if quarantined.is_empty() => return end,
+        None => match quarantine::objection(&results.cases, &end, expectations, evidence) {
+            Some(objection) => {
+                format!("quarantine does not excuse {}, because {objection}", shown(&quarantined))
+            }
+            None => {
+                note("junit: the attempt succeeds, because all failed test cases are quarantined".into());
+                return if let AttemptEnd::Failed(ended) = end {
+                    AttemptEnd::Succeeded { result: ended.result }
+                } else {
+                    end
+                };
+            }
+        },
     };
     let mut ended = match end {
         AttemptEnd::Succeeded { result } => {
@@ -100,57 +133,90 @@ pub(super) fn apply(
                 if items.engine == Engine::Program { "exit code 0" } else { "reported as succeeded" };
             AttemptFailure { result, ..failure(FailureClass::Other, format!("{success}, but {finding}")) }
         }
-        AttemptEnd::Failed(ended) if items.engine.has_finished(ended.class) => AttemptFailure {
+        AttemptEnd::Failed(ended) => AttemptFailure {
             error: failure(ended.class, format!("{}; {finding}", ended.error)).error,
             ..ended
         },
-        // An engine that was stopped has not run all of its cases, so its failures are not all that remains.
         other => return other,
     };
-    // A failed suite does not name the cases that it kept from running.
-    let has_names = failed.len() + unrepeated.len() > 0;
-    let are_failures_named = has_names && !failed.iter().any(|name| name.ends_with(SUITE_CASE));
-    if !items.are_named_by_engine && results.problems.is_empty() && are_failures_named {
-        failed.sort_unstable();
-        failed.dedup();
-        let list = mark_as_cases(&serde_json::Value::from([failed, unrepeated].concat()).to_string());
-        if list.len() <= FAILED_ITEMS_BYTES_MAX {
-            ended.failed_items = Some(list);
-        } else {
-            note(format!(
-                "junit: a retry repeats all cases of this attempt, because the names of the failed ones \
-                 exceed {FAILED_ITEMS_BYTES_MAX} bytes"
-            ));
-        }
+
+    failed.append(&mut unrepeated);
+    if !items.are_named_by_engine && results.problems.is_empty() && !failed.is_empty() {
+        ended.failed_items = next_items(&failed, note).or(ended.failed_items);
     }
     AttemptEnd::Failed(ended)
 }
 
-/// Whether the attempt had items to repeat, but ran no case.
+/// The items for the retry of these cases. The empty list repeats all cases, and still requires a report.
+fn next_items(failed: &[CaseResult], note: &mut dyn FnMut(String)) -> Option<String> {
+    // A failed hook does not name the cases that it kept from running.
+    if failed.iter().any(|case| is_stand_in(&case.name, case.message.as_deref())) {
+        note("junit: a retry repeats all cases, because a hook, file or suite failed".into());
+        return Some(mark_as_cases("[]"));
+    }
+
+    let mut names: Vec<String> = failed.iter().map(|case| case.name.clone()).collect();
+    names.sort_unstable();
+    names.dedup();
+    let list = mark_as_cases(&serde_json::Value::from(names).to_string());
+    if list.len() > FAILED_ITEMS_BYTES_MAX {
+        note(format!(
+            "junit: a retry repeats all cases of this attempt, because the names of the failed ones \
+             exceed {FAILED_ITEMS_BYTES_MAX} bytes"
+        ));
+        return None;
+    }
+    Some(list)
+}
+
+/// Whether the attempt had something to repeat, but ran no case.
 fn is_empty_retry(results: &AttemptResults, given: Option<&str>) -> bool {
-    let given: Vec<serde_json::Value> =
-        given.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
-    !given.is_empty() && results.cases.iter().all(|case| case.status == CaseStatus::Skipped)
+    given.is_some_and(|list| list != "[]") && !results.cases.iter().any(CaseResult::may_have_run)
 }
 
-/// The cases that the attempt should have repeated but did not run.
-fn unrepeated(results: &AttemptResults, given: Option<&str>) -> Vec<String> {
-    let (are_cases, mut given) = (given.is_some_and(names_cases), names_in(given));
+/// The cases that the attempt should have repeated but did not run. `may_be_excused` says that an engine's exit status
+/// cannot be relied on to report them.
+fn unrepeated(
+    results: &AttemptResults,
+    given: Option<&str>,
+    earlier: &[CaseResult],
+    may_be_excused: bool,
+) -> Vec<CaseResult> {
+    let Some(list) = given else { return Vec::new() };
+    let mut names = names_in(given);
     // An engine may name its items in a notation of its own.
-    if !are_cases && !results.cases.iter().any(|case| given.contains(&case.name)) {
-        return Vec::new();
+    if !names_cases(list) && !results.cases.iter().any(|case| names.contains(&case.name)) {
+        if !may_be_excused {
+            return Vec::new();
+        }
+        names.clear();
     }
-    for case in results.cases.iter().filter(|case| case.status != CaseStatus::Skipped) {
-        given.remove(&case.name);
-        // pytest names an error in collecting a module after that module.
-        case.name.match_indices(['.', ':']).for_each(|(end, _)| _ = given.remove(&case.name[..end]));
-    }
-    given.into_iter().filter(|name| !is_placeholder(name)).collect()
-}
 
-/// Whether a runner gives this name to a class, package or file that could not run. No later report has it.
-fn is_placeholder(name: &str) -> bool {
-    PLACEHOLDER_ENDINGS.iter().any(|ending| name.ends_with(ending))
+    let is_due = |case: &&CaseResult| {
+        case.status == CaseStatus::Failed && (names.is_empty() || names.contains(&case.name))
+    };
+    let mut due: Vec<CaseResult> = earlier.iter().filter(is_due).cloned().collect();
+    // Without the earlier results, the items are all that is known.
+    for case in due.iter().chain(results.cases.iter().filter(|case| case.may_have_run())) {
+        names.remove(&case.name);
+    }
+    for name in names {
+        due.push(CaseResult {
+            name,
+            full_name: None,
+            status: CaseStatus::Failed,
+            duration_ms: None,
+            message: None,
+        });
+    }
+
+    let statuses: Vec<_> = earlier.iter().map(|case| (case.full_name(), case.status)).collect();
+    let mut retry = Retry::new(&statuses, &results.cases);
+    due.retain(|case| {
+        !retry.repeats(&case.name, case.full_name())
+            && !retry.supersedes(&case.name, case.full_name(), case.message.as_deref())
+    });
+    due
 }
 
 /// Whether the attempt had items to repeat, and ran no more cases than that.
@@ -165,7 +231,11 @@ fn names_in(list: Option<&str>) -> BTreeSet<String> {
     list.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
 }
 
-fn listed(names: &[String]) -> String {
+fn shown(cases: &[CaseResult]) -> String {
+    listed(&cases.iter().map(|case| case.full_name().to_owned()).collect::<Vec<_>>())
+}
+
+pub(super) fn listed(names: &[String]) -> String {
     let first = names[..names.len().min(NAMED_MAX)].join(", ");
     match names.len().saturating_sub(NAMED_MAX) {
         0 => first,

@@ -12,6 +12,8 @@ use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 use quick_xml::{Reader, XmlVersion};
 
+use super::collector::Collector;
+use super::names::undated;
 use super::results::CaseStatus;
 use super::suites::{ATTRIBUTES, Runner, Suites};
 
@@ -28,6 +30,28 @@ pub(super) const SUITE_CASE: &str = "(suite)";
 /// The name of a case that has none.
 const UNNAMED_CASE: &str = "(unnamed)";
 
+/// How the `type` or `message` of a crash or of a hook's failure starts in pytest, Node.js, cargo-nextest and `CTest`.
+const ABNORMAL_CAUSES: [&str; 8] = [
+    "failed on setup",
+    "failed on teardown",
+    "worker 'gw",
+    "hookFailed",
+    "test abort",
+    "execution failure",
+    "SEGFAULT",
+    "Subprocess aborted",
+];
+/// What the text of such a failure contains in Jest, Playwright, unittest and Go.
+const ABNORMAL_TEXTS: [&str; 7] = [
+    "_callCircusHook",
+    "worker process exited unexpectedly",
+    "All\" hook",
+    "Each\" hook",
+    ", in setUp\n",
+    ", in tearDown\n",
+    "\npanic: ",
+];
+
 /// One `testcase` element, or a failure of a suite. Its texts are not masked.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -35,6 +59,12 @@ pub(super) struct Entry {
     /// Its name after those of its suites.
     pub(super) full_name: String,
     pub(super) runner: Runner,
+    /// Its Playwright project, if its full name starts with that.
+    pub(super) project: Option<String>,
+    /// Whether it is written as jest-junit writes a `todo`.
+    pub(super) may_be_todo: bool,
+    /// Whether it crashed, or failed in a hook.
+    pub(super) is_abnormal: bool,
     /// Whether it is expected to fail, so that a failure does not count.
     is_todo: bool,
     pub(super) status: CaseStatus,
@@ -45,11 +75,11 @@ pub(super) struct Entry {
     pub(super) text: String,
 }
 
-/// Calls `visit` for each case of a report, and returns the first total that differs from its cases.
+/// Passes the cases of a report to `collector`, and returns the first total that differs from its cases.
 ///
 /// # Errors
-/// Why the rest of the report cannot be read. The cases before that point have been visited.
-pub(super) fn read(mut file: impl Read, visit: &mut dyn FnMut(Entry)) -> Result<Option<String>, String> {
+/// Why the rest of the report cannot be read. The cases before that point have been passed.
+pub(super) fn read(mut file: impl Read, collector: &mut Collector) -> Result<Option<String>, String> {
     let mut head = Vec::new();
     file.by_ref().take(DECLARATION_BYTES_MAX).read_to_end(&mut head).map_err(|error| error.to_string())?;
     // A byte order mark overrides the declaration. Invalid bytes are replaced.
@@ -74,7 +104,7 @@ pub(super) fn read(mut file: impl Read, visit: &mut dyn FnMut(Entry)) -> Result<
         }
         let accepted = match event {
             Ok(Event::Eof) => return document.finish(),
-            Ok(event) => document.accept(&event, visit),
+            Ok(event) => document.accept(&event, collector),
             Err(error) => Err(format!("invalid XML: {error}")),
         };
         accepted.map_err(|error| format!("{error} (at byte {position})"))?;
@@ -111,19 +141,22 @@ struct Document {
 }
 
 impl Document {
-    fn accept(&mut self, event: &Event<'_>, visit: &mut dyn FnMut(Entry)) -> Result<(), String> {
+    fn accept(&mut self, event: &Event<'_>, collector: &mut Collector) -> Result<(), String> {
         match event {
             Event::Start(element) => return self.open(element),
             Event::End(_) => {
                 let depth = self.depth;
-                if let Some((_, entry)) = self.case.take_if(|(at, _)| *at == depth) {
+                if let Some((_, mut entry)) = self.case.take_if(|(at, _)| *at == depth) {
                     if !std::mem::take(&mut self.is_in_suite_failure) {
                         self.suites.count_case();
                     }
                     self.suites.failures += usize::from(entry.status.has_failed() || entry.is_todo);
-                    visit(entry);
+                    entry.is_abnormal |= ABNORMAL_TEXTS.iter().any(|mark| entry.text.contains(mark));
+                    collector.add(entry);
                 }
-                self.suites.close(depth);
+                if let Some((declared, listed)) = self.suites.totals_at(depth) {
+                    self.suites.close(depth, collector.end_suite(declared, listed));
+                }
                 self.depth = depth.saturating_sub(1);
             }
             Event::Text(text) => self.append(text),
@@ -146,7 +179,20 @@ impl Document {
         match (&mut self.case, name.as_ref()) {
             (None, b"testsuites" | b"testsuite") => {
                 self.has_root = true;
-                self.suites.open(self.depth, attributes(element, ATTRIBUTES).unwrap_or_default());
+                let position = |name: &[u8]| {
+                    element
+                        .attributes()
+                        .with_checks(false)
+                        .map_while(Result::ok)
+                        .position(|it| it.key.as_ref() == name)
+                };
+                let is_playwright_style =
+                    position(b"errors").is_none_or(|errors| Some(errors) > position(b"time"));
+                self.suites.open(
+                    self.depth,
+                    attributes(element, ATTRIBUTES).unwrap_or_default(),
+                    is_playwright_style,
+                );
             }
             (None, _) if self.depth == 1 => {
                 return Err("it is not JUnit XML: the root element is not testsuites or testsuite".into());
@@ -169,6 +215,11 @@ impl Document {
                     b"skipped" => Some(CaseStatus::Skipped),
                     _ => None,
                 };
+                if status == Some(CaseStatus::Failed) {
+                    let is_abnormal =
+                        |text: &String| ABNORMAL_CAUSES.iter().any(|cause| text.starts_with(cause));
+                    entry.is_abnormal |= attributes(element, ["type", "message"])?.iter().any(is_abnormal);
+                }
                 // Node.js reports the failure of a `todo` beside its `skipped`.
                 let is_todo = child == b"skipped" && attributes(element, ["type"])?[0] == "todo";
                 let is_first = entry.summary.is_empty() && entry.text.is_empty();
@@ -183,6 +234,17 @@ impl Document {
                 if let Some(status) = status {
                     let [summary] = attributes(element, ["message"])?;
                     (entry.status, entry.summary, entry.text) = (status, summary, String::new());
+                }
+            }
+            // jest-junit can be configured to write Jest's own status.
+            (Some((_, entry)), b"property") => {
+                let [name, value] = attributes(element, ["name", "value"]).unwrap_or_default();
+                if name == "status"
+                    && value == "todo"
+                    && entry.may_be_todo
+                    && entry.status == CaseStatus::Passed
+                {
+                    (entry.status, entry.summary) = (CaseStatus::Skipped, value);
                 }
             }
             // Captured output follows the text of a repeated run.
@@ -232,9 +294,17 @@ fn entry(element: &BytesStart<'_>, suites: &Suites) -> Result<Entry, String> {
     } else {
         CaseStatus::Passed
     };
+
+    // Node.js gives every case the class name `test`.
+    let full_name = suites.full_name(if class == "test" && !own.is_empty() { own } else { &name });
+    let full_name = undated(&full_name, &name).unwrap_or(full_name);
+    // With `includeProjectInTestName`, the name has the project already.
+    let project = suites.project(class).filter(|project| !own.starts_with(&format!("[{project}] ")));
     Ok(Entry {
-        // Node.js gives every case the class name `test`.
-        full_name: suites.full_name(if class == "test" && !own.is_empty() { own } else { &name }),
+        full_name: project.map(|project| format!("[{project}] > {full_name}")).unwrap_or(full_name),
+        project: project.map(str::to_owned),
+        may_be_todo: time == "0" && suites.is_jest(class, own),
+        is_abnormal: false,
         name,
         runner: suites.runner(class),
         is_todo: false,
@@ -252,6 +322,9 @@ fn suite_failure(suite: &str, element: &BytesStart<'_>, suites: &Suites) -> Resu
         full_name: suites.full_name(&name),
         name,
         runner: Runner::UniqueNames,
+        project: None,
+        may_be_todo: false,
+        is_abnormal: true,
         is_todo: false,
         status: CaseStatus::Failed,
         duration_ms: None,

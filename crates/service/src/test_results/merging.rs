@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Timestamp;
-use escapement_executor::junit::{CaseCounts, CaseResult, CaseStatus};
+use escapement_executor::junit::{CaseCounts, CaseResult, CaseStatus, Retry, numbered, undated};
 
 /// The execution that ran a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +85,15 @@ pub(super) struct Merger(BTreeMap<String, (MergedCase, usize)>);
 
 impl Merger {
     /// `round` counts the manual retries before the attempt.
-    pub(super) fn add(&mut self, source: &Arc<CaseSource>, round: usize, cases: Vec<CaseResult>) {
+    pub(super) fn add(&mut self, source: &Arc<CaseSource>, round: usize, mut cases: Vec<CaseResult>) {
+        for case in &mut cases {
+            case.full_name = undated(case.full_name(), &case.name).or(case.full_name.take());
+        }
+        if self.0.values().any(|(case, _)| case.status == CaseStatus::Failed) {
+            self.renumber(&mut cases);
+            self.add_implied_passes(&mut cases);
+        }
+
         for CaseResult { name, full_name, status, duration_ms, message } in cases {
             let key = full_name.unwrap_or_else(|| name.clone());
             let (case, last_round) = self.0.entry(key).or_insert_with(|| {
@@ -127,9 +135,69 @@ impl Merger {
         }
     }
 
+    /// Cases that share a name are numbered in each report. If a retry has only as many of them as had failed, it has
+    /// repeated those.
+    fn renumber(&self, cases: &mut [CaseResult]) {
+        let mut namesakes: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (position, case) in cases.iter().enumerate() {
+            let shared = numbered(case.full_name()).0;
+            if self.0.get(&format!("{shared} (2)")).is_some_and(|(second, _)| second.name == case.name) {
+                namesakes.entry(shared.to_owned()).or_default().push(position);
+            }
+        }
+
+        for (shared, positions) in namesakes {
+            let mut failed = Vec::new();
+            let mut key = shared.clone();
+            for next in 2.. {
+                let Some((case, _)) = self.0.get(&key).filter(|(it, _)| it.name == cases[positions[0]].name)
+                else {
+                    break;
+                };
+                failed.extend((case.status == CaseStatus::Failed).then_some(key));
+                key = format!("{shared} ({next})");
+            }
+            for position in positions.iter().filter(|_| positions.len() == failed.len()) {
+                let case = &mut cases[*position];
+                if let Some(key) = failed.get(numbered(case.full_name()).1 - 1) {
+                    case.full_name = Some(key.clone());
+                }
+            }
+        }
+    }
+
+    /// Adds the passes that a retry's report does not state: runners list a hook only when it fails.
+    fn add_implied_passes(&self, cases: &mut Vec<CaseResult>) {
+        for case in cases.iter_mut().filter(|case| case.status == CaseStatus::Skipped && case.may_have_run())
+        {
+            // A case that has failed is no `todo`.
+            if self.0.get(case.full_name()).is_some_and(|(it, _)| it.status == CaseStatus::Failed) {
+                (case.status, case.message) = (CaseStatus::Passed, None);
+            }
+        }
+
+        let earlier: Vec<_> = self.0.iter().map(|(key, (case, _))| (key.as_str(), case.status)).collect();
+        let mut retry = Retry::new(&earlier, cases);
+        let mut passes = Vec::new();
+        for (key, (case, _)) in &self.0 {
+            if case.status == CaseStatus::Failed && retry.supersedes(&case.name, key, case.message.as_deref())
+            {
+                passes.push(CaseResult {
+                    name: case.name.clone(),
+                    full_name: Some(key.clone()),
+                    status: CaseStatus::Passed,
+                    duration_ms: None,
+                    message: None,
+                });
+            }
+        }
+        cases.append(&mut passes);
+    }
+
     /// Starts from the cases as the history has them, before any attempt is added.
     pub(super) fn start_with(&mut self, case: MergedCase) {
-        self.0.insert(case.full_name.clone(), (case, 0));
+        let key = undated(&case.full_name, &case.name).unwrap_or_else(|| case.full_name.clone());
+        self.0.insert(key, (case, 0));
     }
 
     pub(super) fn finish(self) -> impl Iterator<Item = MergedCase> {

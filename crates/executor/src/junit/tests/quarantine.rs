@@ -1,0 +1,77 @@
+//! When the failure of the quarantined case `c::q` is excused.
+
+use super::*;
+
+fn expecting(expected: &[&str], formerly: &[&str]) -> Expectations {
+    let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+    Expectations {
+        quarantined: owned(&["c::q", "setUpClass (c)"]),
+        expected: owned(expected),
+        formerly: owned(formerly),
+        earlier: Vec::new(),
+    }
+}
+
+fn is_excused(cases: &[&str], expectations: &Expectations) -> bool {
+    let [failing, hidden] =
+        [exited(1), SUCCEEDED].map(|end| failure_of(&report(cases), end, None, expectations).is_none());
+    assert_eq!(failing, hidden, "hiding the exit code changes nothing");
+    failing
+}
+
+#[test]
+fn every_expected_case_must_be_reported() {
+    let expectations = expecting(&["c::q", "c::z"], &[]);
+    assert!(is_excused(&["c::new", "c::z", "!c::q"], &expectations));
+    assert!(!is_excused(&["!c::q"], &expectations));
+    assert!(!is_excused(&["!c::q", "-c::z"], &expectations));
+    assert!(!is_excused(&["!c::q", "c::new"], &expectations));
+}
+
+#[test]
+fn a_runner_that_stops_every_night_is_told_from_a_removed_case() {
+    let expectations = expecting(&["c::q"], &["d::z"]);
+    assert!(!is_excused(&["c::a", "!c::q"], &expectations));
+    assert!(is_excused(&["!c::q", "c::r"], &expectations));
+    assert!(is_excused(&["d::y", "!c::q"], &expectations));
+}
+
+#[test]
+fn without_history_the_runner_must_have_gone_on() {
+    assert!(is_excused(&["!c::q", "c::z"], &expecting(&[], &[])));
+    assert!(!is_excused(&["c::a", "!c::q"], &expecting(&[], &[])));
+}
+
+#[test]
+fn crashes_hooks_and_broken_reports_are_never_excused() {
+    let expectations = expecting(&["c::z"], &[]);
+    let usual = report(&["!c::q", "c::z"]);
+    assert_eq!(failure_of(&usual, exited(123), None, &expectations), None);
+    for end in [exited(2), exited(125), exited(139), failure(FailureClass::Signal(9), "killed").into()] {
+        assert!(failure_of(&usual, end, None, &expectations).is_some());
+    }
+    for report in [
+        report(&["!setUpClass (c)", "c::z"]),
+        report(&["c::q", "c::z"]),
+        usual.replace("<failure/>", "<failure message='no'/><error message='failed on teardown with x'/>"),
+        usual.replace("<failure/>", "<failure type='test abort'/>"),
+        usual.replace("</testsuite>", ""),
+    ] {
+        assert!(failure_of(&report, exited(1), None, &expectations).is_some(), "{report}");
+    }
+}
+
+#[test]
+fn a_retry_is_for_the_other_failures_and_must_repeat_them() {
+    let first = report(&["!c::a", "!c::q", "c::z"]);
+    let mut expectations = expecting(&["c::a", "c::q", "c::z"], &[]);
+    let items = failure_of(&first, exited(1), None, &expectations).expect("a failure").failed_items;
+    assert_eq!(items, Some(mark_as_cases(r#"["c::a"]"#)));
+
+    expectations.earlier = read(first).cases;
+    for given in [items.as_deref(), Some(r#"["a notation of the engine"]"#)] {
+        assert_eq!(failure_of(&report(&["c::a"]), SUCCEEDED, given, &expectations), None);
+        assert_eq!(failure_of(&report(&["c::a", "!c::q"]), exited(1), given, &expectations), None);
+        assert!(failure_of(&report(&["!c::q"]), exited(1), given, &expectations).is_some());
+    }
+}
