@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause};
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::state::Holder;
+use escapement_domain::execution::state::{Holder, Occurrence};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::workflow::split::receipt;
 
 use super::task_history::TaskHistories;
 use crate::evidence::{Ended, Evidence};
@@ -20,6 +21,8 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     // Runs of workflows and their held steps, such as approvals. They end without a worker, and so without a token.
     let mut workerless = BTreeSet::new();
     let mut rebooting = BTreeSet::new();
+    let mut combinations = BTreeMap::new();
+    let mut receipts = Vec::new();
     for record in &evidence.records {
         match &record.event {
             Event::TaskCreated { task, rules, .. } if rules.requirement.reboots() => {
@@ -30,6 +33,16 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
             }
             Event::TaskScheduled { execution, held: true, .. } if execution.is_step() => {
                 workerless.insert(*execution);
+            }
+            Event::TaskScheduled {
+                execution,
+                occurrence: Occurrence::Step { run, step, item: Some(item), .. },
+                binding: Some(binding),
+                ..
+            } => {
+                if let Some(shard) = &binding.extension.shard {
+                    combinations.insert(*execution, (*run, *step, item / shard.count));
+                }
             }
             _ => {}
         }
@@ -60,6 +73,17 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
         let timed_out = ended.failure == Some(FailureClass::TimedOut);
         let reboots = record.event.task().is_some_and(|task| rebooting.contains(&task));
         let decided_by_leader = timed_out && (reboots || external.contains(&(execution, ended.token)));
+
+        // A shard that succeeded is recorded as failed only if an earlier attempt of its combination has read another list.
+        let own = combinations.get(&execution).copied().zip(receipt(&ended.artifacts));
+        let is_overruled = ended.failure == Some(FailureClass::Inputs)
+            && seen.is_some_and(|attempt| attempt.how == Ended::Succeeded)
+            && own.is_some_and(|(group, list)| {
+                receipts.iter().any(|(other, read)| *other == group && *read != list)
+            });
+        receipts.extend(own);
+        let wanted = if is_overruled { Ended::Succeeded } else { wanted };
+
         let fits = match seen {
             Some(attempt) => decided_by_leader || attempt.how == wanted && attempt.ended <= at,
             None => decided_by_leader,

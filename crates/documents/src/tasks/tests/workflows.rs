@@ -87,7 +87,7 @@ fn both_forms_have_the_same_definition_and_every_field_is_kept() {
 
 #[test]
 fn split_is_exported_and_is_refused_where_shards_cannot_work() {
-    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["--shard={{matrix.shard}}"] });
+    let action = json!({ "type": "process", "program": "/bin/echo", "args": ["--shard={{matrix.shard}}"] });
     let mut task = workflow(json!({ "b": { "split": 4, "max_parallel": 2, "action": action } }));
     let definition = accepted(&task);
     let exported = Value::from(minimal_fields(&definition_json(&definition), &defaults()));
