@@ -191,7 +191,8 @@ impl World {
         }
         let task = rng.pick(others);
         let request = match rng.below(54) {
-            0..=7 => None,
+            0 | 1 => self.update_of_quarantined(),
+            2..=7 => None,
             8..=15 => Some(ClientRequest::Run(task)),
             16 | 17 => Some(ClientRequest::Update(task, Box::new(draw(rng, others, callable)))),
             18 => Some(ClientRequest::Delete(task)),
@@ -211,6 +212,16 @@ impl World {
             }
         };
         request.unwrap_or(ClientRequest::Run(fixed[FixedTask::Release as usize]))
+    }
+
+    /// Random updates seldom meet a task with a quarantine.
+    fn update_of_quarantined(&self) -> Option<ClientRequest> {
+        let ledger = self.home(TENANT).ledger.borrow();
+        let mut tasks = ledger.state().tasks().iter();
+        let task = tasks.find(|task| !task.activity.extension.exemptions.all().is_empty())?;
+        let mut definition = task.definition.open_definition().ok()?;
+        definition.description = format!("after version {}", task.version);
+        Some(ClientRequest::Update(task.id, Box::new(definition)))
     }
 
     fn random_open(&self, rng: &mut SimRng, is_wanted: impl Fn(&Execution) -> bool) -> Option<ExecutionId> {
