@@ -229,9 +229,9 @@ impl AttemptFiles {
             reports.add_problem(error).await;
         }
         let transcript = self.transcript.clone();
-        let incomplete_line = transcript.as_ref().and_then(Transcript::incomplete_line);
+        let incomplete_reason = transcript.as_ref().and_then(Transcript::incomplete_reason);
         let note = |line: String| transcript.iter().for_each(|it| it.system(line.clone()));
-        let results = reports.finish(end, items, &self.expectations, incomplete_line, note).await;
+        let results = reports.finish(end, items, &self.expectations, incomplete_reason, note).await;
         if self.is_broken {
             return;
         }

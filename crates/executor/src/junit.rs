@@ -24,7 +24,7 @@ use self::collector::Collector;
 pub use self::names::{is_stand_in, numbered, undated};
 use self::quarantine::Evidence;
 pub use self::quarantine::Expectations;
-pub(crate) use self::quarantine::shows_incomplete_run;
+pub(crate) use self::quarantine::{has_later_commands, shows_incomplete_run};
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
 pub use self::retries::Retry;
 pub(crate) use self::verdict::{Engine, RetryItems};
@@ -97,13 +97,13 @@ impl ReportReader {
     }
 
     /// Applies the results to the attempt's end, and returns them in their stored form. `note` gets the lines
-    /// for the attempt's output. `incomplete_line` is a line of that output which [shows an incomplete run](shows_incomplete_run).
+    /// for the attempt's output. `incomplete_reason` says why the program has not done all of its work.
     pub(crate) async fn finish(
         mut self,
         end: &mut AttemptEnd,
         items: RetryItems<'_>,
         expectations: &Expectations,
-        incomplete_line: Option<String>,
+        incomplete_reason: Option<String>,
         mut note: impl FnMut(String),
     ) -> Vec<u8> {
         if !self.has_input {
@@ -115,7 +115,7 @@ impl ReportReader {
             empty.add_problem("internal error while reading the test reports".into());
             empty
         });
-        let evidence = Evidence { incomplete_line, ..std::mem::take(&mut collector.evidence) };
+        let evidence = Evidence { incomplete_reason, ..std::mem::take(&mut collector.evidence) };
         let projects = std::mem::take(&mut collector.projects);
         let results = collector.finish(matches!(end, AttemptEnd::Succeeded { .. }));
 

@@ -42,7 +42,7 @@ struct Inner {
     mask: Mask,
     is_interrupted: AtomicBool,
     watches_runner: AtomicBool,
-    incomplete_line: OnceLock<String>,
+    incomplete_reason: OnceLock<String>,
     lines: Mutex<Lines>,
 }
 
@@ -76,7 +76,7 @@ impl Transcript {
             mask,
             is_interrupted,
             watches_runner: AtomicBool::new(false),
-            incomplete_line: OnceLock::new(),
+            incomplete_reason: OnceLock::new(),
             lines,
         }))
     }
@@ -95,9 +95,14 @@ impl Transcript {
         self.0.watches_runner.store(true, Ordering::Relaxed);
     }
 
-    /// The first line that [`Self::watch_runner`] has found.
-    pub(crate) fn incomplete_line(&self) -> Option<String> {
-        self.0.incomplete_line.get().cloned()
+    /// Keeps a quarantine from excusing the attempt.
+    pub(crate) fn note_incomplete(&self, reason: &str) {
+        let _ = self.0.incomplete_reason.set(reason.into());
+    }
+
+    /// The first reason from [`Self::watch_runner`] or [`Self::note_incomplete`].
+    pub(crate) fn incomplete_reason(&self) -> Option<String> {
+        self.0.incomplete_reason.get().cloned()
     }
 
     /// Writes a message from the scheduler. These are few, so they do not count toward the limit.
@@ -173,7 +178,8 @@ impl Inner {
     fn line(&self, stream: OutputStream, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).into_owned();
         if self.watches_runner.load(Ordering::Relaxed) && shows_incomplete_run(&text) {
-            let _ = self.incomplete_line.set(text.trim_matches(['!', ' ']).to_owned());
+            let _ =
+                self.incomplete_reason.set(format!("the runner printed `{}`", text.trim_matches(['!', ' '])));
         }
         let chunk = OutputChunk { at: self.clock.now(), stream, text };
         let end = (self.bound / TAIL_DIVISOR).min(TAIL_BYTES_MAX);

@@ -18,7 +18,7 @@ const FAILED_TESTS_CODES: [i32; 4] = [1, 8, 100, 123];
 /// Shells, `xargs` and `timeout` use the codes from here for a program that crashed, was stopped or did not start.
 const ABNORMAL_CODE_MIN: i32 = 124;
 /// What runners print about the tests or errors that their reports leave out.
-const INCOMPLETE_MARKS: [&str; 10] = [
+const INCOMPLETE_MARKS: [&str; 13] = [
     // pytest and pytest-xdist.
     "! stopping after ",
     "Interrupted: stopping after ",
@@ -33,6 +33,10 @@ const INCOMPLETE_MARKS: [&str; 10] = [
     // Jest and Vitest.
     "Test suite failed to run",
     "Vitest caught ",
+    // The coverage thresholds of pytest-cov, Jest and Istanbul.
+    "FAIL Required test coverage",
+    " coverage threshold for ",
+    " does not meet global threshold",
 ];
 
 /// What the cluster knows about an attempt's cases before it runs. All names are full names.
@@ -61,13 +65,20 @@ pub(super) struct Evidence {
     /// Whether a suite declares more cases than it lists.
     pub(super) has_unlisted: bool,
     pub(super) is_pytest: bool,
-    /// A line of the output for which [`shows_incomplete_run`] holds.
-    pub(super) incomplete_line: Option<String>,
+    /// Why the program's output or script shows that the reports do not explain its end.
+    pub(super) incomplete_reason: Option<String>,
 }
 
 /// Whether a line of a runner's output says that its report does not tell everything.
 pub(crate) fn shows_incomplete_run(line: &str) -> bool {
     INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark))
+}
+
+/// Whether a shell script that has stopped in this line, counted from 1, has commands in later lines.
+pub(crate) fn has_later_commands(script: &str, line: usize) -> bool {
+    let lines = script.lines().skip(line.saturating_sub(1)).map(str::trim);
+    let mut later = lines.skip_while(|line| line.ends_with(['|', '\\'])).skip(1);
+    later.any(|line| !line.starts_with('#') && !["", "fi", "esac", ";;", ")"].contains(&line))
 }
 
 /// Why an attempt whose failed cases are all quarantined must still fail.
@@ -83,8 +94,8 @@ pub(super) fn objection(
             return Some("this status does not mean failed tests".into());
         }
     }
-    if let Some(line) = &evidence.incomplete_line {
-        return Some(format!("the runner printed `{line}`"));
+    if let Some(reason) = &evidence.incomplete_reason {
+        return Some(reason.clone());
     }
 
     // Playwright and Surefire list the cases that they never reached as skipped, without a reason.

@@ -108,7 +108,9 @@ impl<'a> Retry<'a> {
             // A hook of any other runner: nothing was filtered out, and the cases that it had blocked have appeared.
             None => {
                 let has_unblocked = self.new_groups.contains(group_of(full_name));
-                self.has_earlier
+                // A test that was replaced by another looks the same, so the runner must also call it a hook.
+                name.split([' ', ':']).any(|word| word.eq_ignore_ascii_case("hook"))
+                    && self.has_earlier
                     && self.is_whole
                     && self.ran.len() > 1
                     && has_unblocked

@@ -303,7 +303,8 @@ fn incomplete_results_never_narrow_a_retry() {
     let many: String =
         (0..2_000).map(|index| format!("<testcase name='case {index}'><error/></testcase>")).collect();
     let (ended, notes) = judge(&suite(&many), exited(1), RetryItems::default());
-    assert!(ended.failed_items.is_none() && notes[1].contains("repeats all cases"), "{notes:?}");
+    assert_eq!(ended.failed_items, Some(mark_as_cases("[]")));
+    assert!(notes[1].contains("repeats all cases"), "{notes:?}");
 }
 
 #[test]

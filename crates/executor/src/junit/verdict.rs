@@ -142,17 +142,17 @@ pub(super) fn apply(
 
     failed.append(&mut unrepeated);
     if !items.are_named_by_engine && results.problems.is_empty() && !failed.is_empty() {
-        ended.failed_items = next_items(&failed, note).or(ended.failed_items);
+        ended.failed_items = Some(next_items(&failed, note));
     }
     AttemptEnd::Failed(ended)
 }
 
 /// The items for the retry of these cases. The empty list repeats all cases, and still requires a report.
-fn next_items(failed: &[CaseResult], note: &mut dyn FnMut(String)) -> Option<String> {
+fn next_items(failed: &[CaseResult], note: &mut dyn FnMut(String)) -> String {
     // A failed hook does not name the cases that it kept from running.
     if failed.iter().any(|case| is_stand_in(&case.name, case.message.as_deref())) {
         note("junit: a retry repeats all cases, because a hook, file or suite failed".into());
-        return Some(mark_as_cases("[]"));
+        return mark_as_cases("[]");
     }
 
     let mut names: Vec<String> = failed.iter().map(|case| case.name.clone()).collect();
@@ -161,12 +161,12 @@ fn next_items(failed: &[CaseResult], note: &mut dyn FnMut(String)) -> Option<Str
     let list = mark_as_cases(&serde_json::Value::from(names).to_string());
     if list.len() > FAILED_ITEMS_BYTES_MAX {
         note(format!(
-            "junit: a retry repeats all cases of this attempt, because the names of the failed ones \
+            "junit: a retry repeats all cases, because the names of the failed ones \
              exceed {FAILED_ITEMS_BYTES_MAX} bytes"
         ));
-        return None;
+        return mark_as_cases("[]");
     }
-    Some(list)
+    list
 }
 
 /// Whether the attempt had something to repeat, but ran no case.

@@ -41,14 +41,18 @@ const ABNORMAL_CAUSES: [&str; 8] = [
     "SEGFAULT",
     "Subprocess aborted",
 ];
-/// What the text of such a failure contains in Jest, Playwright, unittest and Go.
-const ABNORMAL_TEXTS: [&str; 7] = [
+/// What the text of such a failure contains in Jest, Playwright, unittest, pytest and Go.
+const ABNORMAL_TEXTS: [&str; 11] = [
     "_callCircusHook",
     "worker process exited unexpectedly",
     "All\" hook",
     "Each\" hook",
     ", in setUp\n",
     ", in tearDown\n",
+    ": in setUp\n",
+    ": in tearDown\n",
+    "  def setUp(",
+    "  def tearDown(",
     "\npanic: ",
 ];
 

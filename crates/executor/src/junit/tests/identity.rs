@@ -33,12 +33,23 @@ fn a_failed_hook_is_settled_only_by_a_retry_that_runs_its_cases() {
 }
 
 #[test]
+fn failures_that_are_too_many_to_name_must_still_run_again() {
+    let names: Vec<String> = (0..300).map(|index| format!("!c::{index:070}")).collect();
+    let from = |start: usize| report(&names.iter().map(|name| &name[start..]).collect::<Vec<_>>());
+
+    assert!(is_settled(&from(0), &from(1)));
+    assert!(!is_settled(&from(0), &report(&[])));
+    assert!(!is_settled(&from(0), &report(&["c::other"])));
+}
+
+#[test]
 fn a_test_is_not_taken_for_a_hook() {
     for (first, second) in [
         (&["c::a", "!c::loads app.js"][..], &["c::a"][..]),
         (&["c::a", "!c::b"], &["c::d", "c::e"]),
         (&["c::a", "!c::b"], &["c::a", "-c::b", "c::d"]),
         (&["!c::b"], &["c::d"]),
+        (&["c::a", "!c::b"], &["c::a", "c::d"]),
         (&["c::a", "!c::a (2)"], &["c::a"]),
         (&["!setUpClass (c)", "!d::b"], &["c::a"]),
     ] {

@@ -75,3 +75,13 @@ fn a_retry_is_for_the_other_failures_and_must_repeat_them() {
         assert!(failure_of(&report(&["!c::q"]), exited(1), given, &expectations).is_some());
     }
 }
+
+#[test]
+fn a_script_must_have_stopped_at_its_last_command() {
+    use super::super::has_later_commands;
+
+    assert!(!has_later_commands("ls |\n  xargs pytest\n\n# the end\n", 1));
+    assert!(!has_later_commands("if true; then\n  pytest\nfi", 2));
+    assert!(has_later_commands("pytest \\\n  tests\n./upload", 1));
+    assert!(has_later_commands("for suite in a b; do\n  pytest $suite\ndone", 2));
+}
