@@ -545,18 +545,26 @@ class Operations:
             headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
-    def list_execution_tests(self, id: str, *, status: m.TestStatus | None = None, limit: int | None = None,
-        cursor: str | None = None, consistency: str | None = None) -> Call[m.TestResults]:
+    def list_execution_tests(self, id: str, *, status: m.TestStatus | None = None, cause: str | None = None,
+        limit: int | None = None, cursor: str | None = None, consistency: str | None = None) -> Call[m.TestResults]:
         """Lists the test cases of an execution, merged across its attempts. For a workflow run, these are the cases of
         all steps and matrix items."""
-        return Call("GET", "/api/executions/{id}/tests", {"id": id}, query={"status": status, "limit": limit,
-            "cursor": cursor, "consistency": consistency})
+        return Call("GET", "/api/executions/{id}/tests", {"id": id}, query={"status": status, "cause": cause,
+            "limit": limit, "cursor": cursor, "consistency": consistency})
 
     @Operation
     def export_execution_tests(self, id: str, *, consistency: str | None = None) -> Call[str]:
         """Returns the merged results of an execution or a workflow run as one `JUnit` XML report."""
         return Call("GET", "/api/executions/{id}/tests/export", {"id": id}, query={"consistency": consistency},
             accept="application/xml")
+
+    @Operation
+    def get_test_summary(self, id: str, *, causes: bool | None = None,
+        consistency: str | None = None) -> Call[m.TestSummary]:
+        """Returns what the counts of an execution's test cases do not show: quarantines, the result before a manual
+        retry, missing cases, and the causes of the failures."""
+        return Call("GET", "/api/executions/{id}/tests/summary", {"id": id}, query={"causes": causes,
+            "consistency": consistency})
 
     @Operation
     def explain_delay(self, id: str, *, consistency: str | None = None) -> Call[m.DelayExplanation]:
@@ -1082,6 +1090,26 @@ class Operations:
         """Starts up to 1,000 jobs of a task with `overlap: allow`: all or none."""
         return Call("POST", "/api/scheduled-tasks/{id}/runs", {"id": id}, headers={"Idempotency-Key": idempotency_key},
             body=body)
+
+    @Operation
+    def end_test_exemption(self, id: str, *, case: str | None = None, run: str | None = None,
+        idempotency_key: str | None = None) -> Call[None]:
+        """Ends the quarantine of a test case, or the exclusion of a run."""
+        return Call("DELETE", "/api/scheduled-tasks/{id}/tests/exemptions", {"id": id}, query={"case": case,
+            "run": run}, headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def list_test_exemptions(self, id: str, *, consistency: str | None = None) -> Call[m.ListTestExemption]:
+        """Lists a task's quarantined test cases by name, and then the runs that are excluded from flakiness."""
+        return Call("GET", "/api/scheduled-tasks/{id}/tests/exemptions", {"id": id}, query={"consistency": consistency})
+
+    @Operation
+    def set_test_exemption(self, id: str, body: m.WantedTestExemption, *,
+        idempotency_key: str | None = None) -> Call[m.TestExemption]:
+        """Quarantines a test case, so that it neither fails a run nor causes a retry, or excludes a run from flakiness.
+        Replaces an earlier exemption of that case or run."""
+        return Call("POST", "/api/scheduled-tasks/{id}/tests/exemptions", {"id": id},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
     def list_flaky_tests(self, id: str, *, executions: int | None = None, limit: int | None = None,

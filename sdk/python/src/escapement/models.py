@@ -303,6 +303,8 @@ ListRevokedToken = TypedDict("ListRevokedToken", {"items": "list[RevokedToken]",
 ListSecret = TypedDict("ListSecret", {"items": "list[Secret]", "next_cursor": NotRequired[str | None]})
 ListTask = TypedDict("ListTask", {"items": "list[Task]", "next_cursor": NotRequired[str | None]})
 ListTaskVersion = TypedDict("ListTaskVersion", {"items": "list[TaskVersion]", "next_cursor": NotRequired[str | None]})
+ListTestExemption = TypedDict("ListTestExemption", {"items": "list[TestExemption]",
+    "next_cursor": NotRequired[str | None]})
 ListTimer = TypedDict("ListTimer", {"items": "list[Timer]", "next_cursor": NotRequired[str | None]})
 ListUndeliveredMessage = TypedDict("ListUndeliveredMessage", {"items": "list[UndeliveredMessage]",
     "next_cursor": NotRequired[str | None]})
@@ -397,6 +399,8 @@ Publication = TypedDict("Publication", {"actor": NotRequired[Any], "at": NotRequ
     "previous_hash": NotRequired[Any], "seq": NotRequired[Any], "tenant": NotRequired[Any], "type": NotRequired[Any]})
 Published = TypedDict("Published", {"at": str, "complete": bool, "executions": list[str], "id": str, "matched": int,
     "name": str, "warnings": NotRequired[list[str]]})
+QuarantinedTest = TypedDict("QuarantinedTest", {"full_name": str, "is_stable": bool, "passed_runs": int, "reason": str,
+    "until": str})
 Queue = TypedDict("Queue", {"delayed": NotRequired[int], "demand": NotRequired[int], "drained": bool,
     "held": NotRequired[int], "history": NotRequired["list[QueueTraffic] | None"],
     "last_minute": NotRequired["QueueTraffic"], "name": str, "oldest_age_ms": NotRequired[int], "open": int,
@@ -537,19 +541,28 @@ TenantMove = TypedDict("TenantMove", {"attempts_on_source": int, "copied_events"
 TestCase = TypedDict("TestCase", {"attempts": int, "duration_ms": int | None, "execution_id": str,
     "full_name": NotRequired[str], "matrix": dict[str, Any] | None, "message": str | None, "name": str,
     "scheduled_at": str, "status": "TestStatus", "step": str | None})
-TestCaseTrend = TypedDict("TestCaseTrend", {"group": "TestGroup", "last_failure": "TestCase",
-    "results": "list[TestStatus | None]", "since": int})
+TestCaseTrend = TypedDict("TestCaseTrend", {"first_bad_commit": NotRequired[str | None], "group": "TestGroup",
+    "last_failure": "TestCase", "last_good_commit": NotRequired[str | None], "results": "list[TestStatus | None]",
+    "retried": NotRequired[list[int]], "since": int})
+TestCause = TypedDict("TestCause", {"cause": str, "example": str, "failed": int, "flaky": int, "pattern": str})
 TestCounts = TypedDict("TestCounts", {"failed": int, "flaky": int, "passed": int, "skipped": int, "total": int})
+TestExemption = TypedDict("TestExemption", {"by": str, "case": str | None, "execution_id": str | None, "expired": bool,
+    "number": int | None, "reason": str, "since": str, "until": str | None})
 TestGroupCounts = TypedDict("TestGroupCounts", {"fixed": int, "flaky": int, "newly_failing": int, "others": int,
     "still_failing": int})
 TestHistory = TypedDict("TestHistory", {"executions": int, "items": "list[TestCase]", "problems": list[str]})
 TestResults = TypedDict("TestResults", {"counts": "TestCounts", "items": "list[TestCase]",
     "next_cursor": NotRequired[str | None], "problems": list[str]})
-TestRun = TypedDict("TestRun", {"counts": NotRequired["TestCounts | None"], "duration_ms": NotRequired[int | None],
-    "execution_id": str, "is_incomplete": bool, "number": NotRequired[int | None], "scheduled_at": str, "status": str,
-    "title": NotRequired[str | None]})
+TestRun = TypedDict("TestRun", {"commit": NotRequired[str | None], "counts": NotRequired["TestCounts | None"],
+    "duration_ms": NotRequired[int | None], "exclusion": NotRequired[str | None], "execution_id": str,
+    "first_counts": NotRequired["TestCounts | None"], "is_incomplete": bool, "number": NotRequired[int | None],
+    "quarantined": NotRequired[list[str]], "scheduled_at": str, "status": str, "title": NotRequired[str | None],
+    "usual_cases": NotRequired[int | None]})
+TestSummary = TypedDict("TestSummary", {"causes": "list[TestCause]", "notes": list[str],
+    "quarantined": "list[QuarantinedTest]", "run": NotRequired["TestRun | None"]})
 TestTrend = TypedDict("TestTrend", {"groups": "TestGroupCounts", "items": "list[TestCaseTrend]",
-    "next_cursor": NotRequired[str | None], "problems": list[str], "runs": "list[TestRun]"})
+    "next_cursor": NotRequired[str | None], "problems": list[str], "quarantined": NotRequired["list[QuarantinedTest]"],
+    "runs": "list[TestRun]"})
 TimeStep = TypedDict("TimeStep", {"at": str, "figures": "Figures"})
 Timer = TypedDict("Timer", {"at": str, "execution_id": str, "first_set_at": str, "key": str,
     "parameters": NotRequired[dict[str, Any] | None], "set_by": str, "task_id": str})
@@ -577,6 +590,8 @@ WantedGrant = TypedDict("WantedGrant", {"labels": dict[str, str], "role": str, "
 WantedJoinToken = TypedDict("WantedJoinToken", {"expires": NotRequired[str | None],
     "labels": NotRequired[dict[str, str]], "names": NotRequired[list[str]], "uses": NotRequired[int | None]})
 WantedLegalHold = TypedDict("WantedLegalHold", {"reason": str, "task_id": NotRequired[str | None]})
+WantedTestExemption = TypedDict("WantedTestExemption", {"case": NotRequired[str | None], "reason": str,
+    "run": NotRequired[str | None], "until": NotRequired[str | None]})
 WebhookChannel = TypedDict("WebhookChannel", {"secret": NotRequired[str | None], "type": Literal['webhook'],
     "url": str})
 Worker = TypedDict("Worker", {"holds": "list[Held]", "id": str, "incarnation": str | None, "node": int | None,
@@ -588,8 +603,9 @@ WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | No
     "exclude": NotRequired[list[dict[str, Any]]], "expression": NotRequired[str | None], "finally": NotRequired[bool],
     "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]],
     "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "reboots": NotRequired[bool],
-    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None],
-    "when": NotRequired["StepWhen"], "workspace": NotRequired["StepWorkspace | None"]})
+    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"], "split": NotRequired[int | None],
+    "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"],
+    "workspace": NotRequired["StepWorkspace | None"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']

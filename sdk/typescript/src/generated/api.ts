@@ -1579,6 +1579,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/executions/{id}/tests/summary": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns what the counts of an execution's test cases do not show: quarantines, the result before a manual retry, missing
+         *     cases, and the causes of the failures.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_test_summary"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/executions/{id}/why": {
         parameters: {
             query?: never;
@@ -2989,6 +3010,35 @@ export interface paths {
          */
         post: operations["run_task_many"];
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/tests/exemptions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a task's quarantined test cases by name, and then the runs that are excluded from flakiness.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_test_exemptions"];
+        put?: never;
+        /**
+         * Quarantines a test case, so that it neither fails a run nor causes a retry, or excludes a run from flakiness. Replaces
+         *     an earlier exemption of that case or run.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["set_test_exemption"];
+        /**
+         * Ends the quarantine of a test case, or the exclusion of a run.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        delete: operations["end_test_exemption"];
         options?: never;
         head?: never;
         patch?: never;
@@ -4547,7 +4597,7 @@ export interface components {
             before?: Record<string, unknown> | null;
             /** @description In an undo: whether this overwrites a later change. */
             is_overtaken?: boolean;
-            /** @description `task`, `calendar`, `pool`, `limit`, `notification`, `alert`, `hook`, `grant` or `secret`. */
+            /** @description `task`, `calendar`, `pool`, `limit`, `notification`, `alert`, `hook`, `grant`, `secret`, `quarantine` or `exclusion`. */
             kind: string;
             /** @description Its name. */
             name: string;
@@ -7259,6 +7309,36 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description A page of a list. */
+        List_TestExemption: {
+            /** @description The items on this page. */
+            items: {
+                /** @description Who last set it. */
+                by: string;
+                /** @description The full name of the quarantined case. */
+                case: string | null;
+                /**
+                 * Format: uuid
+                 * @description The execution of the excluded run.
+                 */
+                execution_id: string | null;
+                /** @description Whether `until` has passed, so that the case fails runs again. */
+                expired: boolean;
+                /**
+                 * Format: int64
+                 * @description The number of that run.
+                 */
+                number: number | null;
+                /** @description A human-readable reason. */
+                reason: string;
+                /** @description When it began. */
+                since: string;
+                /** @description When the quarantine expires. */
+                until: string | null;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
         List_Timer: {
             /** @description The items on this page. */
             items: {
@@ -8263,6 +8343,19 @@ export interface components {
             name: string;
             /** @description The tasks that were not started because their filter could not be evaluated. */
             warnings?: string[];
+        };
+        /** @description A test case that is quarantined now. */
+        QuarantinedTest: {
+            /** @description Its name after those of its suites. */
+            full_name: string;
+            /** @description Whether those are 10 or more, so that the quarantine could end. */
+            is_stable: boolean;
+            /** @description The runs in which it has passed since it last failed. */
+            passed_runs: number;
+            /** @description The reason for it. */
+            reason: string;
+            /** @description The end of the quarantine. */
+            until: string;
         };
         /** @description A queue. */
         Queue: {
@@ -9602,14 +9695,33 @@ export interface components {
         };
         /** @description One test case over the runs. */
         TestCaseTrend: {
+            /** @description The commit in the run since which it fails; null if `last_good_commit` is. */
+            first_bad_commit?: string | null;
             /** @description Its group. */
             group: components["schemas"]["TestGroup"];
             /** @description The case in the last run in which it failed. */
             last_failure: components["schemas"]["TestCase"];
+            /** @description If it fails: the workspace's commit in the last run in which it passed. */
+            last_good_commit?: string | null;
             /** @description Its status in each of `runs`; null if the run did not report it. */
             results: (components["schemas"]["TestStatus"] | null)[];
+            /** @description The positions in `runs` at which it failed until a manual retry. */
+            retried?: number[];
             /** @description The position in `runs` since which it fails or passes, or at which it was last flaky. */
             since: number;
+        };
+        /** @description The test cases whose messages differ only in numbers and ids. */
+        TestCause: {
+            /** @description Pass as `cause` to list the cases. */
+            cause: string;
+            /** @description The full name of one case. */
+            example: string;
+            /** @description The cases that failed in the end. */
+            failed: number;
+            /** @description The cases that passed on a retry. */
+            flaky: number;
+            /** @description The main line of the messages, with `<*>` for numbers and ids; empty for cases without a message. */
+            pattern: string;
         };
         /** @description Numbers of test cases. */
         TestCounts: {
@@ -9623,6 +9735,31 @@ export interface components {
             skipped: number;
             /** @description The sum of `passed`, `failed` and `skipped`. */
             total: number;
+        };
+        /** @description The quarantine of a test case, or the exclusion of a run from flakiness. */
+        TestExemption: {
+            /** @description Who last set it. */
+            by: string;
+            /** @description The full name of the quarantined case. */
+            case: string | null;
+            /**
+             * Format: uuid
+             * @description The execution of the excluded run.
+             */
+            execution_id: string | null;
+            /** @description Whether `until` has passed, so that the case fails runs again. */
+            expired: boolean;
+            /**
+             * Format: int64
+             * @description The number of that run.
+             */
+            number: number | null;
+            /** @description A human-readable reason. */
+            reason: string;
+            /** @description When it began. */
+            since: string;
+            /** @description When the quarantine expires. */
+            until: string | null;
         };
         /**
          * @description What has become of a test case that failed at least once.
@@ -9664,17 +9801,22 @@ export interface components {
         };
         /** @description The totals of one run. */
         TestRun: {
+            /** @description The commit of its workspace. */
+            commit?: string | null;
             counts?: components["schemas"]["TestCounts"] | null;
             /**
              * Format: int64
              * @description How long it took.
              */
             duration_ms?: number | null;
+            /** @description Why it is excluded from flakiness; null if it is not. */
+            exclusion?: string | null;
             /**
              * Format: uuid
              * @description Its execution, which retention may have removed.
              */
             execution_id: string;
+            first_counts?: components["schemas"]["TestCounts"] | null;
             /** @description Whether the results of a step or attempt are missing, so that the counts say too little. */
             is_incomplete: boolean;
             /**
@@ -9682,18 +9824,32 @@ export interface components {
              * @description Its number among the runs of its task.
              */
             number?: number | null;
+            /** @description The full names of the cases that have failed in quarantine. */
+            quarantined?: string[];
             /** @description Its scheduled time. */
             scheduled_at: string;
             /** @description The status of its execution. */
             status: string;
             /** @description Its title. */
             title?: string | null;
+            /** @description How many cases usually run; null unless far fewer did here. */
+            usual_cases?: number | null;
         };
         /**
          * @description The status of a test case after all attempts.
          * @enum {string}
          */
         TestStatus: "failed" | "flaky" | "passed" | "skipped";
+        /** @description The test results of a run in the context of its task's history. */
+        TestSummary: {
+            /** @description With `causes=true`, the 50 most frequent causes of the execution's failed and flaky cases. */
+            causes: components["schemas"]["TestCause"][];
+            /** @description The notable parts of both as sentences, whose wording may change. */
+            notes: string[];
+            /** @description The cases of its task that are quarantined now. */
+            quarantined: components["schemas"]["QuarantinedTest"][];
+            run?: components["schemas"]["TestRun"] | null;
+        };
         /** @description The test results of a task's latest runs. */
         TestTrend: {
             /** @description The numbers of all cases by group, whatever the filter and the page. */
@@ -9704,6 +9860,8 @@ export interface components {
             next_cursor?: string | null;
             /** @description Why the results may be incomplete. */
             problems: string[];
+            /** @description The cases that are quarantined now. */
+            quarantined?: components["schemas"]["QuarantinedTest"][];
             /** @description The runs, from the oldest. */
             runs: components["schemas"]["TestRun"][];
         };
@@ -10022,6 +10180,23 @@ export interface components {
              */
             task_id?: string | null;
         };
+        /** @description The quarantine of a test case, or the exclusion of a run from flakiness. */
+        WantedTestExemption: {
+            /**
+             * @description The case to quarantine: its full name, or the last parts of it if they are unique. Either this or `run` is required.
+             * @example tests/test_shop.py::test_pay
+             */
+            case?: string | null;
+            /** @description A human-readable reason. */
+            reason: string;
+            /** @description The run to exclude: its number or its execution's id. */
+            run?: string | null;
+            /**
+             * Format: date-time
+             * @description When the quarantine expires. Required with `case`.
+             */
+            until?: string | null;
+        };
         /**
          * @description Sends each message to a URL as a CloudEvent, signed according to Standard Webhooks if there is a
          *     secret.
@@ -10122,6 +10297,11 @@ export interface components {
                 [key: string]: number;
             };
             retry?: components["schemas"]["Retry"] | null;
+            /**
+             * Format: int32
+             * @description It runs as this many shards, in each combination of its matrix. `escapement tests split` prints the tests of each.
+             */
+            split?: number | null;
             /** @description How long one attempt may take. Default: that of the task. */
             timeout?: string | null;
             /** @description Which outcomes of those steps make it run. Default: `succeeded`. */
@@ -13588,6 +13768,8 @@ export interface operations {
             query?: {
                 /** @description Filter by status */
                 status?: components["schemas"]["TestStatus"];
+                /** @description Only the failed and flaky cases with this cause of the summary */
+                cause?: string;
                 /** @description Page size, 1 to 1000 (default 100) */
                 limit?: number;
                 /** @description The `next_cursor` of the previous page */
@@ -13647,6 +13829,44 @@ export interface operations {
                 };
                 content: {
                     "application/xml": string;
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_test_summary: {
+        parameters: {
+            query?: {
+                /** @description Also group the failed and flaky cases by cause */
+                causes?: boolean;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The summary */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestSummary"];
                 };
             };
             /** @description Not found */
@@ -17340,6 +17560,139 @@ export interface operations {
                 };
             };
             /** @description A value is invalid, the task does not allow overlap, or it has too many open executions */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_test_exemptions: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All of them, in one page */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_TestExemption"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    set_test_exemption: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedTestExemption"];
+            };
+        };
+        responses: {
+            /** @description The exemption */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestExemption"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed. For an unknown or ambiguous case, the error names the candidates */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    end_test_exemption: {
+        parameters: {
+            query?: {
+                /** @description The case's full name, or its last parts. Either this or `run` is required */
+                case?: string;
+                /** @description The run's number or its execution's id */
+                run?: string;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Ended */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The case or run has no exemption, or the case is ambiguous */
             422: {
                 headers: {
                     [name: string]: unknown;

@@ -68,6 +68,8 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "POST /api/scheduled-tasks/{id}/rollback",
   "POST /api/scheduled-tasks/{id}/run",
   "POST /api/scheduled-tasks/{id}/runs",
+  "DELETE /api/scheduled-tasks/{id}/tests/exemptions",
+  "POST /api/scheduled-tasks/{id}/tests/exemptions",
   "POST /api/scheduled-tasks/{id}/timers/bulk",
   "DELETE /api/scheduled-tasks/{id}/timers/{key}",
   "PUT /api/scheduled-tasks/{id}/timers/{key}",
