@@ -43,7 +43,7 @@ use tokio_util::sync::CancellationToken;
 use super::cgroups::Cgroups;
 use super::container::ContainerHandle;
 use super::files::AttemptFiles;
-use super::junit::{Engine, RetryItems, has_later_commands};
+use super::junit::{Engine, RetryItems};
 use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
@@ -478,11 +478,7 @@ impl Attempt {
             transcript.system("the output pipes stayed open after the program exited");
         }
         transcript.finish();
-        if let Some((script, line)) = order.action.script().zip(written.failed_line)
-            && has_later_commands(&script.text, line as usize)
-        {
-            transcript.note_incomplete("the rest of the script did not run; move it to a later step");
-        }
+        written.note_skipped_commands(&order.action, transcript);
         let are_named_by_engine = written.failed_items.is_some();
         let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };
         if let Some(writer) = writer {

@@ -2,6 +2,7 @@
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
 use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 
 use super::super::launcher::GuardianMessage;
@@ -34,6 +35,15 @@ pub(super) struct Written {
 }
 
 impl Written {
+    /// A quarantine excuses a failed test, but not the commands that its failure has kept from running.
+    pub(super) fn note_skipped_commands(&self, action: &Action, transcript: &Transcript) {
+        if let Some((script, line)) = action.script().zip(self.failed_line)
+            && crate::junit::has_later_commands(&script.text, line as usize)
+        {
+            transcript.note_incomplete("the rest of the script did not run; move it to a later step");
+        }
+    }
+
     pub(super) fn read_failed_items(&mut self, text: String, transcript: &Transcript) {
         match parse_file(items::of_file, text, transcript) {
             Ok(items) => self.failed_items = Some(items),
