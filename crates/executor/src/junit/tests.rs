@@ -303,7 +303,7 @@ fn incomplete_results_never_narrow_a_retry() {
     let many: String =
         (0..2_000).map(|index| format!("<testcase name='case {index}'><error/></testcase>")).collect();
     let (ended, notes) = judge(&suite(&many), exited(1), RetryItems::default());
-    assert_eq!(ended.failed_items, Some(mark_as_cases("[]")));
+    assert_eq!(ended.failed_items.as_deref(), Some("[]"));
     assert!(notes[1].contains("repeats all cases"), "{notes:?}");
 }
 
