@@ -1,4 +1,4 @@
-//! `tests split`, for a job that calls this binary rather than the script on its `PATH`, and for trying a job's commands by hand.
+//! `tests split`, for a job that calls this binary rather than the script on its `PATH`, and for trying a job's commands manually.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;

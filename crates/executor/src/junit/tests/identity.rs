@@ -1,4 +1,4 @@
-//! A case keeps its identity between attempts, and a hook is told from a case.
+//! A case keeps its identity between attempts, and a hook is distinguished from a case.
 
 use super::super::projects_of;
 use super::*;
