@@ -59,7 +59,7 @@ fn shards_on_an_agent_are_balanced_and_excused_only_if_they_ran_their_whole_part
     await_status(&api, &stopped, "failed");
     let rows = items(&api.get(&format!("/api/executions?run_id={stopped}&status=failed")));
     // Without durations, `a` would share its shard with `c`.
-    assert!(rows.iter().any(|row| text(row, "error").ends_with("were not reported: b::t, d::t")), "{rows:?}");
+    assert!(rows.iter().any(|row| text(row, "error").contains("were not reported: b::t, d::t;")), "{rows:?}");
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::failure;
 use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems};
 use crate::mask::{Ending, Mask};
 use crate::output::Transcript;
+use crate::test_plan::part::Part;
 
 /// Maximum lines about skipped files in an attempt's output.
 const NOTICES_MAX: usize = 20;
@@ -40,6 +41,8 @@ pub struct AttemptFiles {
     notices: usize,
     reports: Option<ReportReader>,
     expectations: Expectations,
+    /// The names that a shard was given.
+    pub(crate) part: Option<Part>,
 }
 
 impl std::fmt::Debug for AttemptFiles {
@@ -64,6 +67,7 @@ impl AttemptFiles {
             notices: 0,
             reports: None,
             expectations: Expectations::default(),
+            part: None,
         }
     }
 
@@ -206,7 +210,8 @@ impl AttemptFiles {
         if !kept.is_empty() {
             let bytes: u64 = kept.iter().map(|artifact| artifact.bytes).sum();
             let noun = if kept.len() == 1 { "artifact" } else { "artifacts" };
-            write(format!("kept {} {noun} ({bytes} bytes)", kept.len()));
+            let unit = if bytes == 1 { "byte" } else { "bytes" };
+            write(format!("kept {} {noun} ({bytes} {unit})", kept.len()));
         }
         finished.artifacts = kept;
         // The attempt's own failure says more than a missing file.
@@ -229,9 +234,10 @@ impl AttemptFiles {
             reports.add_problem(error).await;
         }
         let transcript = self.transcript.clone();
-        let incomplete_reason = transcript.as_ref().and_then(Transcript::incomplete_reason);
+        let observed = transcript.as_ref().map(Transcript::take_observed);
+        reports.part = self.part.take();
         let note = |line: String| transcript.iter().for_each(|it| it.system(line.clone()));
-        let results = reports.finish(end, items, &self.expectations, incomplete_reason, note).await;
+        let results = reports.finish(end, items, &self.expectations, observed, note).await;
         if self.is_broken {
             return;
         }

@@ -8,6 +8,7 @@ mod names;
 mod quarantine;
 mod results;
 mod retries;
+mod shell;
 mod suites;
 #[cfg(test)]
 mod tests;
@@ -24,11 +25,13 @@ use self::collector::Collector;
 pub use self::names::{is_stand_in, numbered, undated};
 use self::quarantine::Evidence;
 pub use self::quarantine::Expectations;
-pub(crate) use self::quarantine::{has_later_commands, shows_incomplete_run};
+pub(crate) use self::quarantine::Observed;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
-pub use self::retries::Retry;
-pub(crate) use self::verdict::{Engine, RetryItems};
+pub use self::retries::{FAILED_SETUP, Retry, failed_in_setup};
+pub(crate) use self::shell::{may_skip_commands, recorder};
+pub(crate) use self::verdict::{Engine, RetryItems, listed};
 use crate::mask::Mask;
+use crate::test_plan::part::{Coverage, Part};
 
 /// The path of the artifact that holds an attempt's [`AttemptResults`] as JSON.
 pub const RESULTS_PATH: &str = escapement_domain::test_history::RESULTS_PATH;
@@ -52,6 +55,8 @@ pub(crate) struct ReportReader {
     input: mpsc::Sender<Input>,
     parser: oneshot::Receiver<Collector>,
     has_input: bool,
+    /// For a shard, the names that the reports must cover.
+    pub(crate) part: Option<Part>,
 }
 
 impl ReportReader {
@@ -71,7 +76,7 @@ impl ReportReader {
             }
             collector
         });
-        Self { absence, input, parser, has_input: false }
+        Self { absence, input, parser, has_input: false, part: None }
     }
 
     /// Starts the next report.
@@ -97,13 +102,13 @@ impl ReportReader {
     }
 
     /// Applies the results to the attempt's end, and returns them in their stored form. `note` gets the lines
-    /// for the attempt's output. `incomplete_reason` says why the program has not done all of its work.
+    /// for the attempt's output. Nothing is `observed` of an attempt that runs elsewhere.
     pub(crate) async fn finish(
         mut self,
         end: &mut AttemptEnd,
         items: RetryItems<'_>,
         expectations: &Expectations,
-        incomplete_reason: Option<String>,
+        observed: Option<Observed>,
         mut note: impl FnMut(String),
     ) -> Vec<u8> {
         if !self.has_input {
@@ -115,9 +120,21 @@ impl ReportReader {
             empty.add_problem("internal error while reading the test reports".into());
             empty
         });
-        let evidence = Evidence { incomplete_reason, ..std::mem::take(&mut collector.evidence) };
+        let mut evidence =
+            Evidence { observed: observed.unwrap_or_default(), ..std::mem::take(&mut collector.evidence) };
+        let mask = collector.mask.clone();
         let projects = std::mem::take(&mut collector.projects);
         let results = collector.finish(matches!(end, AttemptEnd::Succeeded { .. }));
+        if let Some(part) = self.part {
+            let cases = results.cases.clone();
+            let has_items = items.given.is_some();
+            evidence.coverage =
+                on_thread(move || part.coverage(&cases, has_items)).await.unwrap_or_else(|_| Coverage {
+                    problem: Some("internal error while comparing the reports with the shard's part".into()),
+                    ..Coverage::default()
+                });
+            evidence.coverage.problem = evidence.coverage.problem.take().map(|problem| mask.text(problem));
+        }
 
         *end = verdict::apply(&results, end.clone(), items, expectations, &evidence, &mut note);
         let stored = on_thread(move || results.stored(projects));

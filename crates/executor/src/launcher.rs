@@ -178,6 +178,8 @@ pub(crate) enum GuardianMessage {
     Killed(i32),
     /// The program was killed for exceeding this memory limit in bytes, and no process remains.
     MemoryExceeded(u64),
+    /// The failing exit codes in a script's last pipeline, and those of the programs that `xargs` has started.
+    HiddenCodes(Vec<i32>, Vec<i32>),
 }
 
 impl GuardianMessage {

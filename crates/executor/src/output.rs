@@ -6,8 +6,8 @@
 //! masked before anything is split or omitted.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use escapement_actors::ports::{Clock, OutputChunk, OutputSink, OutputStream};
 use escapement_domain::execution::progress;
@@ -15,7 +15,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::junit::shows_incomplete_run;
+use super::junit::Observed;
 use super::mask::{Ending, Mask};
 
 /// Size of the read buffer.
@@ -42,7 +42,7 @@ struct Inner {
     mask: Mask,
     is_interrupted: AtomicBool,
     watches_runner: AtomicBool,
-    incomplete_reason: OnceLock<String>,
+    observed: Mutex<Observed>,
     lines: Mutex<Lines>,
 }
 
@@ -76,7 +76,7 @@ impl Transcript {
             mask,
             is_interrupted,
             watches_runner: AtomicBool::new(false),
-            incomplete_reason: OnceLock::new(),
+            observed: Mutex::default(),
             lines,
         }))
     }
@@ -97,12 +97,23 @@ impl Transcript {
 
     /// Keeps a quarantine from excusing the attempt.
     pub(crate) fn note_incomplete(&self, reason: &str) {
-        let _ = self.0.incomplete_reason.set(reason.into());
+        self.0.observed.lock().incomplete_reason.get_or_insert_with(|| reason.into());
     }
 
-    /// The first reason from [`Self::watch_runner`] or [`Self::note_incomplete`].
-    pub(crate) fn incomplete_reason(&self) -> Option<String> {
-        self.0.incomplete_reason.get().cloned()
+    /// Records the failing exit codes that a script's own hides.
+    pub(crate) fn note_codes(&self, pipeline: &[i32], xargs: Vec<i32>) {
+        if pipeline.len() > 1 {
+            self.note_incomplete(&format!(
+                "several commands of the pipeline failed, with the exit codes {pipeline:?}; run the others in lines of \
+                 their own to see why"
+            ));
+        }
+        self.0.observed.lock().xargs_codes = xargs;
+    }
+
+    /// What was noted about the test runner.
+    pub(crate) fn take_observed(&self) -> Observed {
+        std::mem::take(&mut *self.0.observed.lock())
     }
 
     /// Writes a message from the scheduler. These are few, so they do not count toward the limit.
@@ -177,9 +188,8 @@ impl Inner {
     /// Writes a line if it fits in the head, and otherwise buffers it in the tail.
     fn line(&self, stream: OutputStream, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).into_owned();
-        if self.watches_runner.load(Ordering::Relaxed) && shows_incomplete_run(&text) {
-            let _ =
-                self.incomplete_reason.set(format!("the runner printed `{}`", text.trim_matches(['!', ' '])));
+        if self.watches_runner.load(Ordering::Relaxed) {
+            self.observed.lock().read_line(&text);
         }
         let chunk = OutputChunk { at: self.clock.now(), stream, text };
         let end = (self.bound / TAIL_DIVISOR).min(TAIL_BYTES_MAX);

@@ -413,7 +413,6 @@ impl Attempt {
         Prepared { writer, mut splitter }: Prepared,
     ) -> Finished {
         let order = program.order;
-        let timeout = order.timeout;
         let out_of_time = tokio::time::sleep(
             left.saturating_add(self.kill_grace.unwrap_or_default() + GRACE_FOR_ARTIFACTS),
         );
@@ -452,6 +451,7 @@ impl Attempt {
                     Some(GuardianMessage::FailedItems(text)) => written.read_failed_items(text, transcript),
                     Some(GuardianMessage::Result(text)) => written.read_result(text, order, transcript),
                     Some(GuardianMessage::FailedLine(line)) => written.failed_line = Some(line),
+                    Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => transcript.note_codes(&pipeline, xargs),
                     last => break last,
                 },
                 () = cancel.cancelled(), if stopped.is_none() => {
@@ -461,7 +461,7 @@ impl Attempt {
                     if stopped.is_some() {
                         break None;
                     }
-                    let why = Stopped::TimedOut(timeout);
+                    let why = Stopped::TimedOut(order.timeout);
                     alarm.set(tokio::time::sleep(self.stop(why, &mut stopped, transcript).await));
                 }
                 _ = &mut copying, if !copied => copied = true,

@@ -13,7 +13,7 @@ use escapement_domain::template::as_text;
 use escapement_formats::json::{self, Shape, shown};
 
 use crate::ProcessPolicy;
-use crate::launcher::Launch;
+use crate::launcher::{GuardianMessage, Launch};
 
 /// The options of the default interpreter. With `-E`, a failure inside a function is reported too.
 pub(crate) const BASH_OPTIONS: [&str; 2] = ["-eEo", "pipefail"];
@@ -25,6 +25,11 @@ const FAILED_LINE: &str = "failed in line ";
 /// The text of a script's file. Under the default interpreter, it reports the line that fails to the file `report`.
 #[must_use]
 pub fn script_file(script: &Script, report: &Path) -> String {
+    file_text(script, report, false)
+}
+
+/// A script that `runs_tests` also reports the exit codes that its own hides.
+fn file_text(script: &Script, report: &Path, runs_tests: bool) -> String {
     if script.interpreter != InterpreterSource::Default {
         return script.text.clone();
     }
@@ -34,7 +39,13 @@ pub fn script_file(script: &Script, report: &Path) -> String {
     let function = format!(
         r#"_escapement_failed() {{ case $BASH_SUBSHELL$- in 0*e*) echo "{FAILED_LINE}$1" >>'{report}';; esac; }}"#
     );
-    let trap = "trap '_escapement_failed $LINENO' ERR";
+    let trap = if runs_tests {
+        // Other shells could not parse it.
+        let recorder = crate::junit::recorder(&script.text).replace('\'', r"'\''");
+        format!("_escapement_report='{report}'; eval '{recorder}'")
+    } else {
+        "trap '_escapement_failed $LINENO' ERR".into()
+    };
     // It shares the first line, so that the numbers of lines stay.
     format!(
         r#"if [ -n "${{BASH_VERSION-}}" ]; then {function}; {trap}; elif (set -o pipefail) 2>/dev/null; then set -o pipefail; fi; {}"#,
@@ -54,9 +65,14 @@ pub fn script_command(script: &Script, interpreter: &[String], path: &Path) -> V
 }
 
 /// Writes a script into its attempt's directory. `seen_as` is the path of that directory for the interpreter.
-pub(crate) fn write(script: &Script, directory: &Path, seen_as: &Path) -> io::Result<PathBuf> {
+pub(crate) fn write(
+    script: &Script,
+    directory: &Path,
+    seen_as: &Path,
+    runs_tests: bool,
+) -> io::Result<PathBuf> {
     let path = Launch::script(directory);
-    std::fs::write(&path, script_file(script, &Launch::failed_line(seen_as)))?;
+    std::fs::write(&path, file_text(script, &Launch::failed_line(seen_as), runs_tests))?;
     // An image chooses its user. The attempt's directory keeps other users out.
     std::fs::set_permissions(&path, Permissions::from_mode(0o755))?;
     Ok(path)
@@ -64,7 +80,24 @@ pub(crate) fn write(script: &Script, directory: &Path, seen_as: &Path) -> io::Re
 
 /// The number in the report of a failed line.
 pub(crate) fn failed_line(report: &str) -> Option<u32> {
-    report.lines().next()?.strip_prefix(FAILED_LINE)?.parse().ok()
+    report.split_once(FAILED_LINE)?.1.split_whitespace().next()?.parse().ok()
+}
+
+/// The exit codes other than 0 in that report: of the pipeline that has failed, and of the programs that `xargs` has started.
+pub(crate) fn hidden_codes(report: &str) -> Option<GuardianMessage> {
+    let mut pipeline = Vec::new();
+    let mut xargs = Vec::new();
+    for line in report.lines() {
+        let (codes, words) = match line.strip_prefix(FAILED_LINE) {
+            Some(_) if !pipeline.is_empty() => continue,
+            Some(rest) => (&mut pipeline, rest),
+            None => (&mut xargs, line),
+        };
+        for word in words.split(' ').skip(1) {
+            codes.extend(word.parse::<i32>().ok().filter(|code| *code != 0));
+        }
+    }
+    (pipeline.len() > 1 || !xargs.is_empty()).then_some(GuardianMessage::HiddenCodes(pipeline, xargs))
 }
 
 /// The variables with the parameters and the matrix item of a script's attempt.
@@ -192,6 +225,34 @@ fn typed(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_script_with_tests_reports_the_codes_that_xargs_and_a_pipeline_hide() {
+        for (text, status, expected) in [
+            ("echo 3 0 1 | xargs -r -n 1 sh -c 'exit $0'", 123, Some((vec![123], vec![3, 1]))),
+            (r"(echo 1; exit 2) | xargs -d '\n' -I{} sh -c 'exit {}'", 123, Some((vec![2, 123], vec![1]))),
+            ("set -u; xargs sh -c 'kill -9 $$' </dev/null", 125, Some((vec![125], vec![137]))),
+            ("echo 1 | xargs -I c false c", 123, None),
+            ("echo 1 | xargs | xargs no-such-program", 127, None),
+        ] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let script = Script::new(format!("true\n{text}").as_str(), InterpreterSource::Default);
+            let file = write(&script, directory.path(), directory.path(), true).expect("written");
+            let output =
+                std::process::Command::new("bash").args(BASH_OPTIONS).arg(file).output().expect("bash");
+            let report = std::fs::read_to_string(Launch::failed_line(directory.path())).expect("a report");
+
+            let codes = match hidden_codes(&report) {
+                Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => Some((pipeline, xargs)),
+                _ => None,
+            };
+            assert_eq!(
+                (output.status.code(), failed_line(&report), codes),
+                (Some(status), Some(2), expected),
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn a_value_is_json_only_if_it_reads_back_as_the_same_text() {

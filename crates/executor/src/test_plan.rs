@@ -5,6 +5,7 @@
 
 mod balance;
 mod owners;
+pub(crate) mod part;
 pub(crate) mod splitter;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ mod tests;
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptOrder;
+use escapement_domain::record::Hash;
 use escapement_domain::task::action::Action;
 use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE, names_shard};
 use futures::StreamExt as _;
@@ -41,6 +43,8 @@ pub struct TestPlan {
     pub expectations: Expectations,
     /// For a shard: the full name and the milliseconds of each case. All shards of a combination get the same.
     pub durations: Vec<(String, u64)>,
+    /// The digest of the receipt of the earlier attempts. Their cases do not count for a shard that reads another list.
+    pub earlier_receipt: Option<Hash>,
     /// Why the plan could not be made.
     pub problem: Option<String>,
 }

@@ -32,6 +32,8 @@ const CASE_OVERHEAD_BYTES: usize = 56;
 /// Problems that are listed individually, and the bytes of each.
 const PROBLEMS_MAX: usize = 10;
 const PROBLEM_BYTES_MAX: usize = 500;
+/// Bytes of the names of the other cases that may be a `todo`.
+const RIVALS_BYTES_MAX: usize = 120;
 /// Playwright projects whose order is stored.
 const PROJECTS_MAX: usize = 100;
 
@@ -41,7 +43,7 @@ pub(super) struct Collector {
     pub(super) evidence: Evidence,
     pub(super) projects: Vec<String>,
     suite: OpenSuite,
-    mask: Mask,
+    pub(super) mask: Mask,
     /// By full name.
     cases: BTreeMap<String, Case>,
     /// For a full name that several cases have: the number after that of the last.
@@ -177,6 +179,8 @@ impl Collector {
             CaseStatus::Failed => {
                 key.clone_into(&mut self.evidence.last_failure);
                 self.evidence.ran_after_failure = 0;
+                self.evidence.failed_reports += usize::from(self.evidence.last_failed_report != self.report);
+                self.evidence.last_failed_report = self.report;
                 self.evidence.abnormal.extend(entry.is_abnormal.then(|| key.to_owned()));
             }
             CaseStatus::Skipped => {
@@ -236,14 +240,22 @@ impl Collector {
         for key in &possible_todos[passed..] {
             let Some(case) = self.cases.get_mut(key) else { continue };
             case.has_passed = false;
-            case.message = Some(if passed == 0 { "todo" } else { PROBABLY_TODO }.into());
+            case.message = Some(if passed == 0 {
+                "todo".into()
+            } else {
+                let others = truncated(&super::listed(&possible_todos[..passed]), RIVALS_BYTES_MAX);
+                format!(
+                    "{PROBABLY_TODO}, so it may be {others} instead. A junitTestCaseProperties.js makes it exact"
+                )
+            });
         }
         surplus
     }
 
     pub(super) fn finish(mut self, has_program_succeeded: bool) -> AttemptResults {
         if self.omitted_problems > 0 {
-            self.problems.push(format!("{} more reports cannot be read", self.omitted_problems));
+            let noun = if self.omitted_problems == 1 { "report" } else { "reports" };
+            self.problems.push(format!("{} more {noun} cannot be read", self.omitted_problems));
         }
         if self.omitted_cases > 0 {
             let (stored, omitted) = (self.cases.len(), self.omitted_cases);
@@ -251,8 +263,9 @@ impl Collector {
         }
         if self.reruns > 0 {
             let (cases, entries) = (self.cases.len(), self.cases.len() + self.reruns);
+            let noun = if cases == 1 { "case" } else { "cases" };
             self.warnings.push(format!(
-                "{entries} entries count as {cases} test cases: reruns and failed teardowns repeat a case"
+                "{entries} entries count as {cases} test {noun}: reruns and failed teardowns repeat a case"
             ));
         }
         let result = |(key, case): (String, Case)| {
@@ -286,10 +299,22 @@ fn message(mask: &Mask, summary: String, text: String, is_failure: bool) -> Opti
     let (summary, text) = (mask.text(summary), String::from_utf8_lossy(&text));
     let message = match (summary.trim(), text.trim()) {
         ("", "") => return None,
+        // Python's bare `assert` has no message.
+        ("", text) if text.starts_with("Traceback (") => {
+            let statement = text.lines().rev().map(str::trim).find(|line| line.starts_with("assert "));
+            match (headline(text), statement) {
+                (error @ "AssertionError", Some(statement)) => format!("{error}: {statement}\n\n{text}"),
+                (error, _) => format!("{error}\n\n{text}"),
+            }
+        }
         // The Go runners write `Failed` for every failure.
         ("" | "Failed", text) if !text.is_empty() => text.to_owned(),
         (summary, text) if text.is_empty() || !is_failure => summary.to_owned(),
-        (summary, text) if text.lines().next().is_some_and(|line| line.contains(summary)) => text.to_owned(),
+        (summary, text)
+            if text.lines().next().is_some_and(|line| line.contains(summary) && !line.starts_with('>')) =>
+        {
+            text.to_owned()
+        }
         (summary, text) => format!("{summary}\n\n{text}"),
     };
     Some(truncated(&message, MESSAGE_BYTES_MAX))

@@ -4,26 +4,34 @@
 //! running. In doubt it fails, and says why.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use escapement_actors::ports::AttemptEnd;
 use escapement_domain::execution::failure::FailureClass;
+use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::names::group_of;
 use super::results::{CaseResult, CaseStatus};
 use super::verdict::listed;
+use crate::test_plan::part::Coverage;
 
-/// The exit codes for failed tests: of most runners, `CTest`, cargo-nextest, and any runner under `xargs`.
-const FAILED_TESTS_CODES: [i32; 4] = [1, 8, 100, 123];
+/// The exit codes for failed tests: of most runners, `CTest` and cargo-nextest.
+const FAILED_TESTS_CODES: [i32; 3] = [1, 8, 100];
+/// `xargs` exits with this code for nearly any failure of its program.
+const XARGS_CODE: i32 = 123;
+/// pytest has found no test to run.
+const NO_TESTS_CODE: i32 = 5;
 /// Shells, `xargs` and `timeout` use the codes from here for a program that crashed, was stopped or did not start.
 const ABNORMAL_CODE_MIN: i32 = 124;
 /// What runners print about the tests or errors that their reports leave out.
-const INCOMPLETE_MARKS: [&str; 13] = [
+const INCOMPLETE_MARKS: [&str; 14] = [
     // pytest and pytest-xdist.
     "! stopping after ",
     "Interrupted: stopping after ",
     "! KeyboardInterrupt !",
     "! _pytest.outcomes.Exit",
+    " during collection !",
     "INTERNALERROR> ",
     // cargo-nextest.
     " not run due to ",
@@ -39,6 +47,11 @@ const INCOMPLETE_MARKS: [&str; 13] = [
     " does not meet global threshold",
 ];
 
+/// The line with which pytest, unittest, Jest and Mocha end a run that has failures.
+static FAILED_SUMMARY: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(r"^(?:=* ?(?:[0-9]+ [a-z]+, )*[0-9]+ (?:failed|error).* in [0-9.]+s|FAILED \((?:failures|errors)=|Tests: +[0-9]+ failed|  [0-9]+ failing$)").ok()
+});
+
 /// What the cluster knows about an attempt's cases before it runs. All names are full names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -50,7 +63,7 @@ pub struct Expectations {
     pub expected: Vec<String>,
     /// The other cases that ran in the last successful run or since. They were removed, or the latest run stopped early.
     pub formerly: Vec<String>,
-    /// For a retry, the merged cases of the earlier attempts. Empty if they are unknown.
+    /// For a retry, the merged cases of the earlier attempts, also before a retry of the run. Empty if they are unknown.
     pub earlier: Vec<CaseResult>,
 }
 
@@ -65,43 +78,97 @@ pub(super) struct Evidence {
     /// Whether a suite declares more cases than it lists.
     pub(super) has_unlisted: bool,
     pub(super) is_pytest: bool,
-    /// Why the program's output or script shows that the reports do not explain its end.
-    pub(super) incomplete_reason: Option<String>,
+    /// Whether a report has a case that was begun, but has no result.
+    pub(super) is_interrupted: bool,
+    /// The number of reports that have a failure, and the number of the last.
+    pub(super) failed_reports: usize,
+    pub(super) last_failed_report: usize,
+    pub(super) observed: Observed,
+    pub(super) coverage: Coverage,
 }
 
-/// Whether a line of a runner's output says that its report does not tell everything.
-pub(crate) fn shows_incomplete_run(line: &str) -> bool {
-    INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark))
+/// What a program's output and script show about its test runner.
+#[derive(Debug, Default)]
+pub(crate) struct Observed {
+    /// Why the reports do not explain the program's end.
+    pub(crate) incomplete_reason: Option<String>,
+    /// The exit codes of the programs that have failed under `xargs`.
+    pub(crate) xargs_codes: Vec<i32>,
+    failed_summaries: usize,
 }
 
-/// Whether a shell script that has stopped in this line, counted from 1, has commands in later lines.
-pub(crate) fn has_later_commands(script: &str, line: usize) -> bool {
-    let lines = script.lines().skip(line.saturating_sub(1)).map(str::trim);
-    let mut later = lines.skip_while(|line| line.ends_with(['|', '\\'])).skip(1);
-    later.any(|line| !line.starts_with('#') && !["", "fi", "esac", ";;", ")"].contains(&line))
+impl Observed {
+    pub(crate) fn read_line(&mut self, line: &str) {
+        if self.incomplete_reason.is_none() && INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark)) {
+            self.incomplete_reason = Some(format!("the runner printed `{}`", line.trim_matches(['!', ' '])));
+        }
+        self.failed_summaries += usize::from(FAILED_SUMMARY.as_ref().is_some_and(|it| it.is_match(line)));
+    }
+
+    /// Whether a program has failed only because its runner found no test.
+    pub(super) fn found_no_tests(&self, end: &AttemptEnd) -> bool {
+        let AttemptEnd::Failed(ended) = end else { return false };
+        match ended.class {
+            FailureClass::ExitCode(XARGS_CODE) => self.xargs_codes == [NO_TESTS_CODE],
+            class => class == FailureClass::ExitCode(NO_TESTS_CODE),
+        }
+    }
 }
 
-/// Why an attempt whose failed cases are all quarantined must still fail.
+/// Why the failed cases do not explain how the program has ended.
+fn unexplained_end(failures: usize, end: &AttemptEnd, evidence: &Evidence) -> Option<String> {
+    let Observed { incomplete_reason, xargs_codes, failed_summaries } = &evidence.observed;
+    if let AttemptEnd::Failed(ended) = end {
+        if ended.class != FailureClass::ExitCode(XARGS_CODE) {
+            if !means_failed_tests(ended.class, failures, evidence) {
+                return Some("this status does not mean failed tests".into());
+            }
+        } else if xargs_codes.is_empty() {
+            return Some(
+                "`xargs` hides the runner's exit code; call the runner directly, or plain `xargs` in a `script` \
+                 without an interpreter of its own"
+                    .into(),
+            );
+        }
+    }
+    if incomplete_reason.is_some() {
+        return incomplete_reason.clone();
+    }
+    for code in xargs_codes {
+        if !means_failed_tests(FailureClass::ExitCode(*code), failures, evidence) {
+            return Some(format!(
+                "a program under `xargs` exited with {code}, which does not mean failed tests; see its output"
+            ));
+        }
+    }
+
+    let starts = xargs_codes.len().max(*failed_summaries);
+    if starts > evidence.failed_reports {
+        return Some(format!(
+            "the runner failed {starts} times, and a report was overwritten or not written; start it once, or give each \
+             start its own report"
+        ));
+    }
+    evidence.is_interrupted.then(|| "the runner was interrupted".into())
+}
+
+/// Why an attempt whose failed cases are all quarantined must still fail. It need not repeat the `earlier` cases.
 pub(super) fn objection(
     cases: &[CaseResult],
+    earlier: &[CaseResult],
     end: &AttemptEnd,
     expectations: &Expectations,
     evidence: &Evidence,
 ) -> Option<String> {
-    if let AttemptEnd::Failed(ended) = end {
-        let failures = cases.iter().filter(|case| case.status == CaseStatus::Failed).count();
-        if !means_failed_tests(ended.class, failures, evidence) {
-            return Some("this status does not mean failed tests".into());
-        }
-    }
-    if let Some(reason) = &evidence.incomplete_reason {
-        return Some(reason.clone());
+    let failures = cases.iter().filter(|case| case.status == CaseStatus::Failed).count();
+    if let Some(reason) = unexplained_end(failures, end, evidence) {
+        return Some(reason);
     }
 
     // Playwright and Surefire list the cases that they never reached as skipped, without a reason.
     let mut reported = BTreeSet::new();
     let mut visited_groups = BTreeSet::new();
-    for case in cases.iter().chain(&expectations.earlier) {
+    for case in cases.iter().chain(earlier) {
         if case.status != CaseStatus::Skipped || case.message.is_some() {
             reported.insert(case.full_name());
             visited_groups.insert(group_of(case.full_name()));
@@ -111,7 +178,9 @@ pub(super) fn objection(
         names.iter().filter(|name| !reported.contains(name.as_str())).cloned().collect()
     };
     let mut missing = unreported(&expectations.expected);
+    let mut remedy = "start a new run, which is compared with this one";
     if missing.is_empty() {
+        remedy = "skip the quarantined case for one run: they are expected until a run succeeds";
         // A case that is absent for the second time was removed, if the runner has evidently got past it. A parallel
         // runner that stops still finishes a few cases.
         visited_groups.remove(group_of(&evidence.last_failure));
@@ -122,12 +191,13 @@ pub(super) fn objection(
         }
     }
     if !missing.is_empty() {
-        return Some(format!("expected test cases were not reported: {}", listed(&missing)));
+        return Some(format!(
+            "expected test cases were not reported: {}; if they were renamed or removed, {remedy}",
+            listed(&missing)
+        ));
     }
 
-    if evidence.ran_after_failure > 0
-        || !expectations.earlier.is_empty() && cases.len() < expectations.earlier.len()
-    {
+    if evidence.ran_after_failure > 0 || cases.len() < earlier.len() {
         None
     } else if evidence.has_unlisted {
         Some("the report ends with a failure, and declares more test cases than it lists".into())

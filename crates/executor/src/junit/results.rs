@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The message of a case that counts as Jest's `todo`, although another of its suite may be that.
+/// Starts the message of a case that counts as Jest's `todo`, although another of its suite may be that.
 pub(super) const PROBABLY_TODO: &str =
     "probably a todo: jest-junit writes it like a case that passed in less than 1 ms";
 /// The start of stored results that have projects.
@@ -83,7 +83,14 @@ impl CaseResult {
     /// Whether it ran, or is only presumed to be skipped.
     #[must_use]
     pub fn may_have_run(&self) -> bool {
-        self.status != CaseStatus::Skipped || self.message.as_deref() == Some(PROBABLY_TODO)
+        self.status != CaseStatus::Skipped
+            || self.message.as_deref().is_some_and(|it| it.starts_with(PROBABLY_TODO))
+    }
+
+    /// Whether it was skipped with a reason, unlike a case that a runner has filtered out or never reached.
+    #[must_use]
+    pub fn has_skipped_itself(&self) -> bool {
+        !self.may_have_run() && self.message.is_some()
     }
 }
 

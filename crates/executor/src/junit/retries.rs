@@ -11,6 +11,17 @@ use super::results::{CaseResult, CaseStatus};
 /// Names that are searched for the cases of failed hooks. Further hooks count as if they did not name their cases.
 const COMPARISONS_MAX: usize = 5_000_000;
 
+/// How pytest begins the message of a case whose setup has failed.
+pub const FAILED_SETUP: &str = "failed on setup";
+
+/// Whether the message of a failure shows that the test itself never began, so that it could not skip itself either.
+#[must_use]
+pub fn failed_in_setup(message: Option<&str>) -> bool {
+    let frames = [" in setUp\n", " in asyncSetUp\n", "  def setUp("];
+    message
+        .is_some_and(|text| text.starts_with(FAILED_SETUP) || frames.iter().any(|frame| text.contains(frame)))
+}
+
 /// What a retry has run, beside the earlier attempts.
 #[derive(Debug, Default)]
 pub struct Retry<'a> {

@@ -87,6 +87,7 @@ impl Suites {
         let is_right =
             |declared: &usize| *declared == suite.cases || *declared == suite.children && depth > 1;
         let difference = match suite.declared.filter(|declared| !is_right(declared)) {
+            Some(1) => format!("1 test case, but lists {}", suite.cases),
             Some(declared) => format!("{declared} test cases, but lists {}", suite.cases),
             None if suite.declares_failure && self.failures == suite.earlier_failures => {
                 "a failure, but lists none".into()

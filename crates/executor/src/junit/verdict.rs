@@ -10,7 +10,7 @@ use escapement_domain::test_history::{mark_as_cases, names_cases};
 use super::names::is_stand_in;
 use super::quarantine::{self, Evidence, Expectations};
 use super::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
-use super::retries::Retry;
+use super::retries::{Retry, failed_in_setup};
 use crate::failure;
 
 /// Cases that an error names.
@@ -89,7 +89,11 @@ pub(super) fn apply(
     if !quarantined.is_empty() {
         note(format!("junit: failed in quarantine: {}", shown(&quarantined)));
     }
-    let mut unrepeated = unrepeated(results, items.given, &expectations.earlier, !quarantined.is_empty());
+    // A retry of a run starts its steps without items, and must still repeat their failed cases.
+    let all = mark_as_cases("[]");
+    let due = items.given.or((!expectations.earlier.is_empty()).then_some(all.as_str()));
+    let mut unrepeated = unrepeated(results, due, &expectations.earlier, !quarantined.is_empty());
+    let has_own_skips = remove_own_skips(&mut unrepeated, results, &expectations.earlier);
     // A quarantined case is among the items if its failure could not be excused.
     let given = names_in(items.given);
     unrepeated.retain(|case| {
@@ -108,24 +112,36 @@ pub(super) fn apply(
             format!("{} of {} {repeated}test cases failed: {}", failed.len(), counts.total(), shown(&failed))
         }
         Some(problem) => problem.clone(),
-        None if is_empty_retry(results, items.given) => "the retry ran no test case".to_owned(),
+        None if !has_own_skips && is_empty_retry(results, items.given) => {
+            "the retry ran no test case".to_owned()
+        }
         None if !unrepeated.is_empty() => {
             format!("failed test cases did not run again: {}", shown(&unrepeated))
         }
-        None if quarantined.is_empty() => return end,
-        None => match quarantine::objection(&results.cases, &end, expectations, evidence) {
-            Some(objection) => {
+        None => {
+            let earlier = if items.given.is_some() { &expectations.earlier[..] } else { &[] };
+            if !quarantined.is_empty()
+                && let Some(objection) =
+                    quarantine::objection(&results.cases, earlier, &end, expectations, evidence)
+            {
                 format!("quarantine does not excuse {}, because {objection}", shown(&quarantined))
-            }
-            None => {
+            } else if let Some(problem) = &evidence.coverage.problem {
+                problem.clone()
+            } else if !quarantined.is_empty() {
                 note("junit: the attempt succeeds, because all failed test cases are quarantined".into());
-                return if let AttemptEnd::Failed(ended) = end {
-                    AttemptEnd::Succeeded { result: ended.result }
-                } else {
-                    end
-                };
+                return excused(end);
+            } else if counts.passed > 0
+                || !evidence.coverage.has_other_names
+                || !evidence.observed.found_no_tests(&end)
+            {
+                return end;
+            } else if let Some(doubt) = doubt_about_empty_part(counts, evidence) {
+                format!("this shard's part has no test case, and {doubt}")
+            } else {
+                note("junit: the attempt succeeds, because this shard's part has no test case to run".into());
+                return excused(end);
             }
-        },
+        }
     };
     let mut ended = match end {
         AttemptEnd::Succeeded { result } => {
@@ -145,6 +161,33 @@ pub(super) fn apply(
         ended.failed_items = Some(next_items(&failed, note));
     }
     AttemptEnd::Failed(ended)
+}
+
+fn excused(end: AttemptEnd) -> AttemptEnd {
+    if let AttemptEnd::Failed(ended) = end { AttemptEnd::Succeeded { result: ended.result } } else { end }
+}
+
+/// Why a shard whose runner has found no test must still fail. A wrong filter leaves every shard without tests.
+fn doubt_about_empty_part(counts: CaseCounts, evidence: &Evidence) -> Option<&str> {
+    let unknown = "no recorded run shows that other shards have any; if they do, start a new run";
+    let is_unknown = counts.skipped == 0 && !evidence.coverage.has_other_cases;
+    evidence.observed.incomplete_reason.as_deref().or(is_unknown.then_some(unknown))
+}
+
+/// Removes the cases that have now got past their setup and skipped themselves. Returns whether there are any, in a suite
+/// that has passed another case before.
+fn remove_own_skips(
+    unrepeated: &mut Vec<CaseResult>,
+    results: &AttemptResults,
+    earlier: &[CaseResult],
+) -> bool {
+    let count = unrepeated.len();
+    unrepeated.retain(|case| {
+        let position = results.cases.binary_search_by(|it| it.full_name().cmp(case.full_name()));
+        !(failed_in_setup(case.message.as_deref())
+            && position.is_ok_and(|at| results.cases[at].has_skipped_itself()))
+    });
+    unrepeated.len() < count && earlier.iter().any(|case| case.status == CaseStatus::Passed)
 }
 
 /// The items for the retry of these cases. The empty list repeats all cases, and still requires a report.
@@ -235,7 +278,7 @@ fn shown(cases: &[CaseResult]) -> String {
     listed(&cases.iter().map(|case| case.full_name().to_owned()).collect::<Vec<_>>())
 }
 
-pub(super) fn listed(names: &[String]) -> String {
+pub(crate) fn listed(names: &[String]) -> String {
     let first = names[..names.len().min(NAMED_MAX)].join(", ");
     match names.len().saturating_sub(NAMED_MAX) {
         0 => first,

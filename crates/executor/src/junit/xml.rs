@@ -79,6 +79,13 @@ pub(super) struct Entry {
     pub(super) text: String,
 }
 
+impl Entry {
+    /// pytest writes an empty element for the case in which it was interrupted.
+    fn is_interrupted(&self) -> bool {
+        self.runner == Runner::Pytest && self.status == CaseStatus::Passed && self.name == UNNAMED_CASE
+    }
+}
+
 /// Passes the cases of a report to `collector`, and returns the first total that differs from its cases.
 ///
 /// # Errors
@@ -150,7 +157,10 @@ impl Document {
             Event::Start(element) => return self.open(element),
             Event::End(_) => {
                 let depth = self.depth;
-                if let Some((_, mut entry)) = self.case.take_if(|(at, _)| *at == depth) {
+                let closed = self.case.take_if(|(at, _)| *at == depth);
+                if closed.as_ref().is_some_and(|(_, entry)| entry.is_interrupted()) {
+                    collector.evidence.is_interrupted = true;
+                } else if let Some((_, mut entry)) = closed {
                     if !std::mem::take(&mut self.is_in_suite_failure) {
                         self.suites.count_case();
                     }

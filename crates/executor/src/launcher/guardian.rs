@@ -181,11 +181,10 @@ fn await_end(
 fn file_messages(launch: &Launch, directory: &Path) -> impl Iterator<Item = GuardianMessage> {
     let text = |path: PathBuf| read_program_file(launch, &path).filter(|text| !text.is_empty());
     let items = text(Launch::failed_items(directory)).map(GuardianMessage::FailedItems);
-    let line = text(Launch::failed_line(directory)).as_deref().and_then(crate::script::failed_line);
-    items
-        .into_iter()
-        .chain(line.map(GuardianMessage::FailedLine))
-        .chain(text(Launch::result(directory)).map(GuardianMessage::Result))
+    let report = text(Launch::failed_line(directory)).unwrap_or_default();
+    let line = crate::script::failed_line(&report).map(GuardianMessage::FailedLine);
+    let result = text(Launch::result(directory)).map(GuardianMessage::Result);
+    [items, line, crate::script::hidden_codes(&report), result].into_iter().flatten()
 }
 
 /// The final message for a program that ended with this status.

@@ -37,10 +37,11 @@ pub(super) struct Written {
 impl Written {
     /// A quarantine excuses a failed test, but not the commands that its failure has kept from running.
     pub(super) fn note_skipped_commands(&self, action: &Action, transcript: &Transcript) {
-        if let Some((script, line)) = action.script().zip(self.failed_line)
-            && crate::junit::has_later_commands(&script.text, line as usize)
-        {
-            transcript.note_incomplete("the rest of the script did not run; move it to a later step");
+        if action.junit().is_some() && crate::junit::may_skip_commands(action, self.failed_line) {
+            transcript.note_incomplete(
+                "the commands after the runner did not run; move them to a later step, and give the runner the last \
+                 line of a `script`",
+            );
         }
     }
 

@@ -153,7 +153,7 @@ impl<'a> Program<'a> {
                     if script.interpreter == InterpreterSource::Default {
                         launch.args.extend(script::BASH_OPTIONS.map(String::from));
                     }
-                    script::write(script, self.directory, seen_as)?;
+                    script::write(script, self.directory, seen_as, action.junit.is_some())?;
                     launch.args.push(Launch::script(seen_as).to_string_lossy().into_owned());
                 }
                 launch.stdin.clone_from(&action.stdin);

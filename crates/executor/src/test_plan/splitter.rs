@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::record::Hash;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::split::RECEIPT_PATH;
@@ -24,6 +25,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::unix::pipe;
 
 use super::owners::Owners;
+use super::part::Part;
 use super::{TestPlan, balance, must_split, shard_of};
 use crate::output::Transcript;
 use crate::{AttemptFiles, failure, run_for_tenant};
@@ -67,13 +69,14 @@ pub(crate) fn write_script(directory: &Path, seen_as: &Path) -> io::Result<Strin
 }
 
 /// A list, divided.
-#[derive(Debug)]
 pub(super) struct Division {
     /// Each name after its shard, sorted by name. It is the same in all shards.
     pub(super) receipt: String,
     /// The names of this shard, in the order of the list.
     pub(super) part: String,
     summary: String,
+    /// Taken when the reports are judged.
+    pub(super) assigned: Option<Part>,
 }
 
 /// Divides a list, and narrows the plan's expectations to the part of the shard `index`, from 1.
@@ -108,16 +111,21 @@ pub(super) fn divide(
 
     let shards = balance::assign(&weights, count);
     let is_own = |name: usize| shards[name] + 1 == index;
-    if count > 1 {
-        for cases in [&mut plan.expectations.expected, &mut plan.expectations.formerly] {
-            cases.retain(|case| owners.of(case).is_some_and(is_own));
-        }
-    }
 
     let mut receipt = String::new();
     for (name, shard) in names.iter().zip(&shards) {
         receipt.extend([&*(shard + 1).to_string(), "\t", name, "\n"]);
     }
+    if plan.earlier_receipt.is_some_and(|earlier| earlier != Hash::of(receipt.as_bytes())) {
+        plan.expectations.earlier.clear();
+    }
+    let assigned = Part::new(owners, &names, &is_own, &plan.expectations);
+    if count > 1 {
+        for cases in [&mut plan.expectations.expected, &mut plan.expectations.formerly] {
+            cases.retain(|case| assigned.contains(case));
+        }
+    }
+
     let mut part = String::new();
     let mut millis = 0;
     for name in listed {
@@ -141,7 +149,7 @@ pub(super) fn divide(
     };
     let summary =
         format!("shard {index}/{count} runs {} of {} names{basis}", part.lines().count(), names.len());
-    Ok(Division { receipt, part, summary })
+    Ok(Division { receipt, part, summary, assigned: Some(assigned) })
 }
 
 /// The executor's ends of the script's files. The pipes are open in both directions, so that they outlast each call.
@@ -275,13 +283,8 @@ impl Splitter {
         }
         files.expect(expectations);
 
-        if self.is_idle() && files.kept().iter().any(|file| file.junit) {
-            transcript.system(
-                "warning: this shard got no tests, but wrote a report. Most runners run everything if they get no name: use `xargs -r`",
-            );
-        }
-
         let Some(division) = self.division.as_mut().filter(|_| shard.is_some()) else { return };
+        files.part = division.assigned.take();
         if !artifact::fits(&[files.kept(), &[Artifact::link(RECEIPT_PATH, "-")]].concat()) {
             return files.fail("cannot keep the division of the tests: the attempt has too many artifacts");
         }

@@ -4,6 +4,7 @@ use super::TestPlan;
 use super::balance::assign;
 use super::owners::Owners;
 use super::splitter::divide;
+use crate::junit::{CaseResult, CaseStatus};
 
 #[test]
 fn a_case_belongs_to_the_name_that_its_runner_takes() {
@@ -65,4 +66,37 @@ fn exchanges_repair_the_worst_case_of_the_greedy_division() {
     let mut loads = [0; 4];
     assign(&weights, 4).iter().zip(weights).for_each(|(shard, weight)| loads[*shard] += weight);
     assert!(loads.iter().all(|load| *load <= 13), "{loads:?}");
+}
+
+#[test]
+fn a_shard_reports_its_recorded_names_and_not_those_of_the_others() {
+    let cases = |files: &str| -> Vec<CaseResult> {
+        let case = |file| CaseResult {
+            name: format!("{file}::t"),
+            full_name: None,
+            status: CaseStatus::Passed,
+            duration_ms: None,
+            message: None,
+        };
+        files.chars().map(case).collect()
+    };
+    // The second shard gets b, d and f.
+    let all = "a\nb\nc\nd\ne\nf";
+    for (list, reported, has_items, expected) in [
+        (all, "bd", false, None),
+        (all, "abd", false, None),
+        (all, "b", true, None),
+        (all, "b", false, Some("no test case of d,")),
+        (all, "abcdef", false, Some("other shards: a, c, e;")),
+        ("a", "z", false, Some("xargs -r")),
+    ] {
+        let mut plan = TestPlan::default();
+        plan.expectations.expected = ["a::t", "b::t", "d::t"].map(String::from).into();
+        plan.expectations.earlier = cases("d");
+        let part = divide(list, &mut plan, 2, 2).unwrap().assigned.unwrap();
+
+        let problem = part.coverage(&cases(reported), has_items).problem;
+        assert_eq!(problem.is_some(), expected.is_some(), "{reported}: {problem:?}");
+        assert!(problem.unwrap_or_default().contains(expected.unwrap_or_default()), "{reported}");
+    }
 }

@@ -242,10 +242,11 @@ impl<'a> Field<'a> {
         let min = bytes.start();
         let max = bytes.end();
         let length = text.len();
+        let unit = if length == 1 { "byte" } else { "bytes" };
         let detail = if *min == 0 {
-            format!("expected at most {max} bytes{what} (got {length} bytes)")
+            format!("expected at most {max} bytes{what} (got {length} {unit})")
         } else {
-            format!("expected {min} to {max} bytes{what} (got {length} bytes)")
+            format!("expected {min} to {max} bytes{what} (got {length} {unit})")
         };
         errors.add(&self.pointer, detail);
         None

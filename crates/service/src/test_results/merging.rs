@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Timestamp;
-use escapement_executor::junit::{CaseCounts, CaseResult, CaseStatus, Retry, numbered, undated};
+use escapement_executor::junit::{
+    CaseCounts, CaseResult, CaseStatus, Retry, failed_in_setup, numbered, undated,
+};
 
 /// The execution that ran a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +39,13 @@ pub struct MergedCase {
     pub duration_ms: Option<u64>,
     /// Its last failure, or why it was skipped.
     pub message: Option<String>,
+}
+
+impl MergedCase {
+    /// The message is that of the last failure, so it says nothing about further attempts.
+    pub(super) fn has_only_failed_in_setup(&self) -> bool {
+        self.status == CaseStatus::Failed && self.attempts == 1 && failed_in_setup(self.message.as_deref())
+    }
 }
 
 /// The test results of an execution. Those of a workflow run include all of its steps.
@@ -92,6 +101,7 @@ impl Merger {
         if self.0.values().any(|(case, _)| case.status == CaseStatus::Failed) {
             self.renumber(&mut cases);
             self.add_implied_passes(&mut cases);
+            self.accept_own_skips(&cases);
         }
 
         for CaseResult { name, full_name, status, duration_ms, message } in cases {
@@ -162,6 +172,18 @@ impl Merger {
                 if let Some(key) = failed.get(numbered(case.full_name()).1 - 1) {
                     case.full_name = Some(key.clone());
                 }
+            }
+        }
+    }
+
+    /// A skip replaces the only failure of a case if that was in its setup, before the case could skip itself.
+    fn accept_own_skips(&mut self, cases: &[CaseResult]) {
+        for skipped in cases {
+            if skipped.has_skipped_itself()
+                && let Some((case, _)) = self.0.get_mut(skipped.full_name())
+                && case.has_only_failed_in_setup()
+            {
+                case.status = CaseStatus::Skipped;
             }
         }
     }

@@ -3,23 +3,25 @@
 //! Invariant: a shard's durations depend only on the history up to the position that its step has pinned.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::execution::state::{Execution, Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::split::without_shard;
+use escapement_domain::workflow::split::{RECEIPT_PATH, without_shard};
 use escapement_executor::InputArtifact;
-use escapement_executor::junit::{CaseResult, CaseStatus, is_stand_in};
+use escapement_executor::junit::{CaseResult, CaseStatus, FAILED_SETUP, failed_in_setup, is_stand_in};
 use escapement_executor::test_plan::{PLAN_PATH, TestPlan};
 use futures::StreamExt as _;
 
 use super::TestResultService;
 use super::history::{Case, History, Place};
 use super::loading::Budget;
-use super::merging::MergedCase;
+use super::merging::{MergedCase, Merger};
 use super::recording::Extent;
 use crate::Service;
 use crate::error::ServiceError;
@@ -35,8 +37,7 @@ impl<'a> TestResultService<'a> {
     pub(crate) fn announce_plan(self, state: &Replica, open: &Execution, action: &mut Action) {
         let is_shard = open.options().shard.is_some();
         if is_shard
-            || action.junit().is_some()
-                && (open.retry_items.is_some() || !self.quarantined_in(state, open).is_empty())
+            || action.junit().is_some() && (is_retry(open) || !self.quarantined_in(state, open).is_empty())
         {
             TestPlan::announce(action, is_shard);
         }
@@ -84,6 +85,24 @@ impl<'a> TestResultService<'a> {
         Ok(None)
     }
 
+    /// An execution, after those of its step and matrix item that retries of the run have replaced.
+    fn rounds_of(self, row: &Arc<ExecutionRow>) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
+        let mut rows = Vec::new();
+        if let Occurrence::Step { run, round, step, item, since } = row.occurrence {
+            for round in 1..round {
+                let id = ExecutionId::of(
+                    row.task,
+                    Occurrence::Step { run, round, step, item, since },
+                    row.scheduled_at,
+                );
+                let earlier = self.deps.read_models.execution(row.tenant, id)?;
+                rows.extend(earlier.filter(|it| it.matrix_text() == row.matrix_text()));
+            }
+        }
+        rows.push(Arc::clone(row));
+        Ok(rows)
+    }
+
     #[boxed('a)]
     async fn read_plan(self, execution: ExecutionId) -> Result<TestPlan, ServiceError> {
         let mut plan = TestPlan::default();
@@ -99,7 +118,7 @@ impl<'a> TestResultService<'a> {
         let (tenant, tenant_name, open) = found.ok_or(ServiceError::NoSuchExecution)?;
         let pinned = open.options().shard.as_ref().map(|shard| shard.history);
         let needs_history = pinned.is_some() || !plan.expectations.quarantined.is_empty();
-        if !needs_history && open.retry_items.is_none() {
+        if !needs_history && !is_retry(&open) {
             return Ok(plan);
         }
 
@@ -108,12 +127,24 @@ impl<'a> TestResultService<'a> {
         self.await_complete_history().await?;
         let row = self.deps.read_models.execution(tenant, execution)?.ok_or(ServiceError::NoSuchExecution)?;
 
-        if open.retry_items.is_some() {
+        if is_retry(&open) {
             let mut budget = Budget::share(self.clock().monotonic(), 1);
-            let tests = self.load(&tenant_name, &row, &mut budget).await?;
-            if let Some(tests) = tests.filter(|_| !budget.has_missing && !budget.is_exhausted) {
-                plan.expectations.earlier = tests.cases.into_iter().map(earlier_result).collect();
+            let mut merger = Merger::default();
+            for (round, row) in self.rounds_of(&row)?.iter().enumerate() {
+                let tests = self.load(&tenant_name, row, &mut budget).await?.unwrap_or_default();
+                let receipt = receipt_of(row).or(plan.earlier_receipt);
+                let is_incomplete = budget.has_missing || budget.is_exhausted;
+                if is_incomplete || plan.earlier_receipt.is_some() && receipt != plan.earlier_receipt {
+                    merger = Merger::default();
+                }
+                plan.earlier_receipt = receipt;
+                if let Some(source) =
+                    tests.cases.first().filter(|_| !is_incomplete).map(|it| Arc::clone(&it.source))
+                {
+                    merger.add(&source, round, tests.cases.into_iter().map(earlier_result).collect());
+                }
             }
+            plan.expectations.earlier = merger.finish().map(earlier_result).collect();
         }
         if !needs_history {
             return Ok(plan);
@@ -133,13 +164,33 @@ impl<'a> TestResultService<'a> {
     }
 }
 
+/// Whether earlier attempts may have left failed cases.
+fn is_retry(open: &Execution) -> bool {
+    open.retry_items.is_some() || matches!(open.occurrence, Occurrence::Step { round: 2.., .. })
+}
+
+fn receipt_of(row: &ExecutionRow) -> Option<Hash> {
+    row.attempts
+        .iter()
+        .rev()
+        .find_map(|attempt| Some(attempt.artifacts.iter().find(|it| &*it.path == RECEIPT_PATH)?.sha256))
+}
+
 fn earlier_result(case: MergedCase) -> CaseResult {
+    let message = if case.has_only_failed_in_setup() {
+        Some(FAILED_SETUP)
+    } else {
+        case.message
+            .as_deref()
+            .and_then(|text| text.lines().next())
+            .filter(|line| !failed_in_setup(Some(line)))
+    };
     CaseResult {
         full_name: Some(case.full_name).filter(|full_name| *full_name != case.name),
         name: case.name,
         status: case.status,
         duration_ms: None,
-        message: case.message.and_then(|message| message.lines().next().map(str::to_owned)),
+        message: message.map(str::to_owned),
     }
 }
 
@@ -170,7 +221,7 @@ fn add_history(plan: &mut TestPlan, history: &History, place: &Place, is_shard: 
     let last_success = records.iter().position(|record| history.runs[*record].status == Status::Succeeded);
     let recent = last_success.map_or(&records[..], |position| &records[..=position]);
 
-    let expects_cases = !is_new && !plan.expectations.quarantined.is_empty();
+    let expects_cases = !is_new && (is_shard || !plan.expectations.quarantined.is_empty());
     let mut durations = BTreeMap::new();
     for case in cases {
         let Some(latest) = recent.iter().find_map(|record| case.outcome(*record)) else { continue };

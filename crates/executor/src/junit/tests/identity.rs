@@ -115,5 +115,36 @@ fn a_jest_todo_is_skipped_and_a_wrong_guess_does_not_fail_a_retry() {
     let results = read(jest("0.002"));
     assert_eq!(statuses(&results), [("a", Skipped), ("b", Passed)]);
     assert_eq!(results.warnings, [""; 0]);
+    assert!(message(&read(jest("0")), 1).contains("may be a instead"));
     assert!(is_settled(&report(&["-a", "!b"]), &jest("0")));
+}
+
+#[test]
+fn a_retry_without_items_must_repeat_the_failed_cases() {
+    let expectations = Expectations { earlier: read(report(&["a", "!b"])).cases, ..Expectations::default() };
+    assert!(failure_of(&report(&["a", "-b"]), SUCCEEDED, None, &expectations).is_some());
+    assert_eq!(failure_of(&report(&["a", "b"]), SUCCEEDED, None, &expectations), None);
+}
+
+#[test]
+fn a_case_may_skip_itself_only_after_a_failure_of_its_setup() {
+    let in_setup = |cases| report(cases).replace("<failure/>", "<error>line 3, in setUp\nOSError</error>");
+    let skipped = report(&["-b"]).replace("<skipped/>", "<skipped message='Windows only'/>");
+    assert!(is_settled(&in_setup(&["a", "!b"]), &skipped));
+    assert!(!is_settled(&in_setup(&["a", "!b"]), &report(&["a", "-b"])));
+    assert!(!is_settled(&in_setup(&["!b"]), &skipped));
+    assert!(!is_settled(&report(&["a", "!b"]), &skipped));
+}
+
+#[test]
+fn an_interruption_is_no_case_and_a_bare_assert_is_its_own_message() {
+    let results = read(
+        "<testsuite name='pytest' tests='2'><testcase name='a'><failure message='assert 0'>> def a(): assert 0</failure></testcase>\
+         <testcase name='b'><failure>Traceback (most recent call last):\n  assert paid\nAssertionError</failure></testcase>\
+         <testcase time='0'/></testsuite>",
+    );
+    assert_eq!(statuses(&results), [("a", Failed), ("b", Failed)]);
+    assert_eq!(results.warnings, [""; 0]);
+    assert!(message(&results, 0).starts_with("assert 0\n"));
+    assert!(message(&results, 1).starts_with("AssertionError: assert paid\n"));
 }

@@ -46,8 +46,10 @@ fn without_history_the_runner_must_have_gone_on() {
 fn crashes_hooks_and_broken_reports_are_never_excused() {
     let expectations = expecting(&["c::z"], &[]);
     let usual = report(&["!c::q", "c::z"]);
-    assert_eq!(failure_of(&usual, exited(123), None, &expectations), None);
-    for end in [exited(2), exited(125), exited(139), failure(FailureClass::Signal(9), "killed").into()] {
+    assert_eq!(failure_of(&usual, exited(1), None, &expectations), None);
+    for end in
+        [exited(2), exited(123), exited(125), exited(139), failure(FailureClass::Signal(9), "killed").into()]
+    {
         assert!(failure_of(&usual, end, None, &expectations).is_some());
     }
     for report in [
@@ -78,10 +80,65 @@ fn a_retry_is_for_the_other_failures_and_must_repeat_them() {
 
 #[test]
 fn a_script_must_have_stopped_at_its_last_command() {
-    use super::super::has_later_commands;
+    for (script, line, stops, expected) in [
+        ("ls |\n  xargs pytest\n\n# the end\n", Some(1), true, false),
+        ("if true; then\n  pytest\nfi", Some(2), true, false),
+        ("pytest \\\n  tests\n./upload", Some(1), true, true),
+        ("for suite in a b; do\n  pytest $suite\ndone", Some(2), true, true),
+        ("for suite in a b; do pytest $suite; done", Some(1), true, true),
+        ("ls | xargs pytest; touch done", Some(1), true, true),
+        ("./check; ./upload", Some(1), true, true),
+        ("./build && ./check", Some(1), true, false),
+        ("./build; pytest -k 'a;b' 2>&1; # c; d", Some(1), true, false),
+        ("pytest && ./upload\necho done", None, true, true),
+        ("./check && ./upload", None, false, true),
+        ("cd test && pip install pytest && ./build && pytest", None, false, false),
+        ("pytest\n./upload", None, true, true),
+        ("pytest || code=$?\n./upload\nexit $code", None, true, false),
+    ] {
+        assert_eq!(crate::junit::shell::has_later_commands(script, line, stops), expected, "{script}");
+    }
+}
 
-    assert!(!has_later_commands("ls |\n  xargs pytest\n\n# the end\n", 1));
-    assert!(!has_later_commands("if true; then\n  pytest\nfi", 2));
-    assert!(has_later_commands("pytest \\\n  tests\n./upload", 1));
-    assert!(has_later_commands("for suite in a b; do\n  pytest $suite\ndone", 2));
+fn succeeds(cases: &[&str], code: i32, evidence: &Evidence) -> bool {
+    let results = read(report(cases));
+    verdict::apply(
+        &results,
+        exited(code),
+        RetryItems::default(),
+        &expecting(&["c::q"], &[]),
+        evidence,
+        &mut drop,
+    ) == SUCCEEDED
+}
+
+#[test]
+fn each_failed_start_of_the_runner_needs_a_report_and_the_code_of_failed_tests() {
+    for (codes, failed_reports, expected) in
+        [(vec![1], 1, true), (vec![3], 1, false), (vec![1, 1], 1, false), (vec![1, 1], 2, true)]
+    {
+        let mut evidence = Evidence { failed_reports, ..Evidence::default() };
+        evidence.observed.xargs_codes = codes;
+        assert_eq!(succeeds(&["!c::q"], 123, &evidence), expected, "{evidence:?}");
+    }
+
+    let mut evidence = Evidence { failed_reports: 1, ..Evidence::default() };
+    for expected in [true, false] {
+        evidence.observed.read_line("=== 1 failed, 2 passed in 0.12s ===");
+        assert_eq!(succeeds(&["!c::q"], 1, &evidence), expected);
+    }
+}
+
+#[test]
+fn a_shard_may_find_no_test_if_the_suite_has_some() {
+    let mut evidence = Evidence::default();
+    assert!(!succeeds(&["-module"], 5, &evidence));
+    evidence.coverage.has_other_names = true;
+    assert!(succeeds(&["-module"], 5, &evidence));
+    assert!(!succeeds(&[], 5, &evidence));
+    evidence.coverage.has_other_cases = true;
+    assert!(succeeds(&[], 5, &evidence));
+    assert!(!succeeds(&[], 4, &evidence));
+    evidence.coverage.problem = Some("a file is missing".into());
+    assert!(!succeeds(&[], 5, &evidence));
 }

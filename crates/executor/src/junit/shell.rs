@@ -1,0 +1,150 @@
+//! What a shell hides about a test runner: its exit code, other failures in its pipeline, and the commands that it skipped.
+//!
+//! The text of a script is only scanned, so a command counts as skipped in doubt.
+
+use escapement_domain::task::action::Action;
+use escapement_domain::task::script::InterpreterSource;
+
+const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
+/// The first words of commands that do not run tests, or whose failure the script handles.
+const PREPARATIONS: [&str; 15] = [
+    "cd", "rm", "mkdir", "cp", "export", "set", ".", "source", "[", "[[", "test", "if", "trap", "echo",
+    "printf",
+];
+/// Words by which a command installs a runner, or asks it for something else than a run.
+const QUERIES: [&str; 5] = ["install", "--collect-only", "--list", "--listTests", "--version"];
+const RUNNERS: [&str; 11] = [
+    "test",
+    "--test",
+    "pytest",
+    "xmlrunner",
+    "jest",
+    "vitest",
+    "mocha",
+    "nextest",
+    "ctest",
+    "gotestsum",
+    "run_tests.py",
+];
+
+/// Bash commands in one line that record hidden exit codes in the file `$_escapement_report`.
+pub(crate) fn recorder(script: &str) -> String {
+    let mut text = String::from(r#"trap '_escapement_failed "$LINENO ${PIPESTATUS[*]}"' ERR;"#);
+    if script.contains("xargs") {
+        for line in include_str!("xargs.bash").lines().filter(|line| !line.starts_with('#')) {
+            text.extend([" ", line.trim()]);
+        }
+    }
+    text
+}
+
+/// A pipeline, with the alternatives after its `||`.
+struct Command {
+    text: String,
+    last_line: usize,
+    is_before_and: bool,
+}
+
+impl Command {
+    fn has_word(&self, words: &[&str]) -> bool {
+        self.text.split_whitespace().any(|word| words.contains(&file_name(word)))
+    }
+
+    fn is_preparation(&self) -> bool {
+        let first = self.text.split_whitespace().find(|word| !["then", "else", "do", "{"].contains(word));
+        !self.text.contains("xargs")
+            && (PREPARATIONS.contains(&first.unwrap_or_default()) || self.has_word(&QUERIES))
+    }
+
+    fn is_runner(&self) -> bool {
+        !self.is_preparation() && (self.has_word(&RUNNERS) || self.text.contains("--junit"))
+    }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn commands(script: &str) -> Vec<Command> {
+    let mut commands = Vec::new();
+    let mut text = String::new();
+    let mut quote = None;
+    for (index, line) in script.lines().enumerate() {
+        let mut end = |text: &mut String, is_before_and| {
+            let text = std::mem::take(text);
+            if !["", "fi", "esac", "}"].contains(&text.trim()) {
+                commands.push(Command { text, last_line: index + 1, is_before_and });
+            }
+        };
+        let mut characters = line.chars();
+        let mut is_continued = false;
+        while let Some(character) = characters.next() {
+            match character {
+                '\\' if quote != Some('\'') => is_continued = characters.next().is_none(),
+                _ if quote == Some(character) => quote = None,
+                _ if quote.is_some() => text.push(character),
+                '\'' | '"' => quote = Some(character),
+                '#' if text.is_empty() || text.ends_with([' ', '\t']) => break,
+                ';' => end(&mut text, false),
+                '&' if characters.as_str().starts_with('&') => {
+                    characters.next();
+                    end(&mut text, true);
+                }
+                '(' | ')' => text.push(' '),
+                _ => text.push(character),
+            }
+        }
+        if quote.is_none() && !is_continued && !text.trim_end().ends_with('|') {
+            end(&mut text, false);
+        }
+    }
+    commands
+}
+
+/// Whether a runner's failure may have kept a command of the action's shell from running.
+pub(crate) fn may_skip_commands(action: &Action, failed_line: Option<u32>) -> bool {
+    let words = match action {
+        Action::Process(it) => [std::slice::from_ref(&it.program), &it.args[..]].concat(),
+        Action::Container(it, _) => [&it.entrypoint[..], &it.command[..]].concat(),
+        _ => return false,
+    };
+    let has_option =
+        |word: &str, letter: char| word.starts_with('-') && !word.starts_with("--") && word.contains(letter);
+    let is_default = action.script().is_some_and(|script| script.interpreter == InterpreterSource::Default);
+    if !is_default && !words.iter().any(|word| SHELLS.contains(&file_name(word))) {
+        return false;
+    }
+
+    let argument = words.iter().position(|word| has_option(word, 'c')).and_then(|at| words.get(at + 1));
+    let Some(text) = action.script().map(|script| &script.text).or(argument) else { return false };
+    let stops = is_default || text.contains("set -e") || words.iter().any(|word| has_option(word, 'e'));
+    has_later_commands(text, failed_line.map(|line| line as usize), stops && !text.contains("set +e"))
+}
+
+/// `stops` says that any failure ends the script. Bash reports no `failed_line` for a command before `&&`.
+pub(super) fn has_later_commands(script: &str, failed_line: Option<usize>, stops: bool) -> bool {
+    // The scan does not know here-documents, whose text may open a quote.
+    if let Some(line) = failed_line {
+        let lines = script.lines().skip(line.saturating_sub(1)).map(str::trim);
+        let mut later = lines.skip_while(|line| line.ends_with(['|', '\\'])).skip(1);
+        if later.any(|line| !line.starts_with('#') && !["", "fi", "esac", ";;", ")"].contains(&line)) {
+            return true;
+        }
+    }
+
+    let mut commands = commands(script);
+    let knows_runner = commands.iter().any(Command::is_runner);
+    commands.pop();
+    commands.iter().enumerate().any(|(position, command)| {
+        let may_have_ended = match failed_line {
+            Some(line) => command.last_line >= line && !command.is_before_and,
+            None if knows_runner => stops && !command.text.contains("||"),
+            None => command.is_before_and && position + 1 == commands.len(),
+        };
+        if knows_runner {
+            command.is_runner() && (may_have_ended || command.is_before_and)
+        } else {
+            may_have_ended && !command.is_preparation()
+        }
+    })
+}
