@@ -313,7 +313,10 @@ fn the_history_outlasts_the_node_with_the_files_and_a_restore() {
     api.send("PUT", "/api/notifications/qa", &[], Some(&notification.to_string())).expect(201);
     run_nights(&api, &id, &["ab"]);
     let message = eventually("the failure is notified", || target.calls().pop()).body;
-    assert!(message.contains("newly failing: shop::b; reported as succeeded"), "{message}");
+    assert!(
+        message.contains("newly failing: shop::b, shop::a (flaky before); reported as succeeded"),
+        "{message}"
+    );
 
     cluster.kill(lost);
     let api = cluster.api(cluster.leader());

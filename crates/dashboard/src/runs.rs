@@ -62,7 +62,7 @@ struct ExecutionPage {
     /// What the buttons call it.
     noun: &'static str,
     has_tests: bool,
-    test_notes: Vec<String>,
+    test_notes: crate::test_results::TestNotes,
     has_artifacts: bool,
     awaits_approval: bool,
     has_task: bool,

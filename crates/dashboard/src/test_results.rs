@@ -38,7 +38,7 @@ struct TestsPage {
     retry: Option<String>,
     /// The run, if the user can exclude it from flakiness.
     excludable: Option<ExecutionId>,
-    test_notes: Vec<String>,
+    test_notes: TestNotes,
     causes: Vec<CaseCause>,
     has_one_cause: bool,
     problems: Vec<String>,
@@ -77,7 +77,7 @@ impl TestsPage {
             search: String::new(),
             retry: None,
             excludable: None,
-            test_notes: Vec::new(),
+            test_notes: TestNotes::default(),
             causes: Vec::new(),
             has_one_cause: false,
             problems,
@@ -148,7 +148,8 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         }
     };
     let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
-    let retry = retry_label(&visitor, &row, counts).await;
+    let quarantined = remarks.run.as_ref().map_or(0, |run| run.quarantined_failures);
+    let retry = retry_label(&visitor, &row, counts, quarantined).await;
     let about = if service.workflow_service().awaits_approval(row.id) {
         "The results of the steps before this approval."
     } else if row.status.is_final() {
@@ -163,7 +164,7 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         search: search.clone(),
         retry: retry.clone(),
         excludable: excludable.map(|run| run.id),
-        test_notes: remarks.notes(),
+        test_notes: TestNotes { totals: None, notes: remarks.notes() },
         causes: causes.clone(),
         has_one_cause: cause.is_some(),
         filters: filters.clone(),
@@ -173,20 +174,35 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     })))
 }
 
+/// The lines on a run's tests above its page.
+#[derive(Default)]
+pub(crate) struct TestNotes {
+    pub(crate) totals: Option<(ExecutionId, CaseCounts)>,
+    pub(crate) notes: Vec<String>,
+}
+
 /// The notes on the tests of a run that has ended. If they take too long, only the page of its results has them.
-pub(crate) async fn notes(visitor: &Visitor, row: &ExecutionRow) -> Vec<String> {
+pub(crate) async fn notes(visitor: &Visitor, row: &ExecutionRow) -> TestNotes {
     if !row.status.is_final() || row.id.is_step() {
-        return Vec::new();
+        return TestNotes::default();
     }
     let remarks = visitor.call.service.test_result_service().remarks(&visitor.caller, row);
     match actix_web::rt::time::timeout(NOTES_TIMEOUT, remarks).await {
-        Ok(Ok(remarks)) => remarks.notes(),
-        _ => Vec::new(),
+        Ok(Ok(remarks)) => TestNotes {
+            notes: remarks.notes(),
+            totals: remarks.run.and_then(|run| Some((run.id, run.counts?))),
+        },
+        _ => TestNotes::default(),
     }
 }
 
 /// The label of the button that retries the failed cases, if the user can.
-async fn retry_label(visitor: &Visitor, row: &ExecutionRow, counts: CaseCounts) -> Option<String> {
+async fn retry_label(
+    visitor: &Visitor,
+    row: &ExecutionRow,
+    counts: CaseCounts,
+    quarantined: usize,
+) -> Option<String> {
     let service = &visitor.call.service;
     let is_possible = row.status.is_failure()
         && counts.failed > 0
@@ -194,7 +210,11 @@ async fn retry_label(visitor: &Visitor, row: &ExecutionRow, counts: CaseCounts) 
         && row.calling_run().is_none()
         && service.execution_service().may_control(&visitor.caller, row).is_ok()
         && service.workflow_service().knows_failed_cases(row).await.ok()?;
-    is_possible.then(|| format!("Retry {}", counted(counts.failed, "failed case", "failed cases")))
+    is_possible.then(|| match counts.failed.saturating_sub(quarantined) {
+        // A quarantine does not excuse a crash.
+        0 => "Retry failed cases".into(),
+        count => format!("Retry {}", counted(count, "failed case", "failed cases")),
+    })
 }
 
 pub(crate) async fn retry(visitor: Visitor) -> Page {

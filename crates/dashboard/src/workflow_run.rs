@@ -71,7 +71,7 @@ struct RunPage {
     may_cancel: bool,
     may_edit: bool,
     has_tests: bool,
-    test_notes: Vec<String>,
+    test_notes: crate::test_results::TestNotes,
     /// Whether a step has named the cases that a retry could repeat.
     has_failed_cases: bool,
     chart: Option<RolloutChart>,

@@ -73,11 +73,21 @@ fn the_end_of_a_quarantine_is_suggested_after_ten_passes() {
     run_cli(&api, &quarantine, None).expect(0);
     assert_eq!(night("a")["run"]["quarantined"], json!(["shop::a"]));
     assert_prints(&api, "tests list nightly", "shop::a (quarantined)");
+    assert_prints(&api, "tests export nightly", r#"<property name="quarantined""#);
+
+    let failed = night("ab")["run"].clone();
+    let shown = page(&api, &format!("/tasks/{id}/tests"));
+    assert!(shown.contains("2 test cases are newly failing, 1 of them in quarantine"), "{shown}");
+    assert!(shown.contains("Retry 1 failed case<"), "{shown}");
+    let shown = page(&api, &format!("/executions/{}", text(&failed, "execution_id")));
+    assert!(shown.contains(r#"/tests">1 passed, 2 failed"#), "{shown}");
 
     for passes in 1..=10 {
         assert_eq!(night("")["quarantined"][0]["is_stable"], passes == 10);
     }
-    for command in ["run show nightly", "tests trend nightly --executions 1", "report"] {
+    for command in
+        ["run show nightly", "tests trend nightly --executions 1", "tests quarantined nightly", "report"]
+    {
         assert_prints(&api, command, "consider ");
     }
     assert!(page(&api, &format!("/tasks/{id}/tests")).contains("consider ending the quarantine"));

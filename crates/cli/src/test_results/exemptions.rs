@@ -9,9 +9,11 @@ use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::executions::Execution;
 use escapement_responses::test_exemptions::TestExemption;
+use escapement_responses::test_trend::{QuarantinedTest, TestTrend};
 use serde_json::json;
 
 use super::execution_of;
+use super::trend::STABLE_ADVICE;
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_upcoming;
 use crate::tasks::task_ref::TaskRef;
@@ -108,7 +110,10 @@ impl ExemptionCommand {
         let path = ["api", "scheduled-tasks", &task, "tests", "exemptions"];
         let request = match &self {
             Self::Quarantined { .. } => {
-                return screen.list(&client.execute(&Request::get(path)).await?, table);
+                let list = client.execute(&Request::get(path)).await?;
+                let trend = Request::get(["api", "scheduled-tasks", &task, "tests", "trend"]).slow();
+                let trend: TestTrend = client.execute(&trend).await?.parse()?;
+                return screen.list(&list, |all, zone| table(all, &trend.quarantined, zone));
             }
             Self::Quarantine { until, reason, .. } => Request::post(path)
                 .body(json!({ "case": name, "until": until.to_string(), "reason": reason }).to_string()),
@@ -145,7 +150,7 @@ fn confirmation(exemption: &TestExemption, zone: Zone) -> String {
     }
 }
 
-fn table(exemptions: &[TestExemption], zone: Zone) -> String {
+fn table(exemptions: &[TestExemption], cases: &[QuarantinedTest], zone: Zone) -> String {
     if exemptions.is_empty() {
         return "no case is quarantined, and no run is excluded\n".into();
     }
@@ -159,7 +164,9 @@ fn table(exemptions: &[TestExemption], zone: Zone) -> String {
             Some(_) if it.expired => "expired",
             Some(_) => "quarantined",
         };
-        table.row([state.into(), label(it), short_time(&it.until, zone), it.by.clone(), it.reason.clone()]);
+        let is_stable = cases.iter().any(|case| case.is_stable && it.case.as_ref() == Some(&case.full_name));
+        let reason = it.reason.clone() + if is_stable { STABLE_ADVICE } else { "" };
+        table.row([state.into(), label(it), short_time(&it.until, zone), it.by.clone(), reason]);
     }
     table.to_string()
 }

@@ -13,9 +13,14 @@ use escapement_service::test_results::{CaseCounts, short_commit};
 
 use super::{first_line, quarantine_mark, step, with_more};
 
+/// Follows the reason for a quarantine.
+pub(super) const STABLE_ADVICE: &str = "; stable again: consider `escapement tests unquarantine`";
+
 pub(super) fn print(response: &ApiResponse, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let trend: TestTrend = response.parse()?;
     let TestGroupCounts { newly_failing, still_failing, flaky, fixed, others, .. } = trend.groups;
+    let has_exclusions = trend.runs.iter().any(|run| run.exclusion.is_some()) && !trend.items.is_empty();
+    let excluded = if has_exclusions { ", x failed in an excluded run" } else { "" };
     let summary = if trend.runs.iter().all(|run| run.counts.is_none()) {
         "no test results: they appear after an attempt that delivers a JUnit report".into()
     } else {
@@ -25,7 +30,7 @@ pub(super) fn print(response: &ApiResponse, screen: &mut Screen<'_>) -> Result<(
             "\nresults, from the oldest: . passed, F failed, ~ passed on a retry, r on a manual retry, s skipped, - none"
         };
         format!(
-            "{newly_failing} newly failing, {still_failing} still failing, {flaky} flaky, {fixed} fixed, {others} other{key}"
+            "{newly_failing} newly failing, {still_failing} still failing, {flaky} flaky, {fixed} fixed, {others} other{key}{excluded}"
         )
     };
     if screen.output != Output::Json && !screen.style.omits_headers && !trend.runs.is_empty() {
@@ -47,8 +52,7 @@ fn quarantine_table(trend: &TestTrend, zone: Zone) -> Table {
     let mut table = Table::new(["QUARANTINED", &until, ">PASSES IN A ROW", "REASON"])
         .narrowing(&[Narrow::Below("REASON")]);
     for case in &trend.quarantined {
-        let advice =
-            if case.is_stable { "; stable again: consider `escapement tests unquarantine`" } else { "" };
+        let advice = if case.is_stable { STABLE_ADVICE } else { "" };
         let reason = format!("{}{advice}", case.reason);
         table.row([
             case.full_name.clone(),
@@ -115,9 +119,10 @@ fn runs_table(runs: &[TestRun], zone: Zone) -> Table {
     table
 }
 
-fn marks(case: &TestCaseTrend) -> String {
+fn marks(case: &TestCaseTrend, runs: &[TestRun]) -> String {
     let mark = |run: usize, status: Option<&str>| match status {
         _ if case.retried.contains(&run) => 'r',
+        Some("failed" | "flaky") if runs.get(run).is_some_and(|it| it.exclusion.is_some()) => 'x',
         Some("passed") => '.',
         Some("failed") => 'F',
         Some("flaky") => '~',
@@ -143,7 +148,7 @@ fn cases_table(trend: &TestTrend) -> Table {
         let is_quarantined = trend.quarantined.iter().any(|it| it.full_name == failure.full_name);
         let name = failure.full_name.clone() + quarantine_mark(is_quarantined);
         let commits = has_commits.then(|| or_dash(&commits(case)));
-        let cells = [case.group.as_str().replace('_', " "), name, since, marks(case)];
+        let cells = [case.group.as_str().replace('_', " "), name, since, marks(case, &trend.runs)];
         let step = has_steps.then(|| step(failure.step.as_deref(), failure.matrix.as_ref()));
         table.row(
             cells.into_iter().chain(step).chain(commits).chain([first_line(failure.message.as_deref())]),

@@ -191,16 +191,28 @@ fn describe(group: CaseGroup) -> (CaseStatus, &'static str, String) {
     }
 }
 
+/// The count includes quarantined cases, as those of the groups and the runs do.
+fn cases_are(state: &str, count: usize, quarantined: usize) -> String {
+    let text = format!("{} {state}", counted(count, "test case is", "test cases are"));
+    match quarantined {
+        0 => text,
+        _ if quarantined == count => format!("{text} in quarantine"),
+        _ => format!("{text}, {quarantined} of them in quarantine"),
+    }
+}
+
 fn headline(trend: &TestTrend, latest: Option<&TestRun>) -> String {
-    let count = |group| trend.cases.iter().filter(|case| case.group == group && !case.is_quarantined).count();
-    let cases = |count| counted(count, "test case is", "test cases are");
-    match (latest.and_then(|run| run.counts), count(CaseGroup::NewlyFailing)) {
+    let new = trend.cases.iter().filter(|case| case.group == CaseGroup::NewlyFailing);
+    let quarantined = new.clone().filter(|case| case.is_quarantined).count();
+    match (latest.and_then(|run| run.counts), new.count()) {
         (None, _) => "No test results".into(),
-        (_, new @ 1..) => format!("{} newly failing", cases(new)),
+        (_, new) if new > quarantined => cases_are("newly failing", new, quarantined),
         _ if latest.is_some_and(|run| run.usual_cases.is_some() && !run.is_incomplete) => {
             "Far fewer test cases ran than usual".into()
         }
-        (Some(counts), _) if counts.failed > 0 => format!("{} failing", cases(counts.failed)),
+        (Some(counts), _) if counts.failed > 0 => {
+            cases_are("failing", counts.failed, latest.map_or(0, |run| run.quarantined_failures))
+        }
         _ if latest.is_some_and(|run| run.is_incomplete) => "The last run's results are incomplete".into(),
         _ => "No test case is failing".into(),
     }
@@ -261,7 +273,8 @@ pub(super) async fn show(
     {
         let row = service.execution_service().execution(caller, run.id).await?;
         may_operate = service.execution_service().may_control(caller, &row).is_ok();
-        retry = retry_label(visitor, &row, counts).await.map(|label| (run.id, label));
+        retry =
+            retry_label(visitor, &row, counts, run.quarantined_failures).await.map(|label| (run.id, label));
     }
     let charts = Charts::of(&trend.runs, visitor.zone);
     let group = |group: CaseGroup, limit: usize| {
@@ -285,7 +298,13 @@ pub(super) async fn show(
         let counts = run.counts.unwrap_or_default();
         let day = visitor.zone.format_local(run.scheduled_at, "%a %-d %b");
         let gap = if run.is_incomplete { " Some results are missing." } else { "" };
-        format!("on {day}: {} of {} cases passed.{gap}", counts.passed, counts.passed + counts.failed)
+        let skipped =
+            if counts.skipped > 0 { format!(", {} more skipped", counts.skipped) } else { String::new() };
+        format!(
+            "on {day}: {} of {} cases passed{skipped}.{gap}",
+            counts.passed,
+            counts.passed + counts.failed
+        )
     };
     let period = trend.runs.first().zip(trend.runs.last()).map(|(first, last)| {
         let mut dates = vec![date(visitor.zone, first), date(visitor.zone, last)];

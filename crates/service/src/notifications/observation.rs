@@ -11,6 +11,7 @@ use escapement_domain::incident::{Detail, IncidentRequest, Kind, Log, Signal, Su
 use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::timestamp::Span;
 
 use super::service::{notifier, read_rule};
 use super::signals::{Translator, bounded, event_types};
@@ -24,7 +25,7 @@ use crate::error::ServiceError;
 const SKIPPED_EVENTS_MAX: u64 = 50_000;
 
 /// How long the signals of one batch of events wait for test results.
-const TEST_RESULTS_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TEST_RESULTS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One version of a notification, reading one log.
 pub(super) struct Observer<'a> {
@@ -135,12 +136,14 @@ impl<'a> Observer<'a> {
     }
 
     /// Marks a failure during an incident as worse if a test case has begun to fail. Its error may be the same as before.
+    /// If only known cases fail, the failure is just counted, although its error names other cases.
     async fn mark_new_test_failures(&self, tracker: &Tracker, signals: &mut [(u64, Signal)]) {
         let tests = self.service.test_result_service();
         let deadline = self.service.clock().monotonic() + TEST_RESULTS_TIMEOUT;
         for position in 0..signals.len() {
             let (earlier, rest) = signals.split_at_mut(position);
-            let Signal::Problem { subject, detail, announce: true, is_worse } = &mut rest[0].1 else {
+            let Signal::Problem { subject, detail, announce: announce @ true, is_worse } = &mut rest[0].1
+            else {
                 continue;
             };
             let (Kind::Failure, Some(task), Some(id)) = (subject.kind, subject.task, detail.execution) else {
@@ -152,12 +155,19 @@ impl<'a> Observer<'a> {
             }
 
             // The tracker does not have the signals of this batch yet.
-            let mut previous = tracker.incidents().get(subject).map(|open| &open.detail);
+            let open = tracker.incidents().get(subject);
+            let mut previous = open.map(|open| &open.detail);
+            let mut count = open.map_or(0, |open| open.count);
+            let mut is_reported = open.is_some_and(|open| open.reported_at.is_some());
             for (_, signal) in &*earlier {
-                if let Signal::Problem { subject: of, detail, .. } = signal
-                    && of == subject
-                {
-                    previous = Some(detail);
+                match signal {
+                    Signal::Problem { subject: of, detail, announce, .. } if of == subject => {
+                        previous = Some(detail);
+                        count = count.saturating_add(1);
+                        is_reported |= *announce && count >= tracker.policy().after_failures;
+                    }
+                    Signal::Clear { subject: of, .. } if of == subject => (count, is_reported) = (0, false),
+                    _ => {}
                 }
             }
             let Some(previous) = previous else { continue };
@@ -166,13 +176,19 @@ impl<'a> Observer<'a> {
             };
 
             let timeout = deadline.saturating_sub(self.service.clock().monotonic());
-            *is_worse = match tests.news(&self.caller, &run, timeout).await {
+            let news = tests.news(&self.caller, &run, timeout).await;
+            *is_worse = match &news {
                 // The incident has seen the round before a manual retry.
                 Some(news) if previous.execution >= Some(id) => news.is_round_worse,
                 Some(news) => news.is_worse,
                 // A needless message is better than a hidden failure.
                 None => true,
             };
+
+            let is_known = !*is_worse
+                && news.is_some_and(|news| news.has_complete_failures)
+                && differs_only_in_cases(&previous.reason, &detail.reason);
+            *announce = !is_known || !is_reported || tracker.policy().remind_every == Span::ZERO;
         }
     }
 
@@ -204,6 +220,16 @@ impl<'a> Observer<'a> {
             signals = rest;
         }
     }
+}
+
+/// Whether two errors are both about failed test cases, and no other step has begun to fail with the later one.
+fn differs_only_in_cases(earlier: &str, later: &str) -> bool {
+    let has_other_steps =
+        |error: &str| Some(error.split_once(" test cases failed: ")?.0.contains(" more failed: "));
+    matches!(
+        (has_other_steps(earlier), has_other_steps(later)),
+        (Some(_), Some(false)) | (Some(true), Some(true))
+    )
 }
 
 /// The notices of a replay. Recoveries come last, and are left out for tasks that are failing now, so that the
@@ -242,5 +268,22 @@ impl NotificationService<'_> {
                 Log::Replay => all.tracker(tenant, name)?.replay_after(),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::differs_only_in_cases;
+
+    #[test]
+    fn a_crash_or_another_failed_step_is_more_than_a_change_of_cases() {
+        let earlier = "step `test` failed: exit code 2; 2 of 8 test cases failed: a, b";
+        for (later, expected) in [
+            ("step `test` failed: exit code 1; 1 of 8 test cases failed: a", true),
+            ("step `test` and 1 more failed: exit code 1; 1 of 8 test cases failed: a", false),
+            ("step `test` failed: signal 9", false),
+        ] {
+            assert_eq!(differs_only_in_cases(earlier, later), expected, "{later}");
+        }
     }
 }

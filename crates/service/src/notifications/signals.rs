@@ -236,7 +236,7 @@ impl<'a> Translator<'a> {
             let subject = Subject::of_task(task, kind);
             if self.has_incident(&subject)
                 && self.is_ended_by_success(&subject, record)
-                && !self.remains_on_other_hosts(&subject, record).await
+                && !self.remains_after(&subject, record).await
             {
                 let detail = Detail { event: RECOVERED.into(), ..self.detail(record) };
                 self.clear(record, subject, detail, announce);

@@ -258,3 +258,9 @@ fn findings(compliance: &Compliance) -> Vec<(&'static str, Vec<String>)> {
         ("Event log integrity", std::iter::once(events).chain(earlier).collect()),
     ]
 }
+
+/// An instant to the minute, such as `2027-03-01 02:00 UTC`.
+pub(crate) fn format_time(at: Timestamp) -> String {
+    let exact = at.to_string().replace('T', " ");
+    format!("{} UTC", exact.rsplit_once(':').map_or(&*exact, |(minute, _)| minute))
+}

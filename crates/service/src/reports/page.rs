@@ -4,7 +4,7 @@ use askama::Template;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::statistics::ExecutionAggregates;
-use super::{Report, format_duration, format_rate};
+use super::{Report, format_duration, format_rate, format_time};
 
 /// The chart's width, and its height above and below the axis.
 const WIDTH: u64 = 1_000;
@@ -39,7 +39,7 @@ impl Report {
     /// The report as a page.
     #[must_use]
     pub fn page(&self) -> String {
-        let period = format!("{} to {}", self.now.range.0, self.now.range.1);
+        let period = format!("{} to {}", format_time(self.now.range.0), format_time(self.now.range.1));
         let about = std::iter::once(period).chain(self.comparison()).collect::<Vec<_>>().join("; ");
         let mut rows = vec![row("All".into(), &self.now.total)];
         rows.extend(

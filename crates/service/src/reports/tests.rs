@@ -203,3 +203,8 @@ async fn a_month_at_100_executions_a_second_is_reported_and_backtested() {
     let reason = alerts.current_alert_reason("acme", "failures", None).await.expect("raised");
     assert!(reason.starts_with("1.0 % of 4320000 executions failed"), "{reason}");
 }
+
+#[test]
+fn a_report_shows_times_to_the_minute() {
+    assert_eq!(super::format_time(Timestamp(61_234)), "1970-01-01 00:01 UTC");
+}

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Report, format_duration, others, runs};
+use super::{Report, format_duration, format_time, others, runs};
 
 /// Maximum number of tasks listed individually.
 const TASKS: usize = 20;
@@ -15,7 +15,13 @@ impl Report {
     pub fn text(&self) -> String {
         let mut text = String::new();
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{}\n{} to {}", self.title(), self.now.range.0, self.now.range.1);
+        let _ = writeln!(
+            text,
+            "{}\n{} to {}",
+            self.title(),
+            format_time(self.now.range.0),
+            format_time(self.now.range.1)
+        );
         for line in self.comparison() {
             let _ = writeln!(text, "{line}");
         }

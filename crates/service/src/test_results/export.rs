@@ -7,6 +7,8 @@ use escapement_executor::junit::{CaseCounts, CaseStatus};
 
 use super::merging::{ExecutionTests, MergedCase};
 
+const QUARANTINE_MARK: &str = r#"<properties><property name="quarantined" value="true"/></properties>"#;
+
 /// Escapes text for an attribute or an element. XML has no way to write most control characters.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
@@ -43,7 +45,7 @@ impl MergedCase {
         names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(" > ")
     }
 
-    fn element(&self) -> String {
+    fn element(&self, is_quarantined: bool) -> String {
         // The parameters of a case may contain the separator.
         let split = self.name[..self.name.find(['[', '(', ' ']).unwrap_or(self.name.len())].rfind("::");
         let (class, name) = split.map_or(("", &*self.name), |at| (&self.name[..at], &self.name[at + 2..]));
@@ -58,7 +60,8 @@ impl MergedCase {
         };
         let text = self.message.as_deref().unwrap_or_default();
         let summary = escaped(text.lines().next().unwrap_or_default());
-        format!("{start}><{tag} message=\"{summary}\">{}</{tag}></testcase>\n", escaped(text))
+        let mark = if is_quarantined { QUARANTINE_MARK } else { "" };
+        format!("{start}>{mark}<{tag} message=\"{summary}\">{}</{tag}></testcase>\n", escaped(text))
     }
 }
 
@@ -66,6 +69,12 @@ impl ExecutionTests {
     /// One report with every case in its final state. A suite without a name is named `fallback`.
     #[must_use]
     pub fn to_junit(&self, fallback: &str) -> String {
+        self.to_junit_with_quarantine(fallback, &[])
+    }
+
+    /// As [`Self::to_junit`], with the property `quarantined` on these failed cases.
+    #[must_use]
+    pub fn to_junit_with_quarantine(&self, fallback: &str, quarantined: &[MergedCase]) -> String {
         let all: Vec<&MergedCase> = self.cases.iter().collect();
         let mut suites: BTreeMap<String, Vec<&MergedCase>> = BTreeMap::new();
         all.iter().for_each(|case| suites.entry(case.suite()).or_default().push(case));
@@ -80,7 +89,7 @@ impl ExecutionTests {
             cases.sort_by_key(|case| &case.full_name);
             let name = escaped(if name.is_empty() { fallback } else { &name });
             _ = writeln!(xml, "  <testsuite name=\"{name}\" {}>", totals(&cases, 0));
-            xml.extend(cases.iter().map(|case| case.element()));
+            xml.extend(cases.iter().map(|case| case.element(quarantined.contains(case))));
             xml += "  </testsuite>\n";
         }
         // Readers of the report would otherwise take a crashed step for a success.

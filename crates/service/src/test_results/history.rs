@@ -247,6 +247,10 @@ impl Case {
         self.changes[..later].last()?.1.as_ref()
     }
 
+    pub(super) fn fails_in(&self, record: usize) -> bool {
+        self.outcome(record).is_some_and(|it| it.status == CaseStatus::Failed)
+    }
+
     pub(super) fn has_ever_failed(&self) -> bool {
         self.changes.iter().any(|(_, outcome)| outcome.as_ref().is_some_and(|it| it.status.has_failed()))
     }

@@ -59,6 +59,10 @@ impl QuarantinedCase {
 }
 
 impl TestRun {
+    pub(super) fn has_quarantined(&self, full_name: &str) -> bool {
+        self.quarantined.iter().any(|name| name == full_name)
+    }
+
     /// Says that far fewer cases ran than usual, if so.
     #[must_use]
     pub fn shortfall(&self) -> Option<String> {
@@ -126,18 +130,30 @@ pub(super) fn annotate(runs: &mut [(TestRun, Option<usize>)], history: &History,
         run.status.is_final() && run.gaps.is_empty() && exemptions.exclusion(run.id).is_none()
     });
 
+    let mut failed: Vec<&Case> = history.cases.iter().collect();
+    failed.retain(|case| case.has_ever_failed());
+
     for (run, record) in runs {
         run.exclusion = exemptions.exclusion(run.id).map(|it| it.reason.to_string());
         let Some(record) = *record else { continue };
         let summary = &history.runs[record];
         run.commit.clone_from(&summary.details.commit);
         run.quarantined.clone_from(&summary.details.quarantined);
+        for case in failed.iter().take_while(|_| !summary.details.quarantined.is_empty()) {
+            let counts = case.fails_in(record) && run.has_quarantined(&case.full_name);
+            run.quarantined_failures += usize::from(counts);
+        }
         let first = &history.runs[history.first_record(run.id).unwrap_or(record)];
         run.first_counts = (first.attempts < summary.attempts).then(|| first.counts());
 
         let end = whole.partition_point(|earlier| history.runs[*earlier].id < run.id);
-        let mut sizes: Vec<usize> =
-            whole[end.saturating_sub(COMPARED_RUNS)..end].iter().map(|it| ran(*it)).collect();
+        let mut sizes = Vec::new();
+        for &earlier in &whole[end.saturating_sub(COMPARED_RUNS)..end] {
+            // Records from before format 24 count reruns and todos as cases that ran.
+            if history.runs[earlier].details.joins_shards == summary.details.joins_shards {
+                sizes.push(ran(earlier));
+            }
+        }
         sizes.sort_unstable();
         let is_far_more = |usual: &usize| ran(record) * 100 < usual * USUAL_CASES_PERCENT_MIN;
         run.usual_cases =

@@ -355,6 +355,7 @@ pub(super) fn runs_of(
             usual_cases: None,
             exclusion: None,
             quarantined: Vec::new(),
+            quarantined_failures: 0,
         }
     };
     let mut runs = BTreeMap::new();

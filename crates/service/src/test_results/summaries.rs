@@ -15,6 +15,7 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::offloading::LargeRead;
 use crate::read_models::{ExecutionQuery, ExecutionRow, TimeWindow};
+use crate::reports::format_time;
 
 /// Tasks of a report that are checked for results.
 const REPORT_CANDIDATES_MAX: usize = 10_000;
@@ -85,7 +86,12 @@ fn task_lines(name: &str, mut window: Window, from: Timestamp) -> (Vec<String>, 
     notes.truncate(REPORT_CASES_MAX);
     for case in &trend.quarantined {
         let advice = case.advice().map(|advice| format!("; {advice}")).unwrap_or_default();
-        notes.push(format!("quarantined until {}: {} ({}){advice}", case.until, case.full_name, case.reason));
+        notes.push(format!(
+            "quarantined until {}: {} ({}){advice}",
+            format_time(case.until),
+            case.full_name,
+            case.reason
+        ));
     }
     lines.extend(notes.iter().map(|note| format!("{name}: {note}").replace(char::is_control, " ")));
 
@@ -179,11 +185,15 @@ impl<'a> TestResultService<'a> {
     }
 }
 
-/// What a notification needs to know about the cases of a failed run. Quarantined cases are left out.
+/// What a notification needs to know about the cases of a run. Quarantined cases are left out.
 #[derive(Default)]
 pub(crate) struct News {
     pub(super) text: String,
-    /// Whether a case began to fail in this run.
+    /// Whether cases failed, and no results are missing.
+    pub(crate) has_complete_failures: bool,
+    /// Whether too few cases ran to show a recovery.
+    pub(crate) is_inconclusive: bool,
+    /// Whether a case began to fail in this run, or fails for the first time after its quarantine.
     pub(crate) is_worse: bool,
     /// Whether one began to fail in its latest round.
     pub(crate) is_round_worse: bool,
@@ -193,14 +203,28 @@ impl News {
     pub(super) fn of(window: &Window, id: ExecutionId) -> Self {
         let trend = window.trend();
         let Some(last) = trend.runs.iter().rposition(|run| run.id == id) else { return Self::default() };
-        let mut cases = trend.cases;
-        cases.retain(|case| case.results[last] == Some(CaseStatus::Failed) && !case.is_quarantined);
-        let has_failures = !cases.is_empty();
-        cases.retain(|case| case.group == CaseGroup::NewlyFailing);
+        let run = &trend.runs[last];
+        let mut cases = Vec::new();
+        let mut older = Vec::new();
+        let mut has_failures = false;
+        for case in trend.cases.iter().filter(|case| case.results[last] == Some(CaseStatus::Failed)) {
+            if case.is_quarantined || run.has_quarantined(&case.failure.0.full_name) {
+                continue;
+            }
+            has_failures = true;
+            if run.exclusion.is_none() && !has_failed_last_run(case, &trend.runs[..last]) {
+                cases.push(case);
+            } else if case.group == CaseGroup::NewlyFailing {
+                older.push(case);
+            }
+        }
+        let is_worse = !cases.is_empty();
+        cases.append(&mut older);
 
         // One message can stand for several runs.
-        let name = |case: &CaseTrend| match trend.runs[case.since].number.filter(|_| case.since < last) {
+        let name = |case: &&CaseTrend| match trend.runs[case.since].number.filter(|_| case.since < last) {
             Some(number) => format!("{} (since #{number})", label(case)),
+            None if case.group == CaseGroup::Flaky => format!("{} (flaky before)", label(case)),
             None => label(case),
         };
         let mut names: Vec<String> = cases.iter().map(name).collect();
@@ -214,11 +238,48 @@ impl News {
         } else if has_failures {
             parts.push("no test case is newly failing".into());
         }
-        parts.extend(trend.runs[last].shortfall());
+        parts.extend(run.shortfall());
 
-        let is_worse = cases.first().is_some_and(|case| case.since == last);
-        Self { text: parts.join("; "), is_worse, is_round_worse: is_worse && fails_anew(window, last) }
+        Self {
+            text: parts.join("; "),
+            has_complete_failures: has_failures && !run.is_incomplete && run.usual_cases.is_none(),
+            is_inconclusive: is_inconclusive(window, last),
+            is_worse,
+            is_round_worse: is_worse && fails_anew(window, last),
+        }
     }
+}
+
+/// Whether a case was a reason for the failure of the last of these runs that reported it.
+fn has_failed_last_run(case: &CaseTrend, runs: &[TestRun]) -> bool {
+    case.counted[..runs.len()].iter().rposition(Option::is_some).is_some_and(|last| {
+        case.counted[last] == Some(CaseStatus::Failed)
+            && runs[last].status.is_failure()
+            && !runs[last].has_quarantined(&case.failure.0.full_name)
+    })
+}
+
+/// Whether no case ran, unlike in an earlier run, or far fewer ran and one of the last failed run is not among them.
+fn is_inconclusive(window: &Window, position: usize) -> bool {
+    let (run, Some(record)) = &window.runs[position] else { return false };
+    let mut earlier = window.runs[..position].iter();
+    let has_run = |run: &TestRun| run.counts.is_some_and(|it| it.passed + it.failed > 0);
+    if run.is_incomplete {
+        return false;
+    }
+    if !has_run(run) {
+        return earlier.any(|(run, _)| has_run(run));
+    }
+
+    let Some((failed_run, Some(failed))) = earlier.rfind(|(run, _)| run.status.is_failure()) else {
+        return false;
+    };
+    run.usual_cases.is_some()
+        && window.history.cases.iter().any(|case| {
+            case.fails_in(*failed)
+                && !failed_run.has_quarantined(&case.full_name)
+                && case.outcome(*record).is_none_or(|it| it.status == CaseStatus::Skipped)
+        })
 }
 
 /// Whether a case fails in a run's latest round, and did not in the round before.
@@ -228,8 +289,5 @@ fn fails_anew(window: &Window, run: usize) -> bool {
     let earlier = (0..record)
         .filter(|it| runs[*it].id == runs[record].id && runs[*it].attempts < runs[record].attempts);
     let Some(earlier) = earlier.max_by_key(|it| runs[*it].attempts) else { return true };
-    window.history.cases.iter().any(|case| {
-        let fails = |record| case.outcome(record).is_some_and(|it| it.status == CaseStatus::Failed);
-        fails(record) && !fails(earlier)
-    })
+    window.history.cases.iter().any(|case| case.fails_in(record) && !case.fails_in(earlier))
 }

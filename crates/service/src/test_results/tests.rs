@@ -95,7 +95,8 @@ fn cases_are_grouped_by_their_latest_results() {
         (".FFFFFFFF", Some((StillFailing, 1))),
         (".FF..", Some((Fixed, 3))),
         ("F..F.", Some((CaseGroup::Flaky, 3))),
-        (".F.F", Some((CaseGroup::Flaky, 3))),
+        (".F.F", Some((NewlyFailing, 3))),
+        (".F.F.F", Some((CaseGroup::Flaky, 5))),
         (".F.FFF", Some((NewlyFailing, 3))),
         (".~..", Some((CaseGroup::Flaky, 1))),
         (".F............F.", Some((Fixed, 15))),
@@ -105,6 +106,7 @@ fn cases_are_grouped_by_their_latest_results() {
         assert_eq!(group_of(&results(marks)), expected, "{marks}");
     }
     assert_eq!(flaky_runs(&results("F..F.~")), [0, 3, 5].into());
+    assert!(flaky_runs(&results(".F.F")).is_empty());
 }
 
 /// Records a run as the leader does, and returns the stored bytes.
@@ -215,6 +217,15 @@ fn an_export_keeps_any_text_inside_its_element() {
         assert!(xml.contains(expected), "{expected} in {xml}");
     }
     assert_eq!(xml.matches("-->").count(), 1);
+}
+
+#[test]
+fn an_export_marks_the_failures_in_quarantine() {
+    let tests =
+        ExecutionTests { cases: merged(1, &[&[("a", Failed), ("b", Failed)]]), ..ExecutionTests::default() };
+    let xml = tests.to_junit_with_quarantine("nightly", &tests.cases[1..]);
+    assert!(xml.contains(r#"name="a" time="0.001"><failure"#), "{xml}");
+    assert!(xml.contains(r#"name="b" time="0.001"><properties><property name="quarantined""#), "{xml}");
 }
 
 /// A node on which a run has just ended with results. The read models get that end only when the test yields.

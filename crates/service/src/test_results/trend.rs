@@ -83,6 +83,8 @@ pub struct TestRun {
     pub exclusion: Option<String>,
     /// The full names of the cases that have failed in quarantine.
     pub quarantined: Vec<String>,
+    /// How many of its failed cases have those names. Each step and matrix item counts separately, as in `counts`.
+    pub quarantined_failures: usize,
 }
 
 /// One case in one step and matrix item.
@@ -104,7 +106,7 @@ pub struct CaseTrend {
     /// Whether it is quarantined now.
     pub is_quarantined: bool,
     /// Its results without those of excluded runs.
-    counted: Vec<Option<CaseStatus>>,
+    pub(super) counted: Vec<Option<CaseStatus>>,
 }
 
 /// The results of a task's latest runs.
@@ -222,14 +224,17 @@ impl Window {
             group = CaseGroup::StillFailing;
         }
 
-        let has_passed = |status| matches!(status, Some(CaseStatus::Passed | CaseStatus::Flaky));
-        let good = match results[..since].iter().rposition(|status| has_passed(*status)) {
-            Some(run) => self.runs[run].1,
-            None => before.filter(|_| has_passed(status(before))),
-        };
-        let commit = |record: Option<usize>| self.history.runs[record?].details.commit.clone();
-        let commits =
-            commit(good).zip(commit(self.runs[since].1)).filter(|_| group <= CaseGroup::StillFailing);
+        // A flaky case can be broken too.
+        let verdicts = verdicts(&counted);
+        let commits = verdicts.get(until_last_pass(&verdicts).len()).and_then(|&(bad, _)| {
+            let has_passed = |status| matches!(status, Some(CaseStatus::Passed | CaseStatus::Flaky));
+            let good = match results[..bad].iter().rposition(|status| has_passed(*status)) {
+                Some(run) => self.runs[run].1,
+                None => before.filter(|_| has_passed(status(before))),
+            };
+            let commit = |record: Option<usize>| self.history.runs[record?].details.commit.clone();
+            commit(good).zip(commit(self.runs[bad].1))
+        });
         Some(CaseTrend {
             group,
             results,
@@ -249,8 +254,14 @@ fn verdicts(results: &[Option<CaseStatus>]) -> Vec<(usize, bool)> {
     ran.map(|(run, status)| (run, *status == Some(CaseStatus::Failed))).collect()
 }
 
+fn until_last_pass(verdicts: &[(usize, bool)]) -> &[(usize, bool)] {
+    &verdicts[..verdicts.iter().rposition(|(_, has_failed)| !has_failed).map_or(0, |last| last + 1)]
+}
+
 /// For a case that keeps changing between runs: the runs after whose failure it passed again.
 fn unstable_runs(verdicts: &[(usize, bool)]) -> Vec<usize> {
+    // A failure that lasts may be a regression, so it is no evidence of chance.
+    let verdicts = until_last_pass(verdicts);
     let flips: Vec<usize> = (1..verdicts.len()).filter(|at| verdicts[*at].1 != verdicts[at - 1].1).collect();
     let close = flips.windows(FLIPS_MIN).filter(|flips| flips[FLIPS_MIN - 1] - flips[0] + 2 <= FLIP_RESULTS);
     let failures = close.flatten().map(|at| verdicts[at - 1]).filter(|(_, has_failed)| *has_failed);

@@ -195,7 +195,20 @@ pub async fn respond_with_report(call: &Call, caller: &Caller) -> HandlerResult 
     let row = call.service.execution_service().execution(caller, call.execution()?).await?;
     let tests = call.service.test_result_service().execution_tests(caller, row.id).await?;
     let name = call.service.workflow_service().task_name(caller.tenant(), row.task).unwrap_or_default();
-    let report = call.service.compute(caller, move || tests.to_junit(&name)).await;
+
+    let service = call.service.test_result_service();
+    let names = service.remarks(caller, &row).await?.run.map(|run| run.quarantined).unwrap_or_default();
+    let mut quarantined = Vec::new();
+    for case in tests.cases.iter().filter(|case| case.status.has_failed() && names.contains(&case.full_name))
+    {
+        // A called task may have a case of the same name.
+        if service.task_of(caller, case).is_none_or(|task| task == row.task) {
+            quarantined.push(case.clone());
+        }
+    }
+
+    let report =
+        call.service.compute(caller, move || tests.to_junit_with_quarantine(&name, &quarantined)).await;
     let disposition = (CONTENT_DISPOSITION, format!("attachment; filename=\"tests-{}.xml\"", row.id));
     Ok(HttpResponse::Ok().content_type("application/xml").insert_header(disposition).body(report))
 }

@@ -1,4 +1,4 @@
-//! Decides whether the success of a run on some of its task's hosts ends an incident.
+//! Decides whether the success of a run on some of its task's hosts, or with few of its test cases, ends an incident.
 //!
 //! An incident names no hosts, so they come from the task's history.
 
@@ -8,6 +8,7 @@ use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 
 use super::Translator;
+use crate::notifications::observation::TEST_RESULTS_TIMEOUT;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
 
 /// The failed runs, and the successful ones, that are compared.
@@ -15,12 +16,20 @@ const RUNS_MAX: usize = 100;
 
 impl Translator<'_> {
     /// Whether a success was narrowed, and so leaves a part of the problem.
-    pub(super) async fn remains_on_other_hosts(&self, subject: &Subject, success: &Record) -> bool {
+    pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
         let (Kind::Failure | Kind::Missed, Some(id)) = (&subject.kind, success.event.execution()) else {
             return false;
         };
-        let run = self.service.execution_service().execution(self.caller, id).await;
-        run.is_ok_and(|run| run.options().hosts.is_some())
+        let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
+
+        let tests = self.service.test_result_service();
+        if subject.kind == Kind::Failure
+            && tests.may_have_results(self.caller, &run)
+            && tests.news(self.caller, &run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
+        {
+            return true;
+        }
+        run.options().hosts.is_some()
             && (subject.kind == Kind::Missed
                 || self.have_all_recovered(subject, success.header.at).await != Some(true))
     }

@@ -11,7 +11,7 @@ use super::*;
 use crate::read_models::ExecutionQuery;
 
 /// Records a run with the commit `cRUN`. Each item has its axes and one letter for each case, a capital if it fails.
-/// An item without cases has crashed.
+/// An item without cases has crashed, and `_` is a skipped case.
 fn night(history: &mut History, run: u8, items: &[(&str, &str)]) {
     let id = ExecutionId(run.into());
     let scheduled_at = Timestamp(run.into());
@@ -21,7 +21,11 @@ fn night(history: &mut History, run: u8, items: &[(&str, &str)]) {
         let execution = ExecutionId(id.0 * 100 + position);
         let source = Arc::new(CaseSource { execution, scheduled_at, step: Some("test".into()), matrix });
         for letter in letters.chars() {
-            let status = if letter.is_uppercase() { Failed } else { Passed };
+            let status = match letter {
+                'A'..='Z' => Failed,
+                '_' => Skipped,
+                _ => Passed,
+            };
             let case = merged(1, &[&[(&letter.to_lowercase().to_string(), status)]]).remove(0);
             tests.cases.push(MergedCase { source: source.clone(), ..case });
         }
@@ -59,6 +63,16 @@ fn window(nights: &[(u8, &[(&str, &str)])]) -> Window {
     let mut runs = runs_of(&history, &[], ExecutionQuery::newest(30), now);
     annotate(&mut runs, &history, &exemptions);
     Window { history, runs, problems: Vec::new(), is_cut: false, exemptions, now }
+}
+
+/// Runs without a matrix, separated by spaces.
+fn plain(nights: &str) -> Window {
+    let items: Vec<_> = nights.split(' ').map(|letters| [("", letters)]).collect();
+    window(&(1..).zip(items.iter().map(|it| &it[..])).collect::<Vec<_>>())
+}
+
+fn latest_news(window: &Window) -> News {
+    News::of(window, window.runs.last().expect("a run").0.id)
 }
 
 const ONE: &str = r#""shard":"1/2""#;
@@ -143,4 +157,54 @@ fn failures_are_grouped_by_their_message_without_its_values() {
     let found: Vec<_> = causes.iter().map(|it| (&*it.pattern, it.failed, it.flaky)).collect();
     assert_eq!(found, [("port <*> is closed", 2, 1), ("assert", 1, 0)]);
     assert_eq!(tests.cases[2].cause(), Some(causes[0].cause));
+}
+
+#[test]
+fn a_case_that_fails_again_is_news_with_its_commits_and_a_fix_is_not() {
+    for (nights, is_worse, start) in [
+        ("ab AB Ab AB", true, "b in test (last good commit c3, first bad commit c4), a"),
+        ("AB Ab AB Ab AB", true, "b in test (flaky before) (last good commit c4, first bad commit c5), a"),
+        ("ab AB Ab", false, "a in test (since #2)"),
+    ] {
+        let news = latest_news(&plain(nights));
+        assert_eq!((news.is_worse, news.has_complete_failures), (is_worse, true), "{nights}");
+        assert!(news.text.starts_with(&format!("newly failing: {start}")), "{}", news.text);
+    }
+}
+
+#[test]
+fn a_failure_is_news_after_a_quarantine_or_a_cancelled_run() {
+    let mut window = plain("AB AB");
+    assert!(!latest_news(&window).is_worse);
+    window.runs[0].0.quarantined = vec!["b".into()];
+    assert!(latest_news(&window).is_worse);
+    window.runs[1].0.quarantined = vec!["b".into()];
+    assert!(!latest_news(&window).is_worse);
+    window.runs[0].0.status = Status::Cancelled;
+    assert!(latest_news(&window).is_worse);
+}
+
+#[test]
+fn a_run_that_leaves_out_the_suite_shows_no_recovery() {
+    for (nights, expected) in
+        [("Ab _", true), ("Abc b", true), ("Abc a", false), ("Abcde bcde", false), ("_ _", false)]
+    {
+        assert_eq!(latest_news(&plain(nights)).is_inconclusive, expected, "{nights}");
+    }
+}
+
+#[test]
+fn failures_in_quarantine_are_counted_in_each_item() {
+    let mut window = window(&[(1, &[(r#""os":1"#, "AB"), (r#""os":2"#, "Ab"), (r#""os":3"#, "ab")])]);
+    window.history.runs[0].details.quarantined = vec!["a".into()];
+    annotate(&mut window.runs, &window.history, &window.exemptions);
+    assert_eq!(window.runs[0].0.quarantined_failures, 2);
+}
+
+#[test]
+fn the_number_of_cases_is_not_compared_across_the_upgrade() {
+    let mut window = plain("abcd ab");
+    window.history.runs[0].details = RunDetails::default();
+    annotate(&mut window.runs, &window.history, &window.exemptions);
+    assert_eq!(window.runs[1].0.usual_cases, None);
 }
