@@ -38,6 +38,8 @@ rules:
   - {apiGroups: [batch], resources: [jobs], verbs: [create, get, list, watch, patch, delete]}
   # Only events say why a Job has no Pod, or a Pod no volume.
   - {apiGroups: [""], resources: [pods, events], verbs: [list, watch]}
+  # To lift a scheduling gate, which keeps a Job that is suspended and resumed from running twice.
+  - {apiGroups: [""], resources: [pods], verbs: [patch]}
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
   # Only for tasks with secrets. A new Pod of the agent reads an attempt's Secret again, to mask its output.
   - {apiGroups: [""], resources: [secrets], verbs: [create, get]}

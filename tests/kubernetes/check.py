@@ -283,12 +283,48 @@ class Checks:
         self.await_output(execution, "started")
         complete = self.start(job("cleaned-up", "echo started; sleep 15"))
         self.await_output(complete, "started")
+        failed = self.start(job("failed-unseen", "echo started; sleep 10; exit 3"))
+        self.await_output(failed, "started")
         self.scale_agent(0)
         until("one is complete", lambda: self.objects("jobs", complete)[0]["status"].get("succeeded"))
+        until("one has failed", lambda: self.objects("jobs", failed)[0]["status"].get("failed"))
         self.kubectl("-n", "batch", "delete", "pods", "--all")
         self.scale_agent(1)
         self.ended(complete, "succeeded")
         self.ended(execution, "failed", "may be incomplete")
+        self.ended(failed, "failed", "exit code 3")
+
+    def check_a_suspended_job_runs_no_second_pod(self):
+        once = {"retry": {"max_attempts": 2, "initial_delay": "1ms"}, "delivery": "at_most_once"}
+        script = "trap 'exit 0' TERM; echo started; while :; do sleep 1; done"
+        resumed, suspended = [self.start(job(name, script, **once)) for name in ("resumed", "suspended")]
+
+        def suspend(execution, value):
+            name = self.objects("jobs", execution)[0]["metadata"]["name"]
+            self.kubectl("-n", "batch", "patch", "job", name, "--patch", json.dumps({"spec": {"suspend": value}}))
+
+        for execution in (resumed, suspended):
+            self.await_output(execution, "started")
+        self.scale_agent(0)
+        for execution in (resumed, suspended):
+            suspend(execution, True)
+        until("their Pods are gone", lambda: not self.objects("pods"))
+        suspend(resumed, False)
+        until("the second Pod is gated", lambda: "SchedulingGated" in json.dumps(self.objects("pods")))
+        self.scale_agent(1)
+        for execution in (resumed, suspended):
+            assert self.ended(execution, "failed", "suspended")["attempt"] == 1
+
+    def check_a_role_without_patch(self):
+        def restart_with(rules):
+            self.kubectl("-n", "batch", "patch", "role/escapement-jobs", "--patch", json.dumps({"rules": rules}))
+            self.scale_agent(0)
+            self.scale_agent(1)
+
+        rules = self.cluster.items("roles", "-n", "batch")[0]["rules"]
+        restart_with(json.loads(json.dumps(rules).replace('"patch"', '"list"')))
+        self.ended(self.start(job("ungated", "true")), "succeeded")
+        restart_with(rules)
 
     def check_a_forced_cancellation_delays_only_its_task(self):
         first = self.start(job("stubborn", "echo started; sleep 1000", kill_grace="20s"))
@@ -429,6 +465,7 @@ class Checks:
             {"name": "many", "trigger": {"type": "manual"}, "timeout": "1h", "hosts": hosts, "steps": steps}
         )
         until("all have Pods", lambda: len(self.kubectl("-n", "batch", "get", "pods", "-oname").split()) >= MANY, 300)
+        until("none is gated", lambda: "SchedulingGated" not in self.kubectl("-n", "batch", "get", "pods"), 300)
         # Its lists now have several pages.
         self.cluster.kill("outside")
         self.start_outside()
@@ -436,7 +473,9 @@ class Checks:
         time.sleep(15)
         verbs = collections.Counter(it["verb"] for it in self.requests()[before:] if it["stage"] == "RequestReceived")
         print(f"  requests for {MANY} Jobs and a restart: {dict(verbs)}")
-        assert verbs["create"] == MANY and verbs["get"] + verbs["list"] + verbs["watch"] < 50, verbs
+        # A start creates two access reviews, and a gate takes two patches.
+        assert verbs["patch"] < MANY * 2.1, verbs
+        assert verbs["create"] == MANY + 2 and verbs["get"] + verbs["list"] + verbs["watch"] < 50, verbs
         assert not verbs["delete"] and "is_lost=true" not in (work / "outside.log").read_text()
         before, cancelled_at = len(self.requests()), time.time()
         self.cli("execution", "cancel", run)

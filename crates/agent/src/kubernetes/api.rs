@@ -165,7 +165,11 @@ impl Api {
         let Credentials { client, server: mut url, host, token } = self.credentials().await;
         url.set_path(&format!("{}/{path}", url.path().trim_end_matches('/')));
         url.query_pairs_mut().extend_pairs(query.iter().filter(|(_, value)| !value.is_empty()));
-        let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let kind = match (&method, body) {
+            (&Method::PATCH, Some(Value::Array(_))) => "application/json-patch+json",
+            (&Method::PATCH, _) => "application/merge-patch+json",
+            _ => "application/json",
+        };
         let mut request = client.request(method, url);
         if let Some(token) = token {
             request = request.bearer_auth(token);

@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::api::{Api, Backoff, collection};
+use super::gate;
 use super::job::{MASKED_KEY, NewJob, Terms, name_of, not_allowed};
 use super::logs::LogCopy;
 use super::outcome::{Stage, Verdict, outcome};
@@ -124,10 +125,10 @@ impl Attempt {
         self.api.insist(method, path, query, None, &|error| (self.report_wait)(Some(error))).await
     }
 
-    /// Reads its Pods directly, because the watch may be behind.
+    /// Reads its Pods directly, because the watch may be behind. Returns those that are not gated.
     async fn read_pods(&self) -> Vec<Value> {
         let mut backoff = Backoff::default();
-        let pods = loop {
+        let mut pods = loop {
             match self.pods.read(name_of(self.id)).await {
                 Ok(pods) => break pods,
                 Err(error) => {
@@ -138,6 +139,7 @@ impl Attempt {
         };
         self.status
             .send_modify(|status| pods.iter().for_each(|pod| status.take_pod(pod, &self.terms.container)));
+        pods.retain(|pod| gate::position(pod).is_none());
         pods
     }
 
@@ -232,9 +234,20 @@ impl Attempt {
         }
     }
 
+    /// Returns whether it could.
+    async fn lift_gate(&self, gate: &gate::Gate) -> bool {
+        let lifted = gate.lift(&self.api, &self.namespace, &self.path("jobs")).await;
+        lifted
+            .inspect_err(|error| {
+                (self.report_wait)(Some(&format!("cannot lift the scheduling gate of its Pod: {error}")))
+            })
+            .is_ok()
+    }
+
     async fn await_verdict(&self) -> Ending {
         let (mut status, mut is_read) = (self.status.subscribe(), false);
         let mut recorded = None;
+        let mut is_lifted = false;
         loop {
             let known = status.borrow_and_update().clone();
             if let Some(verdict) = outcome(&known, Stage::Watching) {
@@ -245,8 +258,10 @@ impl Attempt {
                 return ending_of(verdict);
             }
             let stop = self.reason_to_stop();
+            let has_ended = known.job_end.is_some() || known.gate.is_interrupted();
+            let must_lift = !is_lifted && stop.is_none() && known.gate.candidate().is_some();
             // The Pod may have ended by itself, and its Job tells too little.
-            if stop.is_some() || known.job_end.is_some() && !(is_read && known.has_pod) {
+            if stop.is_some() || has_ended && !(is_read && known.has_pod) {
                 let has_pod = !self.read_pods().await.is_empty();
                 if !has_pod && status.borrow().completion.is_some() {
                     self.read_events().await;
@@ -265,6 +280,9 @@ impl Attempt {
                 is_read = true;
             }
 
+            if must_lift {
+                is_lifted = self.lift_gate(&known.gate).boxed().await;
+            }
             let record = known.pod.as_ref().and_then(Pod::record);
             if record != recorded && self.record(json!({ POD_ANNOTATION: record })).boxed().await {
                 recorded.clone_from(&record);
@@ -277,7 +295,8 @@ impl Attempt {
             }
             let (now, deadline) = (SystemClock.now(), self.terms.deadline());
             let next = if now < deadline { deadline } else { now.plus(Span::seconds(1)) };
-            let next = if record == recorded { next } else { next.min(now.plus(RECORD_RETRY_DELAY)) };
+            let is_written = record == recorded && (is_lifted || !must_lift);
+            let next = if is_written { next } else { next.min(now.plus(RECORD_RETRY_DELAY)) };
             tokio::select! {
                 _ = status.changed() => {}
                 () = self.cancelled.cancelled() => {}

@@ -329,6 +329,8 @@ fn job_of(mut template: Map<String, Value>, metadata: &Value, timeout: Span) -> 
     let spec = json!({
         "template": template,
         "backoffLimit": 0,
+        // With this rule, the Job's status names the exit code of a Pod that is gone.
+        "podFailurePolicy": { "rules": [{ "action": "FailJob", "onExitCodes": { "operator": "NotIn", "values": [0] } }] },
         "podReplacementPolicy": "Failed",
         "activeDeadlineSeconds": grace.saturating_add(seconds + JOB_DEADLINE_MARGIN_SECONDS),
         "ttlSecondsAfterFinished": KEPT_SECONDS,

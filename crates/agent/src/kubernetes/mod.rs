@@ -7,6 +7,7 @@
 mod api;
 mod attempt;
 mod credentials;
+mod gate;
 mod job;
 mod key_secret;
 mod logs;

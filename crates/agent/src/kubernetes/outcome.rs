@@ -10,6 +10,7 @@ use super::status::{Exit, Pod, Program, Status};
 const HOPELESS_REFUSALS: [&str; 3] = ["violates PodSecurity", "must specify", " is invalid: "];
 const DELETED_UNSEEN: &str =
     "its Pod was deleted after its timeout, before the agent saw it end, so its outcome is unknown";
+const INTERRUPTED: &str = "its Pod was deleted, as when its Job is suspended, so its outcome is unknown";
 
 /// How an attempt ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,15 +56,20 @@ pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
     }
 
     let unknown = |error: &str| Verdict::Disrupted(error.into());
+    let job_end = status.job_end.clone().or_else(|| status.gate.is_spent().then(|| unknown(INTERRUPTED)));
     let Some(pod) = pod else {
         let refusal =
             status.warning.clone().filter(|warning| HOPELESS_REFUSALS.iter().any(|it| warning.contains(it)));
-        return match (stage, &status.job_end) {
+        // It would be that of a second Pod.
+        let refusal = refusal.filter(|_| !status.gate.is_spent());
+        return match (stage, job_end) {
             (Stage::Stopped(reason), _) => Some(reason.clone()),
             (Stage::Watching, _) => refusal.map(Verdict::Refused),
             _ if refusal.is_some() => refusal.map(Verdict::Refused),
-            (Stage::PodGone, Some(Verdict::TimedOut)) => Some(unknown(DELETED_UNSEEN)),
-            (Stage::PodGone, end) => end.clone(),
+            (Stage::PodGone, Some(Verdict::TimedOut)) if !status.gate.is_unused() => {
+                Some(unknown(DELETED_UNSEEN))
+            }
+            (Stage::PodGone, end) => end,
         };
     };
 
@@ -77,7 +83,7 @@ pub(super) fn outcome(status: &Status, stage: Stage<'_>) -> Option<Verdict> {
         Stage::Watching => return None,
         // The Job's deadline also deletes a Pod whose success an outage has kept from being reported.
         Stage::PodGone if is_overdue => unknown(DELETED_UNSEEN),
-        Stage::PodGone => pod.disruption.as_deref().map_or(status.job_end.clone()?, unknown),
+        Stage::PodGone => pod.disruption.as_deref().map_or(job_end?, unknown),
     };
 
     // Then, whether that is also why its program has ended.

@@ -4,6 +4,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::gate::{self, Gate};
 use super::outcome::Verdict;
 
 /// On a Job, the [`Exit`] of its program, which outlasts the Pod there.
@@ -103,7 +104,9 @@ pub(super) struct Pod {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Status {
     pub(super) has_job: bool,
+    /// A Pod behind the gate does not count, here or in `pod`.
     pub(super) has_pod: bool,
+    pub(super) gate: Gate,
     /// Whether the API server has accepted the deletion of its Job.
     pub(super) is_deleted: bool,
     pub(super) recorded_exit: Option<Exit>,
@@ -377,6 +380,11 @@ impl Status {
         let failed = condition(job, "Failed", "True").map(|it| match text(&it["reason"]) {
             "DeadlineExceeded" if annotations[CANCELLED_ANNOTATION].is_string() => Verdict::Cancelled,
             "DeadlineExceeded" => Verdict::TimedOut,
+            // The code can also be the response to a deletion, or be made up after a reboot.
+            "PodFailurePolicy" => {
+                let failure = text(&it["message"]).split(" matching ").next().unwrap_or_default();
+                Verdict::Disrupted(format!("its Pod was deleted before the agent saw it end: {failure}"))
+            }
             _ => Verdict::Disrupted("its Pod failed, and was deleted".into()),
         });
         // A Job is also complete if its program exits with 0 when it is evicted.
@@ -391,6 +399,7 @@ impl Status {
         self.recorded_exit = serde_json::from_str(text(&annotations[EXIT_ANNOTATION])).ok();
         self.recorded_pod = Pod::from_record(text(&annotations[POD_ANNOTATION]));
         self.was_resumed = condition(job, "Suspended", "False").is_some();
+        self.gate.take_job(job);
     }
 
     pub(super) fn lose_job(&mut self) {
@@ -400,6 +409,11 @@ impl Status {
 
     /// A watch can be behind a direct read, so a Pod that has stopped stays as it is.
     pub(super) fn take_pod(&mut self, pod: &Value, container: &str) {
+        self.gate.take_pod(pod);
+        if gate::position(pod).is_some() {
+            return;
+        }
+
         if self.pod.as_ref().is_none_or(|known| !known.has_stopped && pod["metadata"]["name"] == known.name) {
             let recorded = self.recorded_pod.as_ref().filter(|it| pod["metadata"]["name"] == it.name);
             self.pod = Some(Pod::of(pod, container, self.pod.as_ref().or(recorded)));
@@ -418,7 +432,7 @@ impl Status {
     /// The facts for the output that no verdict has.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.was_resumed {
+        if self.was_resumed && self.gate.admitted.is_none() {
             notes.push("its Job was suspended and resumed, so the program may have run twice".into());
         }
         if let Some(Pod { program: Program::Stopped(code), .. }) = &self.pod {

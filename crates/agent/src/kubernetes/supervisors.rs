@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::api::{Api, ApiError, collection};
 use super::attempt::Attempt;
+use super::gate;
 use super::job::{AGENT_LABEL, JobBuilder, NewJob, Terms, attempt_of, name_of, not_allowed};
 use super::pod_reader::PodReader;
 use super::status::{Status, text};
@@ -52,6 +53,8 @@ struct Inner {
     spools: PathBuf,
     /// One for each namespace, in the order of the settings.
     pod_readers: Vec<Arc<PodReader>>,
+    /// The namespaces in which new Jobs get the scheduling gate.
+    gated: Mutex<BTreeSet<String>>,
     attempts: Mutex<BTreeMap<AttemptId, Entry>>,
     /// The watches that fail, by path: since when, and why.
     outages: Mutex<BTreeMap<String, (Duration, String)>>,
@@ -122,6 +125,7 @@ impl JobSupervisors {
             agent_label,
             spools,
             pod_readers,
+            gated: Mutex::default(),
             attempts,
             outages,
             is_replaced,
@@ -139,6 +143,9 @@ impl JobSupervisors {
                         "check the credentials and the agent's role there, or `kubernetes.namespaces`",
                     ));
                 }
+            }
+            if gate::is_permitted(&inner.api, namespace).boxed().await {
+                inner.gated.lock().insert(namespace.clone());
             }
         }
         Ok(Self(inner))
@@ -212,7 +219,7 @@ impl Inner {
                 Kind::Pod => status.take_pod(object, &attempt.terms.container),
                 Kind::Warning => status.take_warning(object),
             }
-            status.has_pod |= kind == Kind::Pod;
+            status.has_pod |= kind == Kind::Pod && gate::position(object).is_none();
             if is_deleted {
                 kind.lose(status);
             }
@@ -352,6 +359,9 @@ impl Supervisors for JobSupervisors {
         };
         match built {
             Ok(mut new) => {
+                if self.0.gated.lock().contains(&new.namespace) {
+                    gate::add(&mut new.job);
+                }
                 for other in self.0.attempts.lock().values().filter_map(|entry| entry.attempt.as_ref()) {
                     let is_in_the_way = other.terms.task == new.terms.task && other.killed.is_cancelled();
                     new.after.extend(is_in_the_way.then(|| other.ended.clone()));

@@ -3,6 +3,7 @@
 use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
+use crate::kubernetes::gate::{self, ADMITTED_ANNOTATION, GATE};
 use crate::kubernetes::outcome::{Stage, Verdict, outcome};
 use crate::kubernetes::status::{EXIT_ANNOTATION, POD_ANNOTATION, Pod, Status};
 
@@ -111,6 +112,23 @@ const HISTORIES: &str = "
     job DeadlineExceeded; gone -> unknown
     Pending main=waits; job DeadlineExceeded; gone -> unknown
     Running main=runs; job BackoffLimitExceeded; gone -> unknown
+    job PodFailurePolicy; events Started; gone -> unknown
+
+    # Only the Pod `p` passes the gate
+    admitted=; Pending gated=p -> lifts
+    admitted=p; Pending gated=p; gone -> lifts
+    admitted=; Pending gated=q deleted=5 -> continues
+    admitted=; Pending gated=q; Pending gated=q deleted=5; Pending gated=p -> lifts
+    admitted=p; Running main=runs; Pending gated=p -> continues
+    admitted=; Running main=runs; Pending gated=q -> continues
+    admitted=p; Pending gated=q -> continues
+    admitted=p; Pending gated=q; gone -> unknown: suspended
+    admitted=p; Pending main=waits; Pending gated=q; gone -> unknown: suspended
+    admitted=p; gone -> unknown: suspended
+    admitted=p; Pending gated=q; Succeeded main=0@10 -> exit 0
+    Running main=0@10 side=runs; crash; admitted=p; Pending gated=q; gone -> exit 0
+    admitted=; job DeadlineExceeded; gone -> timed out
+    admitted=p; job DeadlineExceeded; gone -> unknown
 ";
 
 fn time(second: i64) -> String {
@@ -135,6 +153,7 @@ pub(super) fn pod(state: &str) -> Value {
     let grace = if fields.contains("grace=0") { 0 } else { 30 };
     let mut metadata = json!({ "name": "p" });
     let mut status = json!({ "phase": phase, "startTime": time(0), "containerStatuses": [] });
+    let mut spec = json!({ "activeDeadlineSeconds": 100, "terminationGracePeriodSeconds": 30 });
     for (key, value) in fields.split(' ').map(|it| it.split_once('=').unwrap()) {
         match key {
             "main" | "side" => {
@@ -142,6 +161,10 @@ pub(super) fn pod(state: &str) -> Value {
             }
             "init" => status["initContainerStatuses"] = json!([container(key, value)]),
             "reason" => status["reason"] = value.into(),
+            "gated" => {
+                metadata["name"] = value.into();
+                spec["schedulingGates"] = json!([{ "name": "own" }, { "name": GATE }]);
+            }
             "target" => {
                 status["conditions"] =
                     json!([{ "type": "DisruptionTarget", "status": "True", "reason": value }])
@@ -153,13 +176,12 @@ pub(super) fn pod(state: &str) -> Value {
             _ => assert_eq!(key, "grace"),
         }
     }
-    let spec = json!({ "activeDeadlineSeconds": 100, "terminationGracePeriodSeconds": 30 });
     json!({ "metadata": metadata, "spec": spec, "status": status })
 }
 
 fn outcome_of(history: &str) -> (Option<Verdict>, Status) {
     let refused = Verdict::Refused(String::new());
-    let mut metadata = Value::Null;
+    let mut job = Value::Null;
     let mut status = Status::default();
     let mut stage = Stage::Watching;
     for step in history.split("; ") {
@@ -169,14 +191,20 @@ fn outcome_of(history: &str) -> (Option<Verdict>, Status) {
             ("gone", _) => stage = Stage::PodGone,
             ("refuse", _) => stage = Stage::Stopped(&refused),
             ("crash", _) => {
-                metadata["annotations"][POD_ANNOTATION] = status.pod.as_ref().and_then(Pod::record).into();
+                job["metadata"]["annotations"][POD_ANNOTATION] =
+                    status.pod.as_ref().and_then(Pod::record).into();
                 status = Status::default();
-                status.take_job(&json!({ "metadata": metadata }));
+                status.take_job(&job);
             }
             _ if step.starts_with("events ") => {
                 let object = json!({ "fieldPath": "spec.containers{main}" });
                 let event = |reason: &str| json!({ "reason": reason, "involvedObject": object });
                 status.take_events(&step.split(' ').skip(1).map(event).collect::<Vec<_>>(), "main");
+            }
+            _ if step.starts_with("admitted=") => {
+                gate::add(&mut job);
+                job["metadata"]["annotations"][ADMITTED_ANNOTATION] = step.strip_prefix("admitted=").into();
+                status.take_job(&job);
             }
             ("restart", _) => {
                 let Some(Verdict::Exited(exit)) = outcome(&status, stage) else { panic!("{history}") };
@@ -192,7 +220,8 @@ fn outcome_of(history: &str) -> (Option<Verdict>, Status) {
                     _ => ("Failed", "True"),
                 };
                 let condition = json!({ "type": kind, "status": value, "reason": reason });
-                status.take_job(&json!({ "metadata": metadata, "status": { "conditions": [condition] } }));
+                job["status"]["conditions"] = json!([condition]);
+                status.take_job(&job);
             }
             _ => status.take_pod(&pod(step), "main"),
         }
@@ -211,6 +240,7 @@ fn a_finished_program_keeps_its_exit_code_and_an_unknown_outcome_is_no_known_fai
         assert!(messages.contains(message), "{history}: {messages}");
 
         let found = match verdict {
+            None if status.gate.candidate().is_some() => "lifts",
             None => "continues",
             Some(Verdict::Exited(exit)) if exit.is_partial => "partial",
             Some(Verdict::Exited(exit)) => &format!("exit {}", exit.code),
