@@ -128,6 +128,26 @@ fn a_restore_keeps_the_outcome_of_a_job_that_ended_while_its_agent_was_stopped()
 }
 
 #[test]
+fn a_restore_keeps_an_outcome_that_the_running_agent_has_not_read_yet() {
+    let (_cluster, api, agents) = fleet(1);
+    let job = CountingJob::new();
+    let id = start_counting(&api, &job);
+    until("the agent has output", || output_lines(&api, &id).is_some_and(|lines| !lines.is_empty()));
+    let attempts = fs::read_dir(agents[0].data().join("attempts")).unwrap();
+    let attempt = attempts.flatten().map(|entry| entry.path()).find(|path| path.is_dir()).unwrap();
+    let entry: Value = serde_json::from_slice(&fs::read(attempt.join("entry")).unwrap()).unwrap();
+    let supervisor = entry["supervisor"]["pid"].to_string().parse().unwrap();
+
+    kill_process(agents[0].process.pid(), Signal::STOP).unwrap();
+    job.release();
+    until("the supervisor exits", || !is_process_alive(supervisor));
+    fs::remove_dir_all(attempt).unwrap();
+
+    kill_process(agents[0].process.pid(), Signal::CONT).unwrap();
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
+
+#[test]
 fn a_step_that_reboots_succeeds_only_with_a_new_boot_id_and_is_not_repeated() {
     let (cluster, api, mut agents) = fleet(1);
     let boot = cluster.scratch_dir().join("boot_id");

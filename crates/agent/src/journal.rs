@@ -289,6 +289,10 @@ impl AttemptFiles {
         write_secret(&self.directory.join("end"), &bytes)
     }
 
+    pub(crate) fn has_end(&self) -> bool {
+        self.directory.join("end").exists()
+    }
+
     /// The end, and whether one of its copies is damaged.
     pub(crate) fn end(&self) -> io::Result<Option<(AgentEnd, bool)>> {
         match self.read_either("end") {

@@ -27,6 +27,7 @@ mod settings;
 mod spool;
 mod supervisor;
 mod supervisors;
+mod unreported;
 mod workspaces;
 
 #[doc(hidden)]

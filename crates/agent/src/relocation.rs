@@ -36,6 +36,7 @@ use super::process_identity::ProcessIdentity;
 use super::reboot;
 use super::spool::SpoolWriter;
 use super::supervisor::{RETRY_DELAY, report};
+use super::unreported::send_end;
 
 /// How often, and how far apart, writing the end is tried. A full disk may get space again, and a removed directory be restored.
 const END_WRITES_MAX: u32 = 600;
@@ -170,6 +171,8 @@ pub(crate) struct MovableFiles {
     pub(crate) reboot: Option<Timestamp>,
     /// Whether the agent has closed its connection.
     pub(crate) is_detached: Cell<bool>,
+    /// The connection to the agent, which outlasts the attempt here.
+    pub(crate) agent: Cell<Option<OwnedFd>>,
     handle: DirectoryHandle,
     /// The directory that the agent has named last.
     path: RefCell<PathBuf>,
@@ -193,6 +196,7 @@ impl MovableFiles {
             artifacts: create_readable(&files.artifacts())?,
             reboot: None,
             is_detached: Cell::new(false),
+            agent: Cell::new(None),
             files,
             handle,
             path: RefCell::new(given.directory.clone()),
@@ -260,6 +264,12 @@ impl MovableFiles {
             report(format_args!("cannot sync the output: {error}"));
         }
 
+        // Without the record of a reboot, the program's end would pass for the attempt's.
+        if let Some(agent) = self.agent.take().filter(|_| self.reboot.is_none())
+            && send_end(agent, end).await.is_err()
+        {
+            self.is_detached.set(true);
+        }
         self.store(end).await?;
         if self.is_detached.get() && self.reboot.is_none() && *end != AgentEnd::Lost {
             self.hand_over(end).await?;

@@ -64,6 +64,8 @@ pub(crate) const KILL: u8 = b'k';
 pub(crate) const INPUTS: u8 = b'i';
 /// To the agent: there is new output.
 const OUTPUT: u8 = b'o';
+/// To the agent: the rest of the stream is the attempt's end.
+pub(crate) const ENDED: u8 = b'e';
 
 /// The delay after a system call has failed for lack of resources.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -354,6 +356,7 @@ impl Link<'_> {
                 () = self.serve_until_killed(listener, stored) => return,
                 moved = stored.moved() => moved,
             };
+            stored.agent.set(None);
         }
     }
 
@@ -364,11 +367,13 @@ impl Link<'_> {
                 continue;
             };
             stored.is_detached.set(false);
+            stored.agent.set(agent.as_fd().try_clone_to_owned().ok());
             // An error means that the agent has stopped.
             if self.serve(&mut agent).await.is_ok() {
                 return;
             }
             stored.is_detached.set(true);
+            stored.agent.set(None);
         }
     }
 

@@ -35,7 +35,8 @@ use super::reboot::Reboot;
 use super::relocation::{find_supervisors, inode_of, recover_truncated, request_move, socket_prefix};
 use super::settings::{HostSettings, host_name};
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
-use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
+use super::supervisor::{Briefing, CANCEL, ENDED, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
+use super::unreported::{Unreported, receive_end};
 use super::workspaces::WORKSPACES;
 
 /// The first and the longest delay between checks whether a process has exited.
@@ -49,6 +50,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 const SCAN_INTERVAL: Duration = Duration::from_millis(10);
 /// How soon a journal that is replaced under a running agent is noticed. It is well below the shortest `lost_after`.
 const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// With more attempts, as after a long time offline, no further files are held open against a restore.
+const HELD_ATTEMPTS_MAX: usize = 256;
 const DAMAGE_NOTE: &str = "the host's journal of this attempt was damaged; check its disk";
 
 /// The [`Supervisors`] of a real host.
@@ -70,6 +73,7 @@ struct Followed {
     end: Option<AgentEnd>,
     messages: mpsc::UnboundedSender<u8>,
     last_message: Option<u8>,
+    unreported: Unreported,
 }
 
 impl Followed {
@@ -116,8 +120,13 @@ impl DiskSupervisors {
     fn follow(&self, id: AttemptId, supervision: Supervision, child: Option<Child>) {
         let (messages, mut outbox) = mpsc::unbounded_channel();
         let files = self.0.journal.locate(id);
-        let followed =
-            Followed { output: SpoolReader::new(files.output()), end: None, messages, last_message: None };
+        let followed = Followed {
+            output: SpoolReader::new(files.output()),
+            end: None,
+            messages,
+            last_message: None,
+            unreported: Unreported::default(),
+        };
         self.0.attempts.lock().insert(id, followed);
         let inner = self.0.clone();
         tokio::spawn(async move {
@@ -133,6 +142,8 @@ impl DiskSupervisors {
             let status = child.and_then(|mut child| child.wait().ok());
             inner.journal.reopen();
             recover_truncated(&files);
+            inner.rewrite(id);
+            let sent = inner.attempts.lock().get_mut(&id).and_then(|followed| followed.unreported.end.take());
             let end = files.end().unwrap_or_else(|error| {
                 tracing::error!(execution = %id.0, %error, "cannot read the end of an attempt");
                 Some((AgentEnd::Lost, true))
@@ -144,7 +155,7 @@ impl DiskSupervisors {
             }
             inner.note(id, is_damaged.then_some(DAMAGE_NOTE));
 
-            let end = inner.await_reboot(id, &files, end.map(|(end, _)| end), &mut outbox).await;
+            let end = inner.await_reboot(id, &files, end.map(|(end, _)| end).or(sent), &mut outbox).await;
             let end = end.unwrap_or_else(|| {
                 let errors = std::fs::read_to_string(files.errors()).unwrap_or_default();
                 tracing::warn!(execution = %id.0, ?status, errors, "attempt lost: the host rebooted, its supervisor died, or the data directory was restored");
@@ -158,6 +169,15 @@ impl DiskSupervisors {
             }
             tracing::info!(execution = %id.0, token = id.1, is_lost = end == AgentEnd::Lost, "attempt ended");
             inner.refresh(id, Some(end));
+
+            // The channel closes when the attempt is forgotten, or the host stops.
+            let host = Arc::downgrade(&inner);
+            drop(inner);
+            while tokio::time::timeout(SOCKET_CHECK_INTERVAL, outbox.recv()).await != Ok(None) {
+                if let Some(inner) = host.upgrade() {
+                    inner.rewrite(id);
+                }
+            }
         });
     }
 
@@ -179,7 +199,26 @@ impl DiskSupervisors {
     }
 }
 
+impl Drop for Inner {
+    /// An agent is often restarted right after a restore.
+    fn drop(&mut self) {
+        for (id, followed) in self.attempts.get_mut().iter_mut().filter(|(_, it)| it.end.is_some()) {
+            if let Err(error) = followed.unreported.rewrite(&self.journal.locate(*id)) {
+                tracing::error!(execution = %id.0, %error, "cannot store an unreported outcome");
+            }
+        }
+    }
+}
+
 impl Inner {
+    /// Undoes a restore, for an attempt whose supervisor has exited.
+    fn rewrite(&self, id: AttemptId) {
+        if let Some(followed) = self.attempts.lock().get_mut(&id) {
+            // This is repeated, and `check` reports a journal that cannot be written.
+            let _ = followed.unreported.rewrite(&self.journal.locate(id));
+        }
+    }
+
     fn is_supervised(&self, supervision: &Supervision, files: &AttemptFiles) -> bool {
         match supervision {
             Supervision::None => false,
@@ -284,6 +323,12 @@ impl Inner {
                     if messages.is_empty() {
                         return Ok(());
                     }
+                    if let Some(at) = messages.iter().position(|message| *message == ENDED) {
+                        self.refresh(id, None);
+                        let end = receive_end(&mut stream, messages[at + 1..].to_vec()).await;
+                        self.attempts.lock().entry(id).and_modify(|followed| followed.unreported.end = end);
+                        return Ok(());
+                    }
                     if messages.contains(&INPUTS) {
                         staging = stage(self.inputs.clone(), id, files.inputs()).boxed().fuse();
                     }
@@ -309,7 +354,15 @@ impl Inner {
     }
 
     fn refresh(&self, id: AttemptId, end: Option<AgentEnd>) {
-        if let Some(followed) = self.attempts.lock().get_mut(&id) {
+        let mut attempts = self.attempts.lock();
+        let may_hold = attempts.len() <= HELD_ATTEMPTS_MAX;
+        if let Some(followed) = attempts.get_mut(&id) {
+            if may_hold {
+                followed.unreported.hold(&self.journal.locate(id));
+            }
+            if end.is_some() {
+                followed.unreported.end.clone_from(&end);
+            }
             if let Err(error) = followed.output.refresh() {
                 tracing::error!(execution = %id.0, %error, "cannot read the output of an attempt");
             }
@@ -415,6 +468,9 @@ impl Supervisors for DiskSupervisors {
         let followed = attempts.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
         if followed.end.is_none() {
             followed.output.forget_if_truncated();
+        } else {
+            // After a failure, notes replace the missing lines.
+            let _ = followed.unreported.rewrite(&self.0.journal.locate(id));
         }
 
         let mut room = bytes_max;
@@ -450,59 +506,4 @@ impl Supervisors for DiskSupervisors {
 }
 
 #[cfg(test)]
-mod tests {
-    use escapement_actors::ports::{OutputChunk, OutputSink as _, OutputStream};
-    use escapement_domain::timestamp::Timestamp;
-
-    use super::*;
-    use crate::journal::tests::attempt;
-
-    async fn reopen(root: &Path) -> LocalAttempt {
-        let settings = HostSettings {
-            slots: 1,
-            http: false,
-            programs: Default::default(),
-            egress: Vec::new(),
-            route: Default::default(),
-        };
-        let inputs: InputSource = Arc::new(|_| Box::pin(std::future::ready(Ok(Vec::new()))));
-        let supervisors = DiskSupervisors::open(root, watch::channel(settings).1, inputs).unwrap();
-        while supervisors.attempts()[0].end.is_none() {
-            supervisors.changed().await;
-        }
-        supervisors.attempts().remove(0)
-    }
-
-    #[test]
-    fn a_new_boot_id_proves_a_reboot_only_with_an_intact_record() {
-        let root = tempfile::tempdir().unwrap();
-        let files = Journal::open(root.path()).unwrap().files(attempt(1));
-        files.create().unwrap();
-        crate::reboot::expect(&files, Timestamp(1)).unwrap();
-        let state = |boot: &str| Reboot::of(attempt(1), &files, None, boot);
-        assert!(matches!(state(&boot_id().unwrap()), Some(Reboot::Awaited(_))));
-        assert!(matches!(state("later"), Some(Reboot::Ended(AgentEnd::Finished(_), _))));
-
-        for record in [b"damaged".to_vec(), crate::journal::with_checksum(b"elsewhere 1 1")] {
-            std::fs::write(files.directory.join("reboot"), record).unwrap();
-            assert!(matches!(state("later"), Some(Reboot::Ended(AgentEnd::Lost, _))));
-        }
-    }
-
-    #[tokio::test]
-    async fn after_a_reboot_an_attempt_is_lost_unless_it_had_ended() {
-        let root = tempfile::tempdir().unwrap();
-        let files = Journal::open(root.path()).unwrap().files(attempt(1));
-        files.create().unwrap();
-        files.commit(Some(ProcessIdentity::of(std::process::id(), "an earlier boot").unwrap())).unwrap();
-        let spool = SpoolWriter::create(&files.output()).unwrap();
-        spool.write(OutputChunk { at: Timestamp(1), stream: OutputStream::Stdout, text: "line".into() });
-        let lost = reopen(root.path()).await;
-        assert_eq!((lost.end, lost.spooled.chunks), (Some(AgentEnd::Lost), 1));
-
-        let end = refused(attempt(1), &spool, AttemptFailure::new("no"));
-        files.write_end(&end).unwrap();
-        let ended = reopen(root.path()).await;
-        assert_eq!((ended.end, ended.spooled.chunks), (Some(end), 2));
-    }
-}
+mod tests;
