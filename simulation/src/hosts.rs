@@ -86,9 +86,10 @@ pub(crate) fn fixed() -> Vec<Definition> {
             7_000,
             2_000,
             0,
-            Hosts { batch: vec![BatchSize::Hosts(2)], wait: Some(Span::seconds(30)), ..each },
+            Hosts { batch: vec![BatchSize::Hosts(2)], wait: Some(Span::seconds(30)), ..each.clone() },
         ),
-        Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, Hosts::default()) },
+        // Its attempts are bound, so no lost lease ends one that is stuck.
+        Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, each) },
         task(2_000, 50, 0, Hosts { selector: named([0]), if_offline: IfOffline::Skip, ..Hosts::default() }),
         rebooting(),
         by_host(),

@@ -66,8 +66,19 @@ pub(crate) const ERRORS: [&str; 4] = ["the target says no", "no such order", "ou
 /// The task of the drill that fails with each of them, and then recovers.
 pub(crate) const RECOVERED: &str = "recovered";
 
+/// The task of the drill with test results.
+pub(crate) const SUITE: &str = "suite";
+/// The failure rates with which its first case fails, and both, each with its error.
+pub(crate) const ONE_CASE: (u64, &str) = (2_001, "1 of 2 test cases failed: a");
+pub(crate) const BOTH_CASES: (u64, &str) = (2_002, "2 of 2 test cases failed: a, b");
+/// The task of the drill whose jobs have a partial outage.
+pub(crate) const JOBS: &str = "jobs";
+
 /// The error of an attempt. A flapping task has any cause, and a rate above 1,000 selects one.
 pub(crate) fn error_of(fails_per_mille: u64, random: u64) -> String {
+    if let Some((_, error)) = [ONE_CASE, BOTH_CASES].iter().find(|(rate, _)| *rate == fails_per_mille) {
+        return (*error).into();
+    }
     let choice = if fails_per_mille == 500 { random } else { fails_per_mille.saturating_sub(1_000) };
     match choice as usize % ERRORS.len() {
         0 => ERRORS[0].into(),

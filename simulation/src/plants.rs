@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 90] = [
+    pub const ALL: [(&str, Self); 92] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -87,6 +87,8 @@ impl Plant {
         ("skipped-restart", Self::Defect(Defect::SkippedRestart)),
         ("shortened-drain", Self::Defect(Defect::ShortenedDrain)),
         ("forgotten-cause", Self::Defect(Defect::ForgottenCause)),
+        ("ignored-new-case", Self::Defect(Defect::IgnoredNewCase)),
+        ("unheld-recovery", Self::Defect(Defect::UnheldRecovery)),
         ("early-node-incident", Self::Defect(Defect::EarlyNodeIncident)),
         ("ignored-obstacle", Self::Program(Bug::IgnoredObstacle)),
         ("host-blocks-others", Self::Program(Bug::HostBlocksOthers)),

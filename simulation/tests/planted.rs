@@ -439,13 +439,13 @@ fn a_clone_that_is_served_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_accepted_attempt_that_is_sent_again_is_found() {
-    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 18, &["accepted"]);
+    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 3, &["accepted"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn work_for_a_blocked_host_is_found() {
-    check_found(Plant::Program(Bug::IgnoredObstacle), Profile::Agents, 2, &["blocked"]);
+    check_found(Plant::Program(Bug::IgnoredObstacle), Profile::Agents, 3, &["blocked"]);
 }
 
 #[test]
@@ -463,7 +463,7 @@ fn a_repeated_reboot_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_timeout_that_is_left_to_the_host_is_found() {
-    check_found(Plant::Program(Bug::UnenforcedTimeout), Profile::Agents, 13, &["convergence"]);
+    check_found(Plant::Program(Bug::UnenforcedTimeout), Profile::Agents, 3, &["convergence"]);
 }
 
 #[test]

@@ -191,6 +191,10 @@ pub enum Defect {
     ForgottenSplit,
     /// An update of a task drops its quarantines.
     ForgottenQuarantine,
+    /// A newly failing test case is not reported if the error of its run is known.
+    IgnoredNewCase,
+    /// Every successful job ends the incident of a partial outage.
+    UnheldRecovery,
 }
 
 impl Defect {

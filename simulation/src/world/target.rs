@@ -176,6 +176,7 @@ impl Executor for TargetExecutor {
         let result = crate::workflows::result_of(&order.action, order.execution);
         let artifacts =
             result.as_ref().map(|_| super::test_results::artifacts(order.execution, order.fencing_token));
+        let artifacts = artifacts.or_else(|| super::test_results::of_suite(fails_per_mille));
         Box::pin(async move {
             output.write(OutputChunk {
                 at: context.wall(),

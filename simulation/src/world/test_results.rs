@@ -12,6 +12,30 @@ use escapement_domain::workflow::split::RECEIPT_PATH;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
+use crate::notifications::{BOTH_CASES, ONE_CASE};
+
+/// The results of the notification drill's suite, by failure rate. A read tells them apart by their length.
+const SUITE_RESULTS: [(u64, &str); 2] = [
+    (
+        ONE_CASE.0,
+        r#"{"cases":[{"name":"a","status":"failed"},{"name":"b","status":"passed"}],"problems":[]}"#,
+    ),
+    (
+        BOTH_CASES.0,
+        r#"{"cases":[{"name":"a","status":"failed"},{"name":"b","status":"failed"}], "problems":[]}"#,
+    ),
+];
+
+fn results_of(content: &[u8]) -> Artifact {
+    Artifact { junit: true, ..Artifact::new(RESULTS_PATH, content.len() as u64, Hash::of(content)) }
+}
+
+/// The artifacts of an attempt with this failure rate, if it runs the drill's suite.
+pub(super) fn of_suite(fails_per_mille: u64) -> Option<Vec<Artifact>> {
+    let (_, content) = SUITE_RESULTS.iter().find(|(rate, _)| *rate == fails_per_mille)?;
+    Some(vec![results_of(content.as_bytes())])
+}
+
 fn content(token: u64) -> Vec<u8> {
     let status = if token.is_multiple_of(2) { "passed" } else { "failed" };
     format!(r#"{{"cases":[{{"name":"a","status":"{status}"}}],"problems":[]}}"#).into_bytes()
@@ -19,9 +43,7 @@ fn content(token: u64) -> Vec<u8> {
 
 /// The artifacts of an attempt of a workflow's step.
 pub(super) fn artifacts(execution: ExecutionId, token: u64) -> Vec<Artifact> {
-    let content = content(token);
-    let results =
-        Artifact { junit: true, ..Artifact::new(RESULTS_PATH, content.len() as u64, Hash::of(&content)) };
+    let results = results_of(&content(token));
 
     // Some attempts read another list of tests, which matters only in a shard.
     let mut artifacts = vec![Artifact::new(RECEIPT_PATH, 0, Hash::of(&[token.is_multiple_of(11).into()]))];
@@ -38,7 +60,9 @@ impl ArtifactStore for DerivedArtifacts {
     }
 
     fn read(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
-        ready(Ok(content(range.key.token))).boxed()
+        let suite = SUITE_RESULTS.iter().find(|(_, text)| text.len() == range.bytes as usize);
+        ready(Ok(suite.map_or_else(|| content(range.key.token), |(_, text)| text.as_bytes().to_vec())))
+            .boxed()
     }
 }
 

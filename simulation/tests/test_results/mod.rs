@@ -1,4 +1,4 @@
-//! Planted bugs in the history of tests and in quarantines.
+//! Planted bugs in the history of tests, in quarantines, and in the incidents of suites and jobs.
 
 use super::{Bug, Defect, Plant, Profile, check_found};
 
@@ -12,4 +12,16 @@ fn a_quarantine_that_an_update_drops_is_found() {
 #[ignore = "long"]
 fn test_results_that_are_not_recorded_are_found() {
     check_found(Plant::Program(Bug::UnrecordedTestResults), Profile::Workflows, 1, &["tests-recorded"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_newly_failing_case_that_an_incident_hides_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredNewCase), Profile::Notifications, 1, &["new-case"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_partial_outage_with_several_incidents_is_found() {
+    check_found(Plant::Defect(Defect::UnheldRecovery), Profile::Notifications, 1, &["one-incident"]);
 }

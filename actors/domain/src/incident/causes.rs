@@ -134,7 +134,7 @@ impl Tracker {
                     None => cause == Cause::of(&open.detail.reason),
                 };
 
-                if is_known && !is_worse {
+                if is_known && (!is_worse || Defect::IgnoredNewCase.is_planted()) {
                     return None;
                 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Detail, IncidentEvent, Signal, Subject, Tracker};
 use crate::codec::Since;
 use crate::extension::IncidentEventExtension::SuccessSeen;
+use crate::planted::Defect;
 use crate::timestamp::{Span, Timestamp};
 
 const STABLE_PERIOD: Span = Span::minutes(5);
@@ -38,7 +39,9 @@ impl Tracker {
 
         let mut events =
             vec![IncidentEvent::Extension(SuccessSeen(subject.clone(), detail.clone(), announce, Since))];
-        if self.recoveries.get(subject).is_none_or(|last| last.at.plus(STABLE_PERIOD) <= reported_at) {
+        if self.recoveries.get(subject).is_none_or(|last| last.at.plus(STABLE_PERIOD) <= reported_at)
+            || Defect::UnheldRecovery.is_planted()
+        {
             events.extend(self.recover(subject, detail, announce));
         }
         events

@@ -48,6 +48,27 @@ pub(super) fn reported(model: &Model<'_>, destination: &Destination) -> Vec<Stri
     found
 }
 
+/// A run in which another test case fails is reported although its error is known. One that only fixes a case is not.
+pub(super) fn new_cases(model: &Model<'_>, destination: &Destination) -> Vec<String> {
+    let mut found = Vec::new();
+    if destination.after_ms > 0 || destination.medium == Medium::Pager {
+        return found;
+    }
+    let mut receipts = model.accepted(destination);
+    receipts.retain(|receipt| receipt.message.event == ERROR_CHANGED);
+
+    for problem in model.all_problems() {
+        for pair in problem.failed_cases.windows(2) {
+            let &[(_, before), (run, cases)] = pair else { continue };
+            let is_reported = receipts.iter().any(|receipt| receipt.subjects().any(|it| it.execution == run));
+            if is_reported != (cases > before) {
+                found.push(format!("{problem} went from {before} to {cases} cases; reported: {is_reported}"));
+            }
+        }
+    }
+    found
+}
+
 /// The recovery in the drill counts the failures of its task, none of which is retried.
 pub(super) fn remaining(model: &Model<'_>, destination: &Destination) -> Vec<String> {
     let mut found = Vec::new();

@@ -44,6 +44,8 @@ pub(crate) fn shortfalls(evidence: &Evidence, received: &NotificationEvidence) -
         ("nodes that sent messages", senders.len(), 2),
         ("flaps", model.problems.values().flat_map(|all| all.windows(2)).filter(is_flap).count(), 1),
         ("failing tasks deleted", problems(&|one| one.is_deleted), 1),
+        ("partial outages", problems(&|one| one.is_partial), 1),
+        ("suites whose failed cases change", problems(&|one| one.failed_cases.len() > 2), 1),
         ("problems that last", problems(&|one| one.ended.is_none()), 1),
         ("failures in quiet hours", problems(&began_in_quiet_hours), 1),
         ("storms in one message", accepted(&|one| !one.message.more_subjects.is_empty()), 1),

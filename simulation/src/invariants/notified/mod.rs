@@ -26,7 +26,7 @@ const NODE_SILENCE_MS: u64 = 60_000;
 
 type Check = fn(&Model<'_>, &Destination) -> Vec<String>;
 
-const CHECKS: [(&str, Check); 8] = [
+const CHECKS: [(&str, Check); 10] = [
     ("up-to-date", up_to_date),
     ("closed", closed),
     ("escalated", escalated),
@@ -34,6 +34,8 @@ const CHECKS: [(&str, Check); 8] = [
     ("same-id", same_id),
     ("dead-node", dead_node),
     ("new-cause", causes::reported),
+    ("new-case", causes::new_cases),
+    ("one-incident", one_incident),
     ("remaining", causes::remaining),
 ];
 
@@ -121,6 +123,19 @@ fn closed(model: &Model<'_>, destination: &Destination) -> Vec<String> {
         let last = subject.task.and_then(|task| model.problems.get(&task)?.last());
         if !last.is_some_and(|last| last.ended.is_none() && last.is(subject)) {
             found.push(format!("{key} has ended, but is still open after {}", describe(receipt)));
+        }
+    }
+    found
+}
+
+/// Every message about a partial outage belongs to the incident that its first failure opened.
+fn one_incident(model: &Model<'_>, destination: &Destination) -> Vec<String> {
+    let mut found = Vec::new();
+    for problem in model.all_problems().filter(|problem| problem.is_partial) {
+        for receipt in model.attempts(destination) {
+            if receipt.subjects().any(|it| problem.is(it) && it.since != Some(problem.failures[0].0)) {
+                found.push(format!("{} has a second incident for {problem}", describe(receipt)));
+            }
         }
     }
     found

@@ -5,20 +5,24 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::event::Event;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::schedule::calendar::{Calendar, Window};
 use escapement_domain::timestamp::Timestamp;
 use escapement_service::notifications::Subject;
 
 use crate::evidence::Evidence;
-use crate::notifications::{Acknowledgement, Destination, ERRORS, NotificationEvidence, Receipt};
+use crate::notifications::{
+    Acknowledgement, BOTH_CASES, Destination, ERRORS, NotificationEvidence, ONE_CASE, Receipt,
+};
 
 /// The resolution with which periods are examined, in ms.
 pub(super) const STEP_MS: usize = 250;
 /// For how long after a thaw a node acts on what it knew before it froze, in ms.
 const THAW_MS: u64 = 5;
+/// Jobs that fail again within this time after a recovery have a partial outage, in ms.
+const STABLE_MS: u64 = 300_000;
 
-/// Consecutive failures of a task.
+/// Consecutive failures of a task, or all those of a partial outage.
 pub(super) struct Problem {
     pub(super) task: TaskId,
     /// The timestamp of each failure, and when it was committed, in simulated ms.
@@ -28,6 +32,10 @@ pub(super) struct Problem {
     pub(super) is_deleted: bool,
     /// The causes among [`ERRORS`] that its failures had, in order. Any other is empty.
     pub(super) causes: Vec<&'static str>,
+    /// Its runs with test results, each with the number of failed cases.
+    pub(super) failed_cases: Vec<(Option<ExecutionId>, usize)>,
+    /// Whether it has outlasted the success of a job.
+    pub(super) is_partial: bool,
 }
 
 impl Problem {
@@ -88,7 +96,7 @@ impl<'a> Model<'a> {
                         model.end(*task, at);
                     }
                 }
-                Event::TaskCompleted { task, .. } => model.end(*task, at),
+                Event::TaskCompleted { task, .. } => model.succeed(*task, at),
                 Event::TaskDeleted { task, .. } => {
                     deleted.push(*task);
                     model.problems.entry(*task).and_modify(|all| {
@@ -114,9 +122,12 @@ impl<'a> Model<'a> {
             .into_iter()
             .find(|cause| error.is_some_and(|error| error.starts_with(cause)))
             .unwrap_or("");
+        let position = [ONE_CASE.1, BOTH_CASES.1].iter().position(|known| error == Some(*known));
+        let failed_cases = position.map(|position| (event.execution(), position + 1));
         match problems.last_mut().filter(|last| last.ended.is_none()) {
             Some(open) => {
                 open.failures.push((stamp, at));
+                open.failed_cases.extend(failed_cases);
                 open.causes.extend(Some(cause).filter(|cause| !open.causes.contains(cause)));
             }
             None => problems.push(Problem {
@@ -125,7 +136,22 @@ impl<'a> Model<'a> {
                 ended: None,
                 is_deleted: false,
                 causes: vec![cause],
+                failed_cases: Vec::from_iter(failed_cases),
+                is_partial: false,
             }),
+        }
+    }
+
+    /// The workload's partial outage never ends: a failure follows each of its successes.
+    fn succeed(&mut self, task: TaskId, at: u64) {
+        let has_jobs = self.evidence.last.tasks().iter().any(|it| it.id == task && it.rules.has_timers);
+        match self.problems.get_mut(&task).map(Vec::as_mut_slice) {
+            Some([.., before, open])
+                if has_jobs && before.ended.is_some_and(|end| open.failures[0].1 < end + STABLE_MS) =>
+            {
+                open.is_partial = true;
+            }
+            _ => self.end(task, at),
         }
     }
 

@@ -210,10 +210,14 @@ const FAULTS: [HostFault; 17] = [
     HostFault::ClockJump(365 * 24 * HOUR_MS),
 ];
 
-/// The first faults of two hosts in `agents`. Left to chance, few runs would have them.
-const FIRST_FAULTS: [(u64, HostFault); 2] = [(0, HostFault::Stop), (3, HostFault::Drain)];
-/// The time before those, and their duration, in ms.
-const FIRST_FAULT_MS: u64 = 4_000;
+/// The first faults of four hosts in `agents`, each with the time before it and its duration in ms. Left to chance, few runs
+/// would have them. The time of the full disk counts from when the cluster knows of it.
+const FIRST_FAULTS: [(u64, HostFault, u64, u64); 4] = [
+    (0, HostFault::Stop, 4_000, 4_000),
+    (3, HostFault::Drain, 4_000, 4_000),
+    (4, HostFault::FullDisk, 4_000, 8_000),
+    (2, HostFault::Revert, 12_000, 1_000),
+];
 
 /// A series of faults of one host.
 struct FaultMix {
@@ -375,9 +379,16 @@ impl AgentHost {
     async fn next_fault(&self, mix: &FaultMix) -> (HostFault, u64) {
         let (context, number) = (&self.world.context, self.number);
         let is_first = !self.has_had_fault.replace(true) && self.world.settings.profile != Profile::Offline;
-        let fixed = FIRST_FAULTS.iter().find(|(host, _)| is_first && *host == number);
+        let fixed = FIRST_FAULTS.iter().find(|(host, ..)| is_first && *host == number);
         let gap_ms = context.draw(|rng| rng.between(mix.gap_ms.0, mix.gap_ms.1));
-        self.world.pause(fixed.map_or(gap_ms, |_| FIRST_FAULT_MS)).await;
+        self.world.pause(fixed.map_or(gap_ms, |(_, _, gap_ms, _)| *gap_ms)).await;
+        // A host without a running attempt forgets nothing.
+        while matches!(fixed, Some((_, HostFault::Revert, ..)))
+            && self.world.healed().is_none()
+            && self.supervisors.attempts().iter().all(|attempt| attempt.end.is_some())
+        {
+            self.world.pause(RETRY_DELAY_MS).await;
+        }
         if self.world.healed().is_some() {
             return std::future::pending().await;
         }
@@ -387,18 +398,35 @@ impl AgentHost {
             (rng.index(mix.faults.len()), span_ms)
         });
         let (fault, span_ms) =
-            fixed.map_or((mix.faults[index], span_ms), |(_, fault)| (*fault, FIRST_FAULT_MS));
+            fixed.map_or((mix.faults[index], span_ms), |(_, fault, _, span_ms)| (*fault, *span_ms));
         context.note(&[70, number, index as u64, span_ms], || {
             format!("host {number}: {fault:?} for {span_ms} ms")
         });
+
+        let from = context.now();
+        if matches!(fixed, Some((_, HostFault::FullDisk, ..))) {
+            self.fill_disk_until_noticed().await;
+        }
         if !matches!(fault, HostFault::Drain | HostFault::Clone | HostFault::ClockJump(_)) {
-            let (host, from) = (witness_id(number), context.now());
-            let until = self.world.settings.active_ms.min(from + span_ms);
+            let host = witness_id(number);
+            let until = self.world.settings.active_ms.min(context.now() + span_ms);
             let is_partition = matches!(fault, HostFault::Partition(_));
             let outage = HostOutage { host, from, until, is_partition, is_damage: false };
             self.world.host_outages.borrow_mut().push(outage);
         }
         (fault, span_ms)
+    }
+
+    async fn fill_disk_until_noticed(&self) {
+        let is_noticed = || {
+            let ledger = self.world.home(TENANT).ledger.borrow();
+            let agent = ledger.state().tenant_number(TENANT).map(|it| (it, host_name(self.number)));
+            agent.is_some_and(|id| ledger.state().instances(&id).is_some_and(|it| it.obstacle().is_some()))
+        };
+        self.supervisors.set_full(true);
+        while !is_noticed() && self.world.context.now() < self.world.settings.active_ms {
+            self.endure(RETRY_DELAY_MS).await;
+        }
     }
 
     /// Waits for a fault's duration, or until the world heals.

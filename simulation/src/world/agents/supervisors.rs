@@ -37,7 +37,7 @@ const DRIFT_MAX_PPM: u64 = 500;
 const STOPS_WITHIN_MS: u64 = 300;
 /// The longest time that a killed job takes to exit, in ms.
 const KILLED_WITHIN_MS: u64 = 50;
-/// Attempts per thousand that are stuck at their timeout, so that only a kill ends them.
+/// Attempts per thousand that are stuck at their timeout, so that only a kill ends them. The first of a host always is.
 const STUCK_PER_MILLE: u64 = 300;
 /// The range of the pause between two bursts of output, in ms.
 const OUTPUT_GAP_MS: (u64, u64) = (100, 1_500);
@@ -78,6 +78,7 @@ struct Journal {
     is_full: bool,
     /// No attempt gets stuck after this time, in ms.
     stuck_until_ms: u64,
+    has_had_timeout: bool,
     /// The entries of the ledger that fail their checksum.
     damaged: BTreeSet<TaskId>,
     entries: BTreeMap<AttemptId, Entry>,
@@ -253,7 +254,8 @@ impl HostSupervisors {
         let timeout = async {
             sleep(order.timeout.into()).await;
             let may_stick = self.context.now() < self.disk.lock().stuck_until_ms;
-            if may_stick && self.context.draw(|rng| rng.per_mille(STUCK_PER_MILLE)) {
+            let is_first = !std::mem::replace(&mut self.disk.lock().has_had_timeout, true);
+            if may_stick && (is_first || self.context.draw(|rng| rng.per_mille(STUCK_PER_MILLE))) {
                 self.with_running(id, |entry| entry.is_stuck = true);
                 std::future::pending::<()>().await;
             }

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Span;
-use futures::future::join_all;
+use futures::future::{join_all, join3};
 use tokio::task::spawn_local;
 
 pub(super) use self::receivers::Receivers;
@@ -22,7 +22,8 @@ use super::World;
 use super::clients::TENANTS;
 use crate::evidence::ClientRequest;
 use crate::notifications::{
-    DESTINATIONS, ERRORS, ESCALATION_MS_MAX, NOTIFICATIONS, ON_CALL, RECOVERED, Response,
+    BOTH_CASES, DESTINATIONS, ERRORS, ESCALATION_MS_MAX, JOBS, NOTIFICATIONS, ON_CALL, ONE_CASE, RECOVERED,
+    Response, SUITE,
 };
 
 /// The name and number of the tasks that fail half of the time.
@@ -173,6 +174,29 @@ async fn run_once(world: &Rc<World>, name: &str, fails_per_mille: u64) {
     world.pause(300).await;
 }
 
+/// Creates a task, and runs it with each of these failure rates, one run after the other.
+async fn run_series(world: &Rc<World>, name: &str, rates: &[u64]) {
+    world.insist(ClientRequest::CreateAll(vec![definition(name, NEVER)])).await;
+    let is_running = || {
+        let tasks = world.tasks_named(name);
+        let ledger = world.holder(TENANTS[0]).ledger.borrow();
+        ledger
+            .state()
+            .for_attempts_of(TENANTS[0])
+            .executions()
+            .values()
+            .any(|open| tasks.contains(&open.task))
+    };
+
+    let deadline = world.context.now() + DELIVERED_WITHIN_MS;
+    for rate in rates {
+        run_once(world, name, *rate).await;
+        while is_running() && world.context.now() < deadline {
+            world.pause(100).await;
+        }
+    }
+}
+
 /// Tasks fail during quiet hours while a first channel is down, and end in every possible way.
 async fn drill(world: &Rc<World>) {
     world.context.note(&[43], || "the notification drill begins".into());
@@ -197,7 +221,13 @@ async fn drill(world: &Rc<World>) {
     world.pause(DRILL_REST_MS / 3).await;
     receivers.set("ann", Response::Accepted);
     receivers.set("office-chat", Response::Accepted);
-    world.pause(DRILL_REST_MS * 2 / 3).await;
+    join3(
+        run_series(world, SUITE, &[BOTH_CASES.0, ONE_CASE.0, BOTH_CASES.0, NEVER]),
+        // One notification reports only the second failure in a row.
+        run_series(world, JOBS, &[ALWAYS, ALWAYS, NEVER, ALWAYS, ALWAYS, NEVER, ALWAYS]),
+        world.pause(DRILL_REST_MS * 2 / 3),
+    )
+    .await;
     for cause in 1..ERRORS.len() as u64 {
         run_once(world, RECOVERED, ALWAYS + cause).await;
     }

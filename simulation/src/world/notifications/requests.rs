@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use escapement_domain::codec::Since;
 use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
@@ -16,7 +17,7 @@ use futures::FutureExt;
 
 use crate::definitions::{Behaviour, CALENDAR, EVENT, call};
 use crate::evidence::{ClientRequest, OperationOutcome};
-use crate::notifications::{Acknowledgement, DESTINATIONS, Destination, Medium, Notification};
+use crate::notifications::{Acknowledgement, DESTINATIONS, Destination, JOBS, Medium, Notification};
 use crate::world::World;
 use crate::world::clients::{TENANTS, caller};
 
@@ -32,6 +33,8 @@ const MINUTES_PER_DAY: i64 = 24 * 60;
 pub(super) fn definition(name: &str, fails_per_mille: u64) -> Definition {
     let trigger = if name == STORM {
         Trigger::Event { name: EVENT.into(), filter: BTreeMap::new() }
+    } else if name == JOBS {
+        Trigger::Timer { since: Since }
     } else {
         Trigger::Manual
     };
