@@ -45,10 +45,7 @@ fn manual_example(development: &Development, target: &Target) -> String {
     let build = format!(
         "test -e {directory}/broken && echo no space left && exit 3; echo built; echo '{{\"image\": \"v7\"}}' > $ESCAPEMENT_RESULT_FILE"
     );
-    let yaml = yaml.replace(
-        "program: /srv/build, args: [\"{{parameters.commit}}\"]",
-        &format!("shell: {}", Value::from(build)),
-    );
+    let yaml = yaml.replace("/srv/build \"$PARAM_COMMIT\"", &Value::from(build).to_string());
     yaml.replace("https://deploy.example", &target.url("")).replace("https://api.github.com", &target.url(""))
 }
 
