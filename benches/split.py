@@ -2,18 +2,18 @@
 """Measures how evenly `escapement tests split` divides a real suite among four shards.
 
 Installs NetworkX and pytest into a temporary directory, and runs a part of NetworkX's tests for several nights. Each
-night is judged by its own durations, which the split could not know. Prints one JSON object for each night.
+night is judged by durations that its split could not know. Prints one JSON object for each night.
 """
 
 import argparse
 import json
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
-from collections import Counter, defaultdict
+from collections import ChainMap, Counter, defaultdict
 from pathlib import Path
-from typing import Any
 from xml.etree import ElementTree
 
 from floors import request, server, wait
@@ -21,6 +21,8 @@ from floors import request, server, wait
 PACKAGES = ["networkx==3.4.2", "pytest==8.3.4"]
 SUITE = "networkx/classes networkx/algorithms/components networkx/algorithms/operators networkx/algorithms/traversal"
 SHARDS = 4
+# The speed of a shared machine changes between shards. Medians over further nights remove most of that.
+LATER_NIGHTS = 4
 LISTS = {
     "files": f"find {SUITE} -name 'test_*.py'",
     "cases": f'"$PYTHON" -m pytest --rootdir . --collect-only -q {SUITE} | grep ::',
@@ -29,32 +31,36 @@ RUN = r"""xargs -r -d '\n' "$PYTHON" -m pytest --rootdir . -q --junitxml report.
 cp report.xml "shard-$ESCAPEMENT_SHARD_INDEX.xml"
 """
 
+# For each shard, the seconds of its names.
+Night = list[dict[str, float]]
 
-def judge(directory: Path, unit: str) -> dict[str, Any]:
-    """Compares the slowest shard with a time that no split can beat: an equal share, or the slowest name."""
-    shards = [0.0] * SHARDS
-    names: dict[str, float] = defaultdict(float)
+
+def read_night(directory: Path, unit: str) -> Night:
+    night: Night = [defaultdict(float) for _ in range(SHARDS)]
     runs: Counter[str] = Counter()
-    for shard in range(SHARDS):
-        report = directory / f"shard-{shard + 1}.xml"
+    for number, shard in enumerate(night, 1):
+        report = directory / f"shard-{number}.xml"
         for case in ElementTree.parse(report).iter("testcase"):
             name = f"{case.attrib['classname']}::{case.attrib['name']}"
             runs[name] += 1
             module = re.sub(r"\.[A-Z].*", "", case.attrib["classname"])
-            names[module if unit == "files" else name] += float(case.attrib["time"])
-            shards[shard] += float(case.attrib["time"])
+            shard[module if unit == "files" else name] += float(case.attrib["time"])
         report.unlink()
     if max(runs.values()) > 1:
         sys.exit(f"a case ran more than once: {runs.most_common(1)}")
+    return [dict(shard) for shard in night]
 
-    bound = max(sum(shards) / SHARDS, *names.values())
-    return {
-        "names": len(names),
-        "cases": len(runs),
-        "shard_seconds": [round(seconds, 2) for seconds in shards],
-        "bound_seconds": round(bound, 2),
-        "excess_percent": round((max(shards) / bound - 1) * 100, 1),
-    }
+
+def excess_percent(nights: list[Night]) -> float:
+    """Judges the first night's split by each name's median duration in all of these nights.
+
+    The slowest shard is compared with a time that no split can beat: an equal share, or the slowest name.
+    """
+    samples = [ChainMap(*night) for night in nights]
+    seconds = {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
+    slowest = max(sum(seconds[name] for name in shard) for shard in nights[0])
+    bound = max(sum(seconds.values()) / SHARDS, *seconds.values())
+    return round((slowest / bound - 1) * 100, 1)
 
 
 def run_night(url: str, token: str, task: str) -> None:
@@ -106,9 +112,21 @@ def main() -> None:
         }
         definition = {"name": "nightly", "trigger": {"type": "manual"}, "timeout": "10m", "steps": {"test": step}}
         task = request(f"{url}/api/scheduled-tasks/", definition, token)["id"]
-        for night in range(1, options.nights + 1):
+        nights = []
+        for _ in range(options.nights + LATER_NIGHTS):
             run_night(url, token, task)
-            print(json.dumps({"night": night, **judge(suite, options.by)}), flush=True)
+            nights.append(read_night(suite, options.by))
+
+    for index, night in enumerate(nights[: options.nights]):
+        report = {
+            "night": index + 1,
+            "by": options.by,
+            "names": sum(map(len, night)),
+            "shard_seconds": [round(sum(shard.values()), 2) for shard in night],
+            "excess_percent": excess_percent([night]),
+            "median_excess_percent": excess_percent(nights[index : index + LATER_NIGHTS + 1]),
+        }
+        print(json.dumps(report))
 
 
 if __name__ == "__main__":
