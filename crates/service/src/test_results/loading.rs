@@ -125,7 +125,7 @@ pub(super) fn bounded(mut problems: Vec<String>) -> Vec<String> {
     let omitted = problems.len().saturating_sub(PROBLEMS_MAX);
     if omitted > 0 {
         problems.truncate(PROBLEMS_MAX);
-        problems.push(format!("and {omitted} more problems"));
+        problems.push(format!("and {omitted} more"));
     }
     problems
 }
