@@ -9,6 +9,10 @@ use super::action::Action;
 use super::definition::{CircuitBreaker, Definition};
 use crate::codec::Since;
 use crate::rate::Rate;
+use crate::record::Hash;
+
+/// The hexadecimal digits of its hash that name a script as a breaker target.
+pub const SCRIPT_TARGET_DIGITS: usize = 12;
 
 /// The resources that an execution uses, any of which can block it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -40,7 +44,7 @@ pub struct PerKey {
 /// A target behind a circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Guard {
-    /// The target: `http:host`, `process:program`, `queue:name` or `builtin`.
+    /// The target: `http:host`, `process:program`, `script:hash`, `queue:name` or `builtin`.
     pub target: Arc<str>,
     /// When to stop calling it.
     pub breaker: CircuitBreaker,
@@ -78,6 +82,12 @@ pub fn label(name: &str, value: &str) -> Arc<str> {
 /// The breaker target of an action: tasks with the same target share its breaker.
 #[must_use]
 pub fn target(action: &Action) -> Arc<str> {
+    // Unrelated scripts share an interpreter or an image.
+    if let Some(script) = action.script() {
+        let hash = Hash::of(script.text.as_bytes()).to_string();
+        return format!("script:{hash:.SCRIPT_TARGET_DIGITS$}").into();
+    }
+
     match action {
         Action::Http(call) => format!("http:{}", host(&call.url)).into(),
         Action::Process(process) => format!("process:{}", process.program).into(),

@@ -16,7 +16,7 @@ const BREAKER_EXAMPLES: &str = "Examples:
   escapement breaker open http:runner.example      stop calling it until the breaker is closed manually
   escapement breaker close http:runner.example
 
-A task enables a breaker with \"circuit_breaker\": {\"failure_threshold\": 5, \"open_for\": \"1m\"}. The target is `http:` and the host, `process:` and the program, or `queue:` and the queue. A tenant's tasks with the same target share one breaker. While it is open, executions wait and no attempt is made.";
+A task enables a breaker with \"circuit_breaker\": {\"failure_threshold\": 5, \"open_for\": \"1m\"}. The target is `http:` and the host, `process:` and the program, `script:` and the start of its hash, or `queue:` and the queue. A tenant's tasks with the same target share one breaker. While it is open, executions wait and no attempt is made.";
 
 const QUEUE_EXAMPLES: &str = "Examples:
   escapement queue pause ios      workers get no new work from it and finish their current work

@@ -95,8 +95,7 @@ string_enum! {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Breaker {
     /// Its target, from the path: `http:` and a host, `process:` and a program, `container:` and an
-    /// image, `queue:` and a queue, or
-    /// `builtin`.
+    /// image, `script:` and the start of its hash, `queue:` and a queue, or `builtin`.
     #[schema(example = "http:runner.example")]
     pub key: String,
     /// The breaker's state.

@@ -184,6 +184,9 @@ pub fn target(name: &str) -> Result<Arc<str>, ValidationError> {
         }
         Some(("queue", name)) => drop(queue(name)?),
         Some(("process", _)) => {}
+        Some(("script", hash))
+            if hash.len() == claims::SCRIPT_TARGET_DIGITS
+                && hash.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) => {}
         Some(("container", image)) => {
             if let Err(detail) = escapement_executor::check_image(image) {
                 return invalid(format!("`container:` must be followed by an image: {detail}"));
@@ -191,7 +194,7 @@ pub fn target(name: &str) -> Result<Arc<str>, ValidationError> {
         }
         None if name == "builtin" => {}
         _ => {
-            let kinds = "`http:` and a host, `process:` and a program, `container:` and an image, `queue:` and a queue, or `builtin`";
+            let kinds = "`http:` and a host, `process:` and a program, `script:` and the start of its hash, `container:` and an image, `queue:` and a queue, or `builtin`";
             return invalid(format!("a target is {kinds}"));
         }
     }
@@ -260,6 +263,7 @@ mod tests {
             "http:[::1]:9",
             "process:/usr/bin/true",
             "process:/opt/a:b",
+            "script:0123456789ab",
             "queue:ios",
             "queue:a:b%",
             "builtin",

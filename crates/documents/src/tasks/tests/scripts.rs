@@ -172,3 +172,10 @@ fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
         assert_eq!(warned(&script(text, repo.clone())), [""; 0], "{text}");
     }
 }
+
+#[test]
+fn only_equal_scripts_share_a_breaker() {
+    let target = |text| escapement_domain::task::claims::target(&accepted(&script(text, json!({}))).action);
+    assert_eq!(&*target("abc"), "script:ba7816bf8f01");
+    assert_ne!(target("ls"), target("df"));
+}
