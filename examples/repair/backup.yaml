@@ -9,15 +9,12 @@ tasks:
     echo "bytes=$(wc -c < dump.sql)" >> "$ESCAPEMENT_RESULT_FILE"
 - name: repair
   # `opened` leaves out the reminders of an alert that is still raised.
-  trigger: {type: event, name: dump.suspect, filter: {/phase: opened}}
+  trigger: {type: event, name: dump.suspect, filter: "event.payload.phase == 'opened'"}
   overlap: queue_all
   steps:
-    resync: {directory: "{{vars.folder}}", script: cp primary replica}
-    dump: {needs: [resync], call: {task: dump}}
-    verify:
-      needs: [dump]
-      directory: "{{vars.folder}}"
-      script: grep -q 'dump complete' dump.sql
+  - {name: resync, directory: "{{vars.folder}}", script: cp primary replica}
+  - {name: dump, call: {task: dump}}
+  - {name: verify, directory: "{{vars.folder}}", script: grep -q 'dump complete' dump.sql}
 alerts:
 - {name: dump-size, figure: result, pointer: /bytes, tasks: {names: [dump]}}
 notifications:

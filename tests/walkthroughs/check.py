@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""Runs the commands of the walkthroughs in `docs/getting-started`, and compares their output.
+"""Runs the commands of the tutorial and the walkthroughs in `docs/getting-started`, and compares their output.
 
     check.py BINARY [NAME...]
 
 Every line of a `sh` block must succeed. In a `console` block, the lines after `$ COMMAND` are its output, in which `…`
 stands for any text and all spacing is alike. A command that only reads is repeated until its output matches.
+A `yaml` block that begins with a file's name in a comment is saved as that file.
 """
 
+import contextlib
 import os
 import pathlib
 import re
@@ -21,7 +23,7 @@ import urllib.request
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-READS = re.compile(r"escapement (\w+ (list|show|trend|flaky)|logs|status)\b")
+READS = re.compile(r"escapement (\w+ (list|show|trend|flaky|fires)|logs|status)\b")
 TIMEOUT_SECONDS = 120
 
 
@@ -39,15 +41,22 @@ def matches(expected: str, output: str) -> bool:
     return re.fullmatch(".*".join(parts), " ".join(output.split())) is not None
 
 
+def free_address() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return f"127.0.0.1:{free.getsockname()[1]}"
+
+
 class Terminal:
     """One shell for all commands of a page, so that variables and the directory carry over."""
 
     def __init__(self, directory: pathlib.Path) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.address = f"127.0.0.1:{free.getsockname()[1]}"
+        self.address = free_address()
+        self.directory = directory
         self.output = directory / "output"
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ESCAPEMENT_")}
         environment |= {"PATH": f"{directory}/bin:{os.environ['PATH']}", "ESCAPEMENT_ADDRESS": f"http://{self.address}"}
+        # Keeps these nodes and the user's own contexts apart.
+        environment["ESCAPEMENT_CLI_CONFIG"] = str(directory / "contexts.toml")
         self.shell = subprocess.Popen(["bash"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
                                       cwd=directory, env=environment, start_new_session=True)
 
@@ -67,7 +76,8 @@ class Terminal:
             return False
         return True
 
-    def check(self, command: str, expected: str | None) -> None:
+    def check(self, command: str, expected: str | None = None) -> None:
+        signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"$ {command}\ndid not finish"))
         signal.alarm(2 * TIMEOUT_SECONDS)
         deadline = time.monotonic() + TIMEOUT_SECONDS
         status, output = self.run(command)
@@ -84,26 +94,33 @@ class Terminal:
         self.shell.wait()
 
 
-def walk_through(binary: pathlib.Path, name: str) -> None:
-    steps = list(commands((ROOT / "docs/getting-started" / f"{name}.md").read_text()))
-    if not any(expected for _, expected in steps):
-        raise SystemExit(f"{name}.md shows no output")
+@contextlib.contextmanager
+def scratch_terminal(binary: pathlib.Path) -> Iterator[Terminal]:
+    """A terminal in a temporary directory with the examples."""
     with tempfile.TemporaryDirectory(prefix="escapement-walkthrough-") as scratch:
         directory = pathlib.Path(scratch)
-        for folder in (f"examples/{name}", "sdk/python"):
+        for folder in ("examples", "sdk/python"):
             shutil.copytree(ROOT / folder, directory / folder, ignore=shutil.ignore_patterns(".*", "data"))
         (directory / "bin").mkdir()
         (directory / "bin/escapement").symlink_to(binary)
-        terminal = Terminal(directory)
-        try:
-            for command, expected in steps:
-                signal.signal(signal.SIGALRM, lambda *_, hung=command: sys.exit(f"$ {hung}\ndid not finish"))
-                terminal.check(command, expected)
-        finally:
-            terminal.close()
+        with contextlib.closing(Terminal(directory)) as terminal:
+            yield terminal
+
+
+def walk_through(binary: pathlib.Path, name: str) -> None:
+    page = (ROOT / "docs/getting-started" / f"{name}.md").read_text()
+    steps = list(commands(page))
+    if not any(expected for _, expected in steps):
+        raise SystemExit(f"{name}.md shows no output")
+
+    with scratch_terminal(binary) as terminal:
+        for file, text in re.findall(r"^```yaml\n# (\S+)\n(.*?)^```", page, re.M | re.S):
+            (terminal.directory / file).write_text(text)
+        for command, expected in steps:
+            terminal.check(command, expected)
     print(f"{name}: {len(steps)} commands did what the page says")
 
 
 if __name__ == "__main__":
-    for example in sys.argv[2:] or sorted(path.name for path in (ROOT / "examples").iterdir()):
+    for example in sys.argv[2:] or ["tutorial", *sorted(path.name for path in ROOT.glob("examples/*/"))]:
         walk_through(pathlib.Path(sys.argv[1]).resolve(), example)

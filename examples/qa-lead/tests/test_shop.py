@@ -13,4 +13,4 @@ def test_payment():
 
 
 def test_refund():
-    assert os.environ["SHOP"] == "staging" or pathlib.Path("fixed").exists(), "the refund was not booked"
+    assert os.environ["MATRIX_SHOP"] == "staging" or pathlib.Path("fixed").exists(), "the refund was not booked"
