@@ -23,6 +23,8 @@ from jobs import TASK, Server, server
 GROUPS_MS_MAX = 200
 SEARCH_MS_MAX = 2_000
 ADDED_MIB_MAX = 100
+# The exit status if all results are right, but one is too slow or too large.
+MISSED_TARGET_STATUS = 3
 BATCH = 100
 # Concurrent requests share their syncs to disk.
 LOADERS = 8
@@ -114,7 +116,8 @@ def main() -> None:
                 if result["median_ms"] >= target or result["added_mib"] >= ADDED_MIB_MAX:
                     missed.append(f"{scenario}: {query}")
     if missed:
-        sys.exit(f"targets missed: {', '.join(missed)}")
+        print(f"targets missed: {', '.join(missed)}", file=sys.stderr)
+        sys.exit(MISSED_TARGET_STATUS)
 
 
 if __name__ == "__main__":

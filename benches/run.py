@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Usage: run.py [BINARY]. Runs every benchmark, and writes the figures into benches/README.md.
 
-Without a binary, it makes a release build first.
+Without a binary, it makes a release build first. An interrupted run continues with the same binary.
 """
 
 import datetime
+import hashlib
 import http.client
 import json
 import os
@@ -16,10 +17,12 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+
+from failures import MISSED_TARGET_STATUS
+from tables import SCRIPTS, Report, Row, median, number, table
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = ROOT / "benches" / "README.md"
@@ -27,9 +30,7 @@ RELEASE_BUILD = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release" 
 PROGRAM = Path(sys.argv[1]).resolve() if len(sys.argv) > 1 else RELEASE_BUILD
 START_TIMEOUT_SECONDS = 120
 REQUEST_REPEATS = 5
-
-Report = dict[str, Any]
-Row = list[str]
+TOOLS = ["node", "npm", "wrk", "redis-server", "initdb", "postgres"]
 
 # Label, arguments of `escapement bench`, number of runs.
 THROUGHPUT = [
@@ -113,14 +114,14 @@ def bench(arguments: str, *options: str) -> Report:
     return report
 
 
-def number(value: float) -> str:
-    """Formats a measurement with three significant digits."""
-    return f"{float(f'{value:.3g}'):,g}"
-
-
-def median(reports: list[Report], field: str) -> str:
-    values = [report[field] for report in reports if report[field] is not None]
-    return number(statistics.median(values)) if values else ""
+def run_script(name: str, arguments: str) -> list[Report]:
+    print(f"{name}.py {arguments}", file=sys.stderr, flush=True)
+    command = [sys.executable, "-B", str(ROOT / "benches" / f"{name}.py"), str(PROGRAM), *arguments.split()]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
+    print(done.stdout, end="", flush=True)
+    if done.returncode not in (0, MISSED_TARGET_STATUS):
+        sys.exit(f"{name}.py exited with {done.returncode}")
+    return [json.loads(line) for line in done.stdout.splitlines()]
 
 
 def throughput_row(label: str, arguments: str, reports: list[Report]) -> Row:
@@ -131,10 +132,7 @@ def throughput_row(label: str, arguments: str, reports: list[Report]) -> Row:
     return [label, f"`{arguments}`", str(len(reports)), median(reports, "per_second"), spread, *percentiles, memory]
 
 
-def floor_row(arguments: str, floor: str) -> Row:
-    command = [sys.executable, str(ROOT / "benches" / "floors.py"), str(PROGRAM), *arguments.split()]
-    report = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
-    print(json.dumps(report), flush=True)
+def floor_row(arguments: str, floor: str, report: Report) -> Row:
     node = report["escapement"]
     return [f"`{arguments}`", number(node["per_second"]), floor, str(report["share_of_floor"]), str(node["busy_cores"])]
 
@@ -202,10 +200,6 @@ def describe_run(reports: list[Report]) -> str:
     return table(["condition", "value"], rows)
 
 
-def table(header: Row, rows: list[Row]) -> str:
-    return "".join(f"| {' | '.join(row)} |\n" for row in [header, ["---"] * len(header), *rows])
-
-
 def write_sections(sections: dict[str, str]) -> None:
     page = PAGE.read_text()
     for name, content in sections.items():
@@ -217,33 +211,68 @@ def write_sections(sections: dict[str, str]) -> None:
     PAGE.write_text(page)
 
 
-def main() -> None:
-    if missing := [tool for tool in ("node", "wrk") if not shutil.which(tool)]:
-        sys.exit(f"the floors need {' and '.join(missing)} on the PATH")
-    if PROGRAM == RELEASE_BUILD:
-        subprocess.run(["cargo", "build", "--release", "--locked"], check=True, cwd=ROOT)
-    floors = [floor_row(*floor) for floor in FLOORS]
-    all_reports, throughput, resources = [], [], []
+def measure_large() -> list[Report]:
     with tempfile.TemporaryDirectory() as directory:
-        large = throughput_row(*LARGE, [bench(LARGE[1], "--data", directory)])
-        requests = request_rows(Path(directory) / "1")
+        report = bench(LARGE[1], "--data", directory)
+        return [report | {"requests": request_rows(Path(directory) / "1")}]
+
+
+class Journal:
+    """The reports of a run so far. The file is named after the binary's hash, so that builds are never mixed."""
+
+    def __init__(self) -> None:
+        digest = hashlib.sha256(PROGRAM.read_bytes()).hexdigest()
+        self.path = RELEASE_BUILD.parent.parent / f"benchmarks-{digest[:16]}.json"
+        self.path.parent.mkdir(exist_ok=True)
+        self.reports: dict[str, list[Report]] = json.loads(self.path.read_text()) if self.path.exists() else {}
+
+    def once(self, name: str, measure: Callable[[], list[Report]]) -> list[Report]:
+        if name not in self.reports:
+            self.reports[name] = measure()
+            self.path.write_text(json.dumps(self.reports))
+        return self.reports[name]
+
+    def bench(self, arguments: str, runs: int) -> list[Report]:
+        return self.once(f"bench {arguments}", lambda: [bench(arguments) for _ in range(runs)])
+
+    def script(self, name: str, arguments: str) -> list[Report]:
+        return self.once(f"{name}.py {arguments}", lambda: run_script(name, arguments))
+
+
+def main() -> None:
+    if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
+        sys.exit(f"the benchmarks need these programs on the PATH: {', '.join(missing)}")
+    if len(sys.argv) == 1:
+        subprocess.run(["cargo", "build", "--release", "--locked"], check=True, cwd=ROOT)
+
+    journal = Journal()
+    floors = [floor_row(arguments, floor, *journal.script("floors", arguments)) for arguments, floor in FLOORS]
+    large = journal.once("large", measure_large)
+    all_reports, throughput, resources = [], [], []
     for label, arguments, runs in THROUGHPUT:
-        reports = [bench(arguments) for _ in range(runs)]
+        reports = journal.bench(arguments, runs)
         throughput.append(throughput_row(label, arguments, reports))
         all_reports += reports
     for label, arguments, result in RESOURCES:
-        report = bench(arguments)
+        [report] = journal.bench(arguments, 1)
         resources.append([label, f"`{arguments}`", result.format(**report), median([report], "memory_mib")])
+    scripts = {
+        name: render([report for arguments in options for report in journal.script(name, arguments)])
+        for name, (options, render) in SCRIPTS.items()
+    }
+
     header = ["benchmark", "command", "runs", "per second", "range", "p50 ms", "p99 ms", "peak MiB"]
     write_sections(
         {
             "conditions": describe_run(all_reports),
-            "throughput": table(header, [*throughput, large]),
+            "throughput": table(header, [*throughput, throughput_row(*LARGE, large)]),
             "resources": table(["benchmark", "command", "result", "resident MiB"], resources),
             "floors": table(["work and count", "per second", "floor", "share of its rate", "busy cores"], floors),
-            "requests": table(["request", "first ms", "median ms"], requests),
+            "requests": table(["request", "first ms", "median ms"], large[0]["requests"]),
+            **scripts,
         }
     )
+    journal.path.unlink()
 
 
 if __name__ == "__main__":
