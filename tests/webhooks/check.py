@@ -10,6 +10,7 @@ Needs the packages in requirements.txt.
 
 import base64
 import datetime
+import hmac
 import http.client
 import http.server
 import json
@@ -115,6 +116,25 @@ def check_hooks(api: Any) -> None:
         print(f"verified: deliveries for {verify}")
 
 
+def check_slack(api: Any) -> None:
+    """A command gets a text. A modal gets an empty response, also when it is repeated or ignored."""
+    hook = {"verify": "slack", "secret": SECRET, "event": "asked", "types": ["deploy", "view_submission"]}
+    url = urllib.parse.urlsplit(api.ask("PUT", "/api/hooks/slack", hook)["url"])
+    submitted = {"payload": '{"type": "view_submission", "trigger_id": "1"}'}
+    for form in ({"command": "/deploy"}, submitted, submitted, {"payload": '{"type": "view_closed"}'}):
+        body = urllib.parse.urlencode(form)
+        seconds = int(datetime.datetime.now(datetime.UTC).timestamp())
+        signature = hmac.digest(SECRET.encode(), f"v0:{seconds}:{body}".encode(), "sha256").hex()
+        headers = {"X-Slack-Request-Timestamp": str(seconds), "X-Slack-Signature": f"v0={signature}"}
+        connection = http.client.HTTPConnection(url.netloc, timeout=DELIVERY_TIMEOUT_SECONDS)
+        connection.request("POST", url.path, body, {"Content-Type": "application/x-www-form-urlencoded", **headers})
+        response = connection.getresponse()
+        text = response.read()
+        require((response.status, bool(text)) == (200, "command" in form), f"{form}: {response.status} {text!r}")
+    require(api.ask("GET", "/api/hooks/slack")["deliveries"] == 2, "a delivery from Slack was not published once")
+    print("verified: deliveries for slack")
+
+
 def main(binary: str) -> None:
     receiver = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver)
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
@@ -141,6 +161,7 @@ def main(binary: str) -> None:
         next_event("CalendarPut", None)
 
         check_hooks(api)
+        check_slack(api)
 
 
 if __name__ == "__main__":

@@ -152,6 +152,10 @@ pub(crate) async fn deliver(
         return Ok(HttpResponse::Ok().json(serde_json::json!({ "challenge": challenge })));
     }
     if hooks.is_for_slack(call.segment("key")) {
+        // Interactions come in this field. A modal takes any body for an instruction, and closes only without one.
+        if body.bytes().starts_with(b"payload=") {
+            return Ok(HttpResponse::Ok().finish());
+        }
         // Slack shows `text` to the user of a command, and takes any other status for an error.
         let text = match &outcome {
             DeliveryOutcome::Published { name, event, .. } => {
