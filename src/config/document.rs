@@ -67,6 +67,7 @@ const KEYS: [(&str, &[&str]); 13] = [
             "http",
             "builtin",
             "process_allow",
+            "path",
             "env_deny",
             "container_engine",
             "container_images",

@@ -40,6 +40,7 @@ const EXAMPLES: &[&str] = &[
     "execution.container_images",
     "execution.container_mounts",
     "execution.container_engine",
+    "execution.path",
     "execution.process_user",
     "execution.process_users",
     "execution.proxy",

@@ -394,7 +394,17 @@ impl Config {
 /// # Errors
 /// [`ConfigError`], which displays one line per error.
 pub fn check(path: &Path) -> Result<String, ConfigError> {
-    let config = Config::load(path)?;
+    let mut config = Config::load(path)?;
+    let of_machine = config.execution.programs.check_on_this_machine().map_err(|problem| {
+        let problem = format!(
+            "{problem}. This check judged the kernel of this machine; to check the file for another one, set \
+             ESCAPEMENT__EXECUTION__SANDBOX=false"
+        );
+        let key = "execution.sandbox".into();
+        ConfigError::Faulty(vec![ConfigFieldError { file: path.into(), place: Place::File, key, problem }])
+    })?;
+    config.warnings.extend(of_machine);
+
     let nodes: Vec<_> = config.nodes.iter().map(|node| format!("{} ({})", node.id, node.api)).collect();
     let noun = if nodes.len() == 1 { "node" } else { "nodes" };
     let root_warning = config.execution.warning_for_root();

@@ -344,6 +344,7 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
 
 fn files(reader: &mut Reader<'_>, users: &ProcessUsers) -> FileRules {
     let mut files = FileRules::default();
+    files.path = reader.list("path", "a list of directories", FileRules::parse_path_entry);
     files.artifact_directories =
         reader.list("artifact_directories", "a list of absolute paths", FileRules::parse_path);
     let expected = "a table with the lists of absolute paths `read` and `write`, and the flag `network`, such as \

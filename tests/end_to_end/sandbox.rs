@@ -85,5 +85,20 @@ fn a_node_whose_kernel_has_no_landlock_says_so_and_runs_no_program() {
     let api = development.api();
     assert!(development.node.printed().contains(UNSUPPORTED));
     assert!(api.get("/api/cluster/status").to_string().contains(UNSUPPORTED));
-    assert_eq!(api.post("/api/scheduled-tasks", &script("job", &manual(), "true")).status, 422);
+    let refused = api.post("/api/scheduled-tasks", &script("job", &manual(), "true"));
+    assert_eq!(refused.status, 422);
+    assert!(
+        refused.body.contains(UNSUPPORTED) && !refused.body.contains("process_allow"),
+        "{}",
+        refused.body
+    );
+
+    let of_agent = development.scratch_dir().join("agent.toml");
+    fs::write(&of_agent, "[execution]\nprocess_allow = ['/bin/sh']\nsandbox = {}").expect("written");
+    for file in [of_agent, concat!(env!("CARGO_MANIFEST_DIR"), "/cluster.toml").into()] {
+        let mut check = Command::new(env!("CARGO_BIN_EXE_escapement"));
+        let output = check.args(["config", "check"]).arg(file).output().expect("started");
+        assert_eq!(output.status.code(), Some(1));
+        assert!(String::from_utf8_lossy(&output.stderr).contains(UNSUPPORTED), "{output:?}");
+    }
 }

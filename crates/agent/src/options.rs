@@ -57,6 +57,9 @@ pub struct RunOptions {
     /// Allow these programs, by absolute path
     #[arg(long, value_name = "PROGRAM", num_args = 1..)]
     allow: Vec<String>,
+    /// Put these directories first in the PATH of programs, unless their task sets one
+    #[arg(long, value_name = "DIR", num_args = 1..)]
+    path: Vec<String>,
     /// Allow containers of these images; a `*` at the end allows a prefix
     #[arg(long, value_name = "IMAGE", num_args = 1..)]
     allow_image: Vec<String>,
@@ -107,6 +110,7 @@ struct File {
 struct Execution {
     slots: Option<u32>,
     process_allow: Vec<String>,
+    path: Vec<String>,
     process_users: Vec<String>,
     users_with_groups: Vec<String>,
     users_with_setuid: Vec<String>,
@@ -202,8 +206,16 @@ pub fn check_file(path: &Path) -> Option<Result<String, Failure>> {
     let resolved =
         options.resolve(&ConnectionOptions::default(), &[("ESCAPEMENT_ADDRESS".into(), "localhost".into())]);
     let resolved = resolved.map_err(|failure| Failure::stopped(failure.to_string()));
-    Some(resolved.map(|config| {
-        format!("{} is a valid file for an agent with {} slots", path.display(), config.settings.slots)
+    Some(resolved.and_then(|AgentConfig { settings, .. }| {
+        let mut found =
+            format!("{} is a valid file for an agent with {} slots", path.display(), settings.slots);
+        let advice = "this check judged the kernel of this machine, and found no other error; \
+                      if the file is for another machine, check it there";
+        let warnings = settings.programs.check_on_this_machine();
+        for warning in warnings.map_err(|problem| Failure::stopped(problem).advise(advice))? {
+            found += &format!("\nwarning: {warning}");
+        }
+        Ok(found)
     }))
 }
 
@@ -248,6 +260,8 @@ impl RunOptions {
         )?;
         let mut settings = self.settings(&file.execution, variables)?;
         let files = &mut settings.programs.files;
+        let path = self.path.iter().chain(&file.execution.path);
+        files.path = parse_each("--path (execution.path)", path, FileRules::parse_path_entry)?;
         files.users_with_groups = parse_each(
             "--user-with-groups (execution.users_with_groups)",
             self.user_with_groups.iter().chain(&file.execution.users_with_groups),
@@ -373,6 +387,7 @@ fn check_only_jobs(settings: &HostSettings, users: &[ProgramUser]) -> Result<(),
     let keys = [
         ("process_allow", rules.policy != ProcessPolicy::Listed(Vec::new())),
         ("process_users", !users.is_empty()),
+        ("path", !rules.files.path.is_empty()),
         ("http", settings.http),
         ("container_engine", rules.containers.engine.is_some()),
         ("sandbox", rules.files.sandbox.is_some()),
@@ -454,6 +469,7 @@ mod tests {
             "slots = 0",
             "process_allow = ['true']",
             "egress_allow = ['lan']",
+            "path = ['/a:/b']",
             "slotz = 1",
             "users_with_groups = ['unlisted']",
             "users_with_setuid = ['unlisted']",

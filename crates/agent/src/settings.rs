@@ -3,7 +3,7 @@
 use escapement_domain::agent::{AgentReport, SCRIPTS_FACT};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::WorkerCapabilities;
-use escapement_executor::{ProcessRules, Route};
+use escapement_executor::{NO_SANDBOX_FACT, ProcessRules, Route};
 use serde::{Deserialize, Serialize};
 
 /// The rules of a host. A supervisor keeps those that it was started with. A proxy's URL may contain a password.
@@ -25,12 +25,14 @@ impl HostSettings {
         let images = self.programs.containers.images.iter().map(|image| image.as_str().into()).collect();
         let offers = WorkerCapabilities { http: self.http, builtin: false, programs, images };
         let host_name = host_name().unwrap_or_default();
+        let is_enforceable = self.programs.files.check_enforceable().is_ok();
         let facts = [
             ("version", env!("CARGO_PKG_VERSION")),
             ("os", std::env::consts::OS),
             ("arch", std::env::consts::ARCH),
             ("hostname", &host_name),
             (SCRIPTS_FACT, "yes"),
+            (NO_SANDBOX_FACT, if is_enforceable { "" } else { "the kernel cannot enforce it" }),
         ];
         let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
         let facts = facts.map(|(name, value)| (name.into(), value.into())).collect_tree();

@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::launcher::check_sandbox_support;
 use super::user::ProgramUser;
 
+/// The fact of an agent whose kernel cannot enforce its sandbox, and which therefore offers no program.
+pub const NO_SANDBOX_FACT: &str = "sandbox_error";
+/// The `PATH` of programs on a host without `execution.path`.
+pub(crate) const STANDARD_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
+
 /// A host's rules for files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -25,6 +30,9 @@ pub struct FileRules {
     /// The users whose programs may gain privileges from setuid files, such as `sudo`.
     #[serde(default)]
     pub users_with_setuid: Vec<ProgramUser>,
+    /// The directories that precede the standard ones in the `PATH` of programs.
+    #[serde(default)]
+    pub path: Vec<PathBuf>,
 }
 
 /// What confined programs may use, in addition to their attempt's directory.
@@ -67,6 +75,36 @@ impl FileRules {
         Ok(text.into())
     }
 
+    /// Parses an entry of `path`.
+    ///
+    /// # Errors
+    /// A message, if it is not one absolute directory.
+    pub fn parse_path_entry(text: &str) -> Result<PathBuf, String> {
+        if !text.starts_with('/') || text.contains([':', '*', '$', '\0']) {
+            return Err(format!(
+                "`{text}` is not an absolute path without `:`, `*` and `$`; list each directory"
+            ));
+        }
+        Ok(text.into())
+    }
+
+    /// The `PATH` of a program whose task sets none.
+    pub(crate) fn default_path(&self) -> String {
+        let mut directories: Vec<&str> = self.path.iter().filter_map(|path| path.to_str()).collect();
+        for standard in STANDARD_PATH.split(':') {
+            if !directories.contains(&standard) {
+                directories.push(standard);
+            }
+        }
+        directories.join(":")
+    }
+
+    /// Looks a program's name up on the default `PATH` of this machine's programs.
+    #[must_use]
+    pub fn find_program(&self, name: &str) -> Option<String> {
+        crate::script::on_path(name, &self.default_path())
+    }
+
     /// Parses an entry of `users_with_setuid`.
     ///
     /// # Errors
@@ -86,7 +124,7 @@ impl FileRules {
     /// A message that says why no program runs, and the remedy.
     pub fn check_enforceable(&self) -> Result<(), String> {
         self.sandbox.as_ref().map_or(Ok(()), check_sandbox_support).map_err(|reason| {
-            format!("no program runs on this host, because its kernel cannot enforce execution.sandbox: {reason}; upgrade it, or remove the setting")
+            format!("no program runs on this host, because its kernel cannot enforce execution.sandbox: {reason}; to run programs unconfined, remove the setting")
         })
     }
 
@@ -112,7 +150,27 @@ impl FileRules {
             "execution.users_with_setuid has no effect: this process itself runs with NoNewPrivileges"
                 .to_owned()
         });
-        self.check_enforceable().err().into_iter().chain(problems).chain(defeated).collect()
+
+        let mut warnings: Vec<String> =
+            self.check_enforceable().err().into_iter().chain(problems).chain(defeated).collect();
+        for directory in &self.path {
+            if let Err(problem) = self.check_searchable(directory) {
+                warnings
+                    .push(format!("execution.path: programs cannot use {}: {problem}", directory.display()));
+            }
+        }
+        warnings
+    }
+
+    fn check_searchable(&self, directory: &Path) -> Result<(), String> {
+        let found = directory.canonicalize().map_err(|error| error.to_string())?;
+        if !found.is_dir() {
+            return Err("it is not a directory".into());
+        }
+        if self.sandbox.as_ref().is_some_and(|sandbox| !is_within(&found, sandbox.paths())) {
+            return Err("add it, and the libraries of its programs, to `read` in execution.sandbox".into());
+        }
+        Ok(())
     }
 }
 

@@ -59,7 +59,7 @@ pub use egress::{Cidr, EgressRefused, EgressRule};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::ERROR_BYTES_MAX;
-pub use file_rules::{FileRules, Sandbox};
+pub use file_rules::{FileRules, NO_SANDBOX_FACT, Sandbox};
 pub use files::{AttemptFiles, FileContent};
 pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};

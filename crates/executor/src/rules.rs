@@ -47,6 +47,17 @@ impl ProcessRules {
         output_limit(limits, self.output_bytes, self.output_bytes_max)
     }
 
+    /// Checks these rules against this machine, for `config check`. Returns the warnings.
+    ///
+    /// # Errors
+    /// A message, if they allow programs and the kernel lets none run.
+    pub fn check_on_this_machine(&self) -> Result<Vec<String>, String> {
+        if self.policy != ProcessPolicy::Listed(Vec::new()) {
+            self.files.check_enforceable()?;
+        }
+        Ok(self.files.warnings())
+    }
+
     /// The programs that this machine can run under these rules.
     #[must_use]
     pub fn offered_programs(&self) -> Programs {

@@ -13,6 +13,7 @@ use escapement_domain::template::as_text;
 use escapement_formats::json::{self, Shape, shown};
 
 use crate::ProcessPolicy;
+use crate::file_rules::STANDARD_PATH;
 use crate::launcher::{GuardianMessage, Launch};
 
 /// The options of the default interpreter. With `-E`, a failure inside a function is reported too.
@@ -132,7 +133,12 @@ pub(crate) fn find_interpreter(
 
     let ProcessPolicy::Listed(listed) = policy else {
         let node_path = std::env::var("PATH").unwrap_or_default();
-        let path = own_path.map_or_else(|| format!("{node_path}:{default_path}"), str::to_owned);
+        let path = match own_path {
+            Some(own_path) => own_path.to_owned(),
+            None if default_path == STANDARD_PATH => format!("{node_path}:{default_path}"),
+            // A configured path precedes the one that a development node has inherited.
+            None => format!("{default_path}:{node_path}"),
+        };
         return on_path(name, &path)
             .ok_or_else(|| format!("there is no `{}` on the PATH of this host", shown(name)));
     };
@@ -160,7 +166,7 @@ pub(crate) fn find_interpreter(
 }
 
 /// Relative directories are left out, because they would depend on the working directory.
-fn on_path(name: &str, path: &str) -> Option<String> {
+pub(crate) fn on_path(name: &str, path: &str) -> Option<String> {
     let directories = path.split(':').map(Path::new).filter(|directory| directory.is_absolute());
     let found = directories.map(|directory| directory.join(name)).find(|file| is_executable(file))?;
     found.into_os_string().into_string().ok()

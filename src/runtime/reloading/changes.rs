@@ -10,11 +10,12 @@ use escapement_domain::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 25] = [
+const RELOADED: [&str; 26] = [
     "execution.container_engine",
     "execution.container_images",
     "execution.container_mounts",
     "execution.env_deny",
+    "execution.path",
     "execution.process_user",
     "execution.process_users",
     "execution.users_with_groups",

@@ -73,16 +73,15 @@ pub(super) fn read(
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<ProcessAction> {
-    let none_offered = matches!(&context.programs, ProgramsOffered::Listed(listed) if listed.is_empty());
-    if none_offered {
-        let detail =
-            "no node allows programs: list the allowed ones in execution.process_allow in the configuration";
-        errors.add(&kind.pointer, detail);
-    }
     let (script, command) = match script {
         Some(field) => interpreted(field, fields, context, errors).unzip(),
         None => (None, command(fields, context, errors)),
     };
+    if matches!(&context.programs, ProgramsOffered::Listed(listed) if listed.is_empty()) {
+        let program = command.as_ref().map(|(program, _)| program.as_str());
+        errors.add(&kind.pointer, refusal("no node allows programs", program, context));
+    }
+
     let env = fields.read("env", errors, |field, errors| environment(field, &context.rules.env_deny, errors));
     let stdin =
         fields.read("stdin", errors, |field, errors| field.text(0..=STDIN_BYTES_MAX, |_| true, "", errors));
@@ -240,11 +239,8 @@ pub(super) fn offered(
         ProgramsOffered::Listed(listed)
             if !listed.is_empty() && !listed.iter().any(|entry| may_be_program(entry, program)) =>
         {
-            format!(
-                "`{}` is not allowed on any node: it is not in execution.process_allow of any running node{}",
-                shown(program),
-                hint(program)
-            )
+            let problem = format!("`{}` is not allowed on any running node", shown(program));
+            refusal(&problem, Some(program), context) + hint(program)
         }
         // Only a single development node runs any program, and that is this machine.
         ProgramsOffered::Any if is_new && is_program(program) && !Path::new(program).exists() => {
@@ -253,6 +249,25 @@ pub(super) fn offered(
         _ => return,
     };
     errors.add(&field.pointer, detail);
+}
+
+/// Says what to change so that this node runs a program that no node offers.
+fn refusal(problem: &str, program: Option<&str>, context: &ValidationContext<'_>) -> String {
+    let files = &context.rules.files;
+    // Such a node offers nothing, whatever it lists.
+    if let Err(reason) = files.check_enforceable() {
+        return format!("the node reports: {reason}");
+    }
+
+    let path =
+        program.and_then(|name| if is_program(name) { Some(name.into()) } else { files.find_program(name) });
+    let entry =
+        path.map_or_else(|| "the program's absolute path".into(), |path| format!("`{}`", shown(&path)));
+    format!(
+        "{problem}: add {entry} to execution.process_allow in the node's configuration file \
+         (/etc/escapement/cluster.toml in the Debian package), and run `escapement config reload` or \
+         `systemctl reload escapement`"
+    )
 }
 
 /// Whether a path is a valid program path. Does not check that it exists.

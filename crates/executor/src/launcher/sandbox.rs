@@ -1,9 +1,10 @@
-//! Confines a program: its files with Landlock, and its network with seccomp, because Landlock covers only TCP.
+//! Confines a program: its files with Landlock, and with seccomp whatever the kernel's Landlock does not cover.
 //!
 //! Invariants: a program runs under the whole sandbox, or not at all. A private path is outside the sandbox, even if a
 //! directory that contains it is listed.
 
-use std::collections::BTreeMap;
+mod filters;
+
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,40 +13,32 @@ use landlock::{
     ABI, Access as _, AccessFs, BitFlags, CompatLevel, Compatible as _, PathBeneath, Ruleset,
     RulesetAttr as _, RulesetCreated, RulesetCreatedAttr as _, RulesetError, Scope,
 };
-use nix::libc;
 use rustix::fs::{Mode, OFlags};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
-use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
-};
+use seccompiler::BpfProgram;
 
 use super::Launch;
 use crate::file_rules::{Sandbox, is_within, resolved};
 
-/// The first version that keeps a program from truncating other files (Linux 6.2).
-const REQUIRED: ABI = ABI::V3;
+/// The versions of Landlock, best first. The third confines truncation (Linux 6.2), and the second allows renames
+/// between directories (5.19).
+const VERSIONS: [ABI; 3] = [ABI::V3, ABI::V2, ABI::V1];
 /// Devices that hold no data, and that most programs expect.
 const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
 /// Often a link into `/run`.
 const RESOLVER_FILE: &str = "/etc/resolv.conf";
-/// On x86-64, a system call has a second number with this bit.
-const X32_SYSCALL_BIT: i64 = 0x4000_0000;
 
 /// Returns why this machine cannot enforce a sandbox.
 pub(crate) fn check_sandbox_support(sandbox: &Sandbox) -> Result<(), String> {
-    empty_ruleset().map_err(
-        |_| "it needs Landlock as of Linux 6.2, enabled in the kernel and allowed to this process",
-    )?;
-    if !sandbox.network {
-        network_filter().map_err(|error| error.to_string())?;
-    }
-    Ok(())
+    Confinement::for_this_kernel(sandbox).map(drop).map_err(|error| error.to_string())
 }
 
-fn empty_ruleset() -> Result<RulesetCreated, RulesetError> {
-    Ruleset::default()
-        .set_compatibility(CompatLevel::HardRequirement)
-        .handle_access(AccessFs::from_all(REQUIRED))?
+fn handling(abi: ABI) -> Result<Ruleset, RulesetError> {
+    Ruleset::default().set_compatibility(CompatLevel::HardRequirement).handle_access(AccessFs::from_all(abi))
+}
+
+fn empty_ruleset(abi: ABI) -> Result<RulesetCreated, RulesetError> {
+    handling(abi)?
         // Newer kernels also keep a program from signalling the node.
         .set_compatibility(CompatLevel::BestEffort)
         .scope(Scope::Signal | Scope::AbstractUnixSocket)?
@@ -53,31 +46,29 @@ fn empty_ruleset() -> Result<RulesetCreated, RulesetError> {
         .create()
 }
 
-/// Refuses every socket that can leave the machine, and `io_uring`, which can create one.
-fn network_filter() -> Result<BpfProgram, seccompiler::BackendError> {
-    let is_not = |family: i32| {
-        SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, family.unsigned_abs().into())
-    };
-    let is_remote = SeccompRule::new(vec![is_not(libc::AF_UNIX)?, is_not(libc::AF_NETLINK)?])?;
-    let mut rules = BTreeMap::new();
-    for (call, rule) in [(libc::SYS_socket, vec![is_remote]), (libc::SYS_io_uring_setup, Vec::new())] {
-        rules.extend([(call | X32_SYSCALL_BIT, rule.clone()), (call, rule)]);
-    }
-    let refusal = SeccompAction::Errno(libc::EACCES.unsigned_abs());
-    SeccompFilter::new(rules, SeccompAction::Allow, refusal, std::env::consts::ARCH.try_into()?)?.try_into()
-}
-
 /// A sandbox that is not in effect yet.
 pub(super) struct Confinement {
     ruleset: RulesetCreated,
-    has_network: bool,
+    abi: ABI,
+    filters: Vec<BpfProgram>,
 }
 
 impl Confinement {
+    fn new(abi: ABI, has_network: bool) -> io::Result<Self> {
+        let ruleset = empty_ruleset(abi).map_err(io::Error::other)?;
+        let filters = filters::filters(abi, has_network).map_err(io::Error::other)?;
+        Ok(Self { ruleset, abi, filters })
+    }
+
+    fn for_this_kernel(sandbox: &Sandbox) -> io::Result<Self> {
+        let missing = "it needs Linux 5.15 or later, with Landlock enabled and allowed to this process";
+        let abi = VERSIONS.into_iter().find(|abi| handling(*abi).is_ok());
+        Self::new(abi.ok_or_else(|| io::Error::other(missing))?, sandbox.network)
+    }
+
     /// Opens the listed paths. Call it as the node's user, who can see where the private paths are.
     pub(super) fn prepare(launch: &Launch, sandbox: &Sandbox) -> io::Result<Self> {
-        let mut confinement =
-            Self { ruleset: empty_ruleset().map_err(io::Error::other)?, has_network: sandbox.network };
+        let mut confinement = Self::for_this_kernel(sandbox)?;
         if let Some(chosen) = launch.chosen_directory.as_ref().and_then(|chosen| chosen.canonicalize().ok())
             && !is_within(&chosen, sandbox.paths().chain([&launch.directory]))
         {
@@ -86,7 +77,8 @@ impl Confinement {
                 chosen.display()
             )));
         }
-        let (read, write) = (AccessFs::from_read(REQUIRED), AccessFs::from_all(REQUIRED));
+        let read = AccessFs::from_read(confinement.abi);
+        let write = AccessFs::from_all(confinement.abi);
         let private = resolved(&launch.files.private);
         for (paths, access) in [(&sandbox.read, read), (&sandbox.write, write)] {
             resolved(paths).iter().try_for_each(|path| confinement.allow_around(path, access, &private))?;
@@ -133,7 +125,7 @@ impl Confinement {
             // A link is followed only if its target is allowed.
             found if found.is_symlink() => return Ok(()),
             found if found.is_dir() => access,
-            _ => access & AccessFs::from_file(REQUIRED),
+            _ => access & AccessFs::from_file(self.abi),
         };
         (&mut self.ruleset).add_rule(PathBeneath::new(file, access)).map(drop).map_err(io::Error::other)
     }
@@ -152,10 +144,16 @@ impl Confinement {
             CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() },
         )?;
         self.ruleset.restrict_self().map_err(io::Error::other)?;
-        if !self.has_network {
-            seccompiler::apply_filter(&network_filter().map_err(io::Error::other)?)
-                .map_err(io::Error::other)?;
+        for filter in &self.filters {
+            seccompiler::apply_filter(filter).map_err(|error| {
+                io::Error::other(format!(
+                    "the kernel refuses the seccomp filter of execution.sandbox: {error}"
+                ))
+            })?;
         }
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,12 +11,10 @@ use escapement_domain::task::action::ProcessAction;
 use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE};
 use escapement_telemetry::traceparent;
 
-use super::super::file_rules::{Sandbox, is_within};
+use super::super::file_rules::{FileRules, is_within};
 use super::super::launcher::Launch;
 use super::super::user::UserAccount;
 
-/// The default `PATH`.
-pub(super) const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 /// The same for every user, as in cron. A service account often has no login shell.
 const SHELL: &str = "/bin/sh";
 
@@ -26,8 +24,9 @@ pub(super) fn environment(
     action: &ProcessAction,
     account: &UserAccount,
     directory: &Path,
-    sandbox: Option<&Sandbox>,
+    files: &FileRules,
 ) -> BTreeMap<String, String> {
+    let sandbox = files.sandbox.as_ref();
     let mut environment = action.env.clone();
     environment.retain(|name, _| !name.starts_with("ESCAPEMENT_"));
     // Without a home directory that it can use, `HOME` is the working directory.
@@ -36,7 +35,7 @@ pub(super) fn environment(
     };
     let home = account.home.clone().filter(|home| home.is_dir()).filter(is_visible);
     let defaults = [
-        ("PATH", PATH.to_owned()),
+        ("PATH", files.default_path()),
         ("SHELL", SHELL.to_owned()),
         ("HOME", text(&home.unwrap_or_else(|| Launch::working_directory(directory)))),
         ("USER", account.name.clone()),

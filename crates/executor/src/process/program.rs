@@ -9,7 +9,7 @@ use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::script::InterpreterSource;
 
-use super::environment::{PATH, chosen_directory, environment, own_variables};
+use super::environment::{chosen_directory, environment, own_variables};
 use super::workspace::{add_variables, is_set_up};
 use super::{Inner, ResolvedRules, millis};
 use crate::container::{ATTEMPT_FILES, Container, ContainerHandle, WORKSPACE};
@@ -47,7 +47,12 @@ impl<'a> Program<'a> {
             Action::Process(action) => {
                 let program = if action.extension.script.is_some() || is_set_up(order) {
                     let own_path = action.env.get("PATH").map(String::as_str);
-                    script::find_interpreter(&action.program, own_path, PATH, &rules.policy)?
+                    script::find_interpreter(
+                        &action.program,
+                        own_path,
+                        &rules.files.default_path(),
+                        &rules.policy,
+                    )?
                 } else {
                     rules.policy.check(&action.program).map(|()| action.program.clone())?
                 };
@@ -125,13 +130,7 @@ impl<'a> Program<'a> {
                 let linked = launch.stable_path.as_ref().map(|link| link.path.clone());
                 let seen_as = linked.as_deref().unwrap_or(self.directory);
 
-                launch.env = environment(
-                    self.order,
-                    action,
-                    &self.identity.account,
-                    seen_as,
-                    launch.files.sandbox.as_ref(),
-                );
+                launch.env = environment(self.order, action, &self.identity.account, seen_as, &launch.files);
                 self.workspace
                     .iter()
                     .for_each(|path| add_variables(&self.order.action, path, &mut launch.env));

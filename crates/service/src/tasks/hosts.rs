@@ -5,12 +5,14 @@ use std::sync::Arc;
 use escapement_domain::agent::{
     Agent, HostRequirement, HostSelector, KUBERNETES_FACT, agent_id, is_node_host,
 };
+use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::extension::RequirementExtension;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::workflow::Plan;
+use escapement_executor::NO_SANDBOX_FACT;
 
 use super::wait_reasons::offer;
 
@@ -26,6 +28,25 @@ fn unsuited(agent: &Agent, needs: &HostRequirement) -> &'static str {
     } else {
         "too old for a task with `script`, `workspace`, `split` or its own `env`: upgrade its agent"
     }
+}
+
+/// The work that all of `agents` refuse, with the cause if it is a program.
+fn refused(agents: &[&Arc<Agent>], work: &Requirement) -> String {
+    let mut cause = "";
+    for agent in agents {
+        let with_any_program = WorkerCapabilities { programs: Programs::Any, ..agent.report.offers.clone() };
+        if !with_any_program.satisfies(work) {
+            continue;
+        }
+        if agent.report.facts.contains_key(NO_SANDBOX_FACT) {
+            cause = ": a host's kernel cannot enforce its execution.sandbox, which needs Linux 5.15 with Landlock";
+            break;
+        }
+        if !agent.report.facts.contains_key(KUBERNETES_FACT) {
+            cause = ": add the absolute path to the host's execution.process_allow or `--allow`";
+        }
+    }
+    format!("{}{cause}", offer(work))
 }
 
 /// Why no host can take an execution now, as a code and an explanation; `None` if one can.
@@ -74,9 +95,12 @@ pub(super) fn obstacle(
     // A bound execution goes to its host in any case, and fails there with the host's own reason.
     let accepts =
         |agent: &&Arc<Agent>| needs.bound_to().is_some() || agent.report.offers.satisfies(&needs.work);
-    let capable: Vec<&Arc<Agent>> = available.into_iter().filter(accepts).collect();
+    let capable: Vec<&Arc<Agent>> = available.iter().copied().filter(accepts).collect();
     if capable.is_empty() {
-        return Some(("host_not_allowed", format!("no available host allows {}", offer(&needs.work))));
+        return Some((
+            "host_not_allowed",
+            format!("no available host allows {}", refused(&available, &needs.work)),
+        ));
     }
     capable.iter().all(|agent| agent.free() == 0).then(|| ("hosts_busy", subject("busy")))
 }
@@ -140,8 +164,9 @@ fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &Replica)
     }
     // An agent without slots is stopped or has not reported yet, so its allow list is not known.
     let refuses = |agent: &&Arc<Agent>| agent.report.slots > 0 && !agent.report.offers.satisfies(&needs.work);
-    (!known.is_empty() && known.iter().all(refuses))
-        .then(|| format!("no host that matches {} allows {}", described(selector), offer(&needs.work)))
+    (!known.is_empty() && known.iter().all(refuses)).then(|| {
+        format!("no host that matches {} allows {}", described(selector), refused(&known, &needs.work))
+    })
 }
 
 /// The matching hosts in any condition. `tenant` is `None` if it has not written anything yet.

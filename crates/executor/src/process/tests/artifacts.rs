@@ -64,7 +64,7 @@ pub(super) struct Scenario {
 }
 
 impl Scenario {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let root = tempfile::tempdir().expect("temporary directory");
         std::fs::set_permissions(&root, std::fs::Permissions::from_mode(0o755)).expect("set");
         let (exchange, users) = Default::default();

@@ -3,6 +3,7 @@
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::script::{InterpreterSource, Script};
 
+use super::artifacts::Scenario;
 use super::*;
 
 async fn run_script(text: &str) -> (AttemptEnd, Vec<String>) {
@@ -43,4 +44,39 @@ async fn a_script_gets_values_as_variables_and_returns_lines() {
 
     let (end, _) = run_script(r#"echo done > "$ESCAPEMENT_RESULT_FILE""#).await;
     assert!(matches!(&end, AttemptEnd::Failed(failure) if failure.error.contains("result")), "{end:?}");
+}
+
+#[tokio::test]
+async fn the_hosts_path_leads_to_the_interpreter_and_the_tasks_own_replaces_it() {
+    let tools = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("/bin/sh", tools.path().join("sh")).unwrap();
+    let tools = tools.path().to_str().unwrap();
+
+    for (own_path, expected) in [
+        (None, [format!("{tools}:/bin:/usr/local/bin:/usr/bin"), format!("{tools}/sh")]),
+        (Some("/bin:/usr/bin"), ["/bin:/usr/bin".into(), "/bin/sh".into()]),
+    ] {
+        let text = r"echo $PATH; tr '\0' '\n' < /proc/$$/cmdline | head -n 1";
+        let mut action = Action::Process(ProcessAction::new("sh"));
+        action.change_extension(|extension| {
+            extension.script = Some(Script::new(text, InterpreterSource::Field))
+        });
+        let Action::Process(mut action) = action else { unreachable!() };
+        action.env.extend(own_path.map(|path| ("PATH".into(), path.into())));
+
+        let mut scenario = Scenario::new();
+        scenario.files.path = vec![tools.into(), "/bin".into()];
+        scenario.run(action).await;
+        assert_eq!(scenario.output.of(OutputStream::Stdout), expected);
+    }
+}
+
+#[test]
+fn an_unusable_directory_of_the_path_gets_a_warning() {
+    for (directory, problem) in [("/nowhere", "No such"), ("/bin/sh", "not a directory"), ("/bin", "`read`")]
+    {
+        let sandbox = Some(crate::Sandbox::default());
+        let files = crate::FileRules { path: vec![directory.into()], sandbox, ..Default::default() };
+        assert!(files.warnings().last().is_some_and(|warning| warning.contains(problem)), "{directory}");
+    }
 }
