@@ -20,6 +20,10 @@ const YEARS: i32 = 10;
 /// Milliseconds of a mean year.
 const YEAR_MS: i64 = 31_556_952_000;
 
+/// The configuration that uses the generated files.
+pub(super) const TLS_SECTION: &str =
+    "[tls]\ncertificate = \"tls/node-{id}.pem\"\nkey = \"tls/node-{id}.key\"\npeer_ca = \"tls/ca.pem\"\n";
+
 pub(super) const CERTIFICATES_EXAMPLES: &str = "Examples:
   escapement cluster certificates --config cluster.toml
 
@@ -38,28 +42,31 @@ impl CertificatesCommand {
     pub(super) fn run(&self, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let config = Config::load(&self.config).map_err(|error| Failure::caused_by(&error))?;
         let directory = self.config.parent().unwrap_or(Path::new("")).join("tls");
-        let failed =
-            |error: rcgen::Error| Failure::stopped(format!("cannot generate a certificate: {error}"));
-        let issuer = authority(&config.cluster, &directory, failed)?;
-        for node in &config.nodes {
-            let path = |end: &str| directory.join(format!("node-{}.{end}", node.id));
-            if path("pem").exists() && path("key").exists() {
-                note(&format!("{} already exists and is kept", path("pem").display()));
-                continue;
-            }
-            let key = KeyPair::generate().map_err(failed)?;
-            let signed = node_params(node).map_err(failed)?.signed_by(&key, &issuer).map_err(failed)?;
-            write(&path("key"), &key.serialize_pem())?;
-            write(&path("pem"), &signed.pem())?;
-            note(&format!("created {}", path("pem").display()));
-        }
-        screen.text(
-            "[tls]\ncertificate = \"tls/node-{id}.pem\"\nkey = \"tls/node-{id}.key\"\npeer_ca = \"tls/ca.pem\"\n",
-        )
+        generate(&config, &directory, note)?;
+        screen.text(TLS_SECTION)
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
+/// Writes the CA and the nodes' certificates that `directory` lacks, and reports on each node.
+pub(super) fn generate(config: &Config, directory: &Path, report: fn(&str)) -> Result<(), Failure> {
+    let failed = |error: rcgen::Error| Failure::stopped(format!("cannot generate a certificate: {error}"));
+    let issuer = authority(&config.cluster, directory, failed)?;
+    for node in &config.nodes {
+        let path = |end: &str| directory.join(format!("node-{}.{end}", node.id));
+        if path("pem").exists() && path("key").exists() {
+            report(&format!("{} already exists and is kept", path("pem").display()));
+            continue;
+        }
+        let key = KeyPair::generate().map_err(failed)?;
+        let signed = node_params(node).map_err(failed)?.signed_by(&key, &issuer).map_err(failed)?;
+        write(&path("key"), &key.serialize_pem())?;
+        write(&path("pem"), &signed.pem())?;
+        report(&format!("created {}", path("pem").display()));
+    }
+    Ok(())
+}
+
+pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
     write_secret(path, text.as_bytes()).map_err(|error| Failure::file("write", path, &error))
 }
 

@@ -16,6 +16,10 @@ const UNBREAKABLE: &str = "\u{a0}";
 
 /// Examples for commands without a long help text.
 const BRIEF_EXAMPLES: &str = "\
+escapement context use production
+escapement context list
+escapement context show
+escapement context delete staging
 escapement token list
 escapement status --watch
 escapement task edit nightly
@@ -80,7 +84,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("starting work", "timer event hook agent queue"),
     ("results", "tests artifact approval statistics report notification alert monitor breaker"),
     ("access and audit", "token access user tenant quota audit legal-hold"),
-    ("cluster", "server config cluster backup recover storage bench"),
+    ("cluster", "context server config cluster backup recover storage bench"),
     ("tools", "schema completion"),
 ];
 

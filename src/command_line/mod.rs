@@ -9,6 +9,7 @@
 
 mod backup;
 mod certificates;
+mod cluster_init;
 mod completion;
 mod configuration;
 mod help;
@@ -29,6 +30,7 @@ use clap::{Parser, Subcommand};
 use escapement_bench::BenchCommand;
 use escapement_cli::access::token;
 use escapement_cli::agents::agent::ManageCommand;
+use escapement_cli::contexts::ContextCommand;
 use escapement_cli::monitors::monitor;
 use escapement_cli::node_command::NodeCommand;
 use escapement_cli::schedules::schedule;
@@ -39,6 +41,7 @@ use escapement_client::connection::{ConnectionOptions, Format, Output};
 use escapement_client::failure::Failure;
 use escapement_client::format::{Converter, Form};
 use escapement_client::screen::{OutputStyle, Screen, note};
+use escapement_client::selection::{Selection, set_context_option};
 use escapement_client::zone::Zone;
 use escapement_client::{colour, table, terminal, with_node};
 
@@ -51,7 +54,7 @@ const GETTING_STARTED: &str = "Escapement fires every task exactly once, on a Ra
 Start a node in one terminal:
   escapement dev
 
-Use it from another terminal, in the same directory:
+Use it from another terminal:
   escapement task create hello --every 10s -- /bin/echo hello
   escapement status
   escapement logs hello
@@ -64,7 +67,7 @@ Without a node:
 
 const EXAMPLES: &str = "Examples:
   escapement dev                          a node on http://127.0.0.1:7070
-  escapement task create -f task.json     create a task
+  escapement apply -f tasks.yaml          create or update tasks
   escapement task list --output json      the API's response, for scripts
   escapement --address http://10.0.0.7:7070 cluster status
 
@@ -76,6 +79,9 @@ Exit status: 0 success, 1 rejected or failed (the reason is on standard error), 
 pub struct CommandLine {
     #[command(flatten)]
     connection: ConnectionOptions,
+    /// The context to use, or `dev` for the running development node [env: ESCAPEMENT_CONTEXT]
+    #[arg(long, global = true, value_name = "NAME", help_heading = "Common options")]
+    context: Option<String>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -85,6 +91,9 @@ enum Command {
     Dev(serve::DevArguments),
     Server(ServerCommand),
     Try(Box<TryCommand>),
+    /// Name clusters, and choose the one that commands use
+    #[command(subcommand)]
+    Context(ContextCommand),
     /// Check or reload a node's configuration
     #[command(subcommand)]
     Config(configuration::ConfigCommand),
@@ -93,7 +102,7 @@ enum Command {
     Token(token::TokenCommand),
     #[command(flatten)]
     OfNode(NodeCommand),
-    /// Inspect the cluster and change its membership
+    /// Set up a cluster, inspect it and change its membership
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Run an agent on this host, and manage agents
@@ -130,6 +139,7 @@ enum Command {
 enum ClusterCommand {
     #[command(flatten)]
     OfNode(cluster::ClusterCommand),
+    Init(cluster_init::InitCommand),
     Certificates(certificates::CertificatesCommand),
 }
 
@@ -195,7 +205,32 @@ fn end(outcome: Result<(), Failure>) -> ExitCode {
 }
 
 impl CommandLine {
+    /// Applies `--context`, and rejects a context where it would be ignored or would pick an arbitrary node.
+    fn select_context(&self) -> Result<(), Failure> {
+        if let Some(name) = &self.context {
+            set_context_option(name);
+        }
+
+        let problem = match &self.command {
+            Some(Command::Agent(AgentCommand::Run(_))) if self.context.is_some() => {
+                "an agent uses no --context: pass --address or --config"
+            }
+            Some(Command::Bench(_)) if self.context.is_some() && self.connection.address.is_none() => {
+                "`bench` measures one node of a context: name it with --address"
+            }
+            Some(Command::Config(configuration::ConfigCommand::Reload))
+                if Selection::of(&self.connection)?.context.addresses.len() > 1 =>
+            {
+                "`config reload` reloads one node: name it with `--context NAME --address URL`"
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::Usage(problem.into()))
+    }
+
     fn execute(self) -> Result<(), Failure> {
+        self.select_context()?;
+
         // These commands write YAML themselves, in a more readable field order.
         let writes_yaml = match &self.command {
             Some(Command::OfNode(command)) => command.is_export(),
@@ -246,6 +281,7 @@ impl Command {
             Self::Dev(command) => command.run(),
             Self::Server(command) => command.run(),
             Self::Try(command) => command.run(start_temporary, connection, screen),
+            Self::Context(command) => command.run(connection, screen),
             Self::Config(command) => command.run(connection, screen),
             Self::Token(command) => command.run(connection, screen),
             Self::OfNode(command) if let Some(outcome) = command.run_locally(screen) => outcome,
@@ -253,6 +289,7 @@ impl Command {
             Self::Cluster(ClusterCommand::OfNode(command)) => {
                 with_node(connection, async |client| command.run(&client, screen).await)
             }
+            Self::Cluster(ClusterCommand::Init(command)) => command.run(screen),
             Self::Cluster(ClusterCommand::Certificates(command)) => command.run(screen),
             Self::Agent(AgentCommand::Run(options)) => escapement_agent::run(*options, connection),
             Self::Agent(AgentCommand::Manage(command)) => {

@@ -24,7 +24,7 @@ const DEV_EXAMPLES: &str = "Examples:
   escapement dev --listen 127.0.0.1:8080 --data /tmp/trial
   escapement dev --config dev.toml
 
-The first start generates keys in the data directory and writes an admin token to admin.token there. Commands run in the parent directory of ./data find it automatically. Tasks on a development node may call loopback addresses and run any program: never expose such a node.
+The first start generates keys in the data directory and writes an admin token to admin.token there. Your commands find the running node and its token from any directory. Tasks on a development node may call loopback addresses and run any program: never expose such a node.
 
 --demo adds example tasks and two hosts with the label demo=true, and settings whose names begin with demo-. A new data directory also gets a week of simulated history. No existing item is changed. Delete ./demo-data to start afresh.
 

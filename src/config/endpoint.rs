@@ -38,7 +38,7 @@ impl Endpoint {
 
     /// The same host at another port.
     #[must_use]
-    pub(super) fn at_port(&self, port: u16) -> Self {
+    pub(crate) fn at_port(&self, port: u16) -> Self {
         Self { port, ..self.clone() }
     }
 

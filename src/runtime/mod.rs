@@ -9,6 +9,7 @@ mod builtin_guard;
 mod certificates;
 mod cluster_log;
 mod demo;
+mod discovery;
 mod disk;
 mod environment;
 mod erasing;

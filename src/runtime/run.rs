@@ -55,7 +55,7 @@ use super::reloading::Reloader;
 use super::retention::{EventRetention, PruneTimer, Retention};
 use super::run_error::{RunError, listen_error, system};
 use super::scrub::{Scrub, repair_data_key};
-use super::{modes, shards};
+use super::{discovery, modes, shards};
 use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls};
 use crate::zone_data::ZoneSources;
 
@@ -225,6 +225,9 @@ fn run(plan: StartupPlan, demo: Option<Demo>) -> Result<(), RunError> {
         .map_err(system("cannot start the Raft threads"))?;
     log_runtime.spawn(allocator::purge_periodically());
     log_runtime.spawn(watch_zone_data(zone_data, log_runtime.handle().clone()));
+    if plan.membership == Membership::Alone {
+        discovery::announce(&plan.node, log_runtime.handle());
+    }
     let store = plan.node.data.join(STORE);
     let outcome = actix_web::rt::System::new().block_on(async {
         let outcome = serve(plan, listener, &log_runtime, demo).await;

@@ -181,3 +181,20 @@ fn the_cluster_s_state_is_shown() {
     assert_eq!((&status["leader"], &status["nodes"][0]["id"]), (&json!(1), &json!(1)));
     assert!(status["term"].as_u64().is_some() && status["version"].is_string(), "{status}");
 }
+
+#[test]
+fn apply_warns_of_a_call_only_if_the_files_leave_it_wrong() {
+    let development = Development::start();
+    let apply = |declared: &str, passed: &str| {
+        let file = format!(
+            "tasks:\n- {{name: a, script: ls, parameters: {{{declared}: {{type: string}}}}}}\n\
+             - {{name: b, steps: {{s: {{call: {{task: a, parameters: {{{passed}: v}}}}}}}}}}"
+        );
+        let printed = run_cli(&development.api(), &["apply", "-f", "-"], Some(&file)).expect(0).err;
+        ["no such parameter", "needs a value"].map(|warning| printed.contains(warning))
+    };
+
+    apply("old", "old");
+    assert_eq!(apply("new", "new"), [false, false]);
+    assert_eq!(apply("new", "typo"), [true, true]);
+}

@@ -26,6 +26,7 @@ mod causes;
 mod chains;
 mod changes;
 mod channel_credentials;
+mod cluster_init;
 mod command_line;
 mod configuration;
 mod damage_matrix;

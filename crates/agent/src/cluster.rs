@@ -147,7 +147,12 @@ impl Nodes {
             Err(error) => with_causes(&error.without_url()),
         };
         self.fail_over(turn);
-        Err(RequestError::Unavailable(format!("{address}: {error}")))
+        let advice = if error.ends_with("UnknownIssuer") {
+            "; name the cluster's CA with --ca-file or `ca_file`"
+        } else {
+            ""
+        };
+        Err(RequestError::Unavailable(format!("{address}: {error}{advice}")))
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Connection;
+use escapement_client::contexts;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
 use escapement_executor::procfs::{ProcessStat, memory_bytes};
@@ -285,8 +286,13 @@ impl Node {
         let log = File::options().create(true).append(true).open(&self.log);
         let log = log.and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(|error| Failure::file("write", &self.log, &error))?;
-        let process =
-            Command::new(&program).args(&self.arguments).stdin(Stdio::null()).stdout(out).stderr(err).spawn();
+        let process = Command::new(&program)
+            .args(&self.arguments)
+            .env(contexts::FILE_VARIABLE, contexts::NO_FILE)
+            .stdin(Stdio::null())
+            .stdout(out)
+            .stderr(err)
+            .spawn();
         self.process = Some(process.map_err(|error| Failure::file("start", &program, &error))?);
         Ok(())
     }

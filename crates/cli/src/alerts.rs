@@ -252,8 +252,10 @@ impl AlertCommand {
             Self::List(options) => screen.list(&client.execute(&options.request("alerts")).await?, table),
             Self::Test { alert, rule, from, to } => {
                 let [api, alerts, name] = alert.path();
-                let mut request =
-                    Request::post([api, alerts, name, "test"]).query("from", from).query("to", to);
+                let mut request = Request::post([api, alerts, name, "test"])
+                    .without_effect()
+                    .query("from", from)
+                    .query("to", to);
                 if let Some(body) = rule.body()? {
                     request = request.body(body);
                 }

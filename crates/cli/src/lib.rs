@@ -21,6 +21,8 @@ pub mod audit;
 mod changes;
 #[doc(hidden)]
 pub mod cluster;
+#[doc(hidden)]
+pub mod contexts;
 mod executions;
 mod hooks;
 mod limits;

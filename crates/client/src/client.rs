@@ -1,9 +1,12 @@
 //! The CLI's HTTP client, with a bounded number of retries for idempotent requests.
 //!
-//! Invariant: a request that is not idempotent is sent once. Does not contain: redirects, cookies, or
-//! knowledge of what requests mean.
+//! Invariant: a request that is not idempotent is never repeated if it may have taken effect. Does not contain:
+//! redirects, cookies, or knowledge of what requests mean.
+
+mod failover;
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,14 +19,18 @@ use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::failover::{Failover, Nodes};
 use crate::availability::Obstacle;
-use crate::connection::{Connection, is_loopback};
+use crate::connection::{Connection, ConnectionOptions, is_loopback};
 use crate::event_stream::EventStream;
-use crate::failure::{Failure, with_causes};
+use crate::failure::{CONNECTION_REFUSED, Failure, with_causes};
 use crate::problem::Problem;
 use crate::response::ApiResponse;
+use crate::selection::Selection;
 use crate::system::{self, Stopwatch};
 
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
+const CA_ADVICE: &str = "pass the certificate of the cluster's CA with --ca-file or ESCAPEMENT_CA_FILE, or store it with `escapement context put`";
 /// The largest page of a list.
 const PAGE_ITEMS_MAX: u32 = 1_000;
 /// Default response timeout.
@@ -49,6 +56,7 @@ pub struct Request {
     headers: HeaderMap,
     body: Option<String>,
     idempotent: bool,
+    is_read: bool,
     timeout: Duration,
 }
 
@@ -58,7 +66,8 @@ impl Request {
         let query = Vec::new();
         let headers = HeaderMap::new();
         let body = None;
-        Self { method, path, query, headers, body, idempotent, timeout: RESPONSE_TIMEOUT }
+        let is_read = method == Method::GET;
+        Self { method, path, query, headers, body, idempotent, is_read, timeout: RESPONSE_TIMEOUT }
     }
 
     /// A GET request.
@@ -92,6 +101,16 @@ impl Request {
         self
     }
 
+    /// Marks a request that changes nothing, although it is not a GET.
+    pub fn without_effect(mut self) -> Self {
+        self.is_read = true;
+        self.idempotent()
+    }
+
+    fn is_change(&self) -> bool {
+        !self.is_read && !self.query.iter().any(|(name, value)| *name == "dry_run" && value == "true")
+    }
+
     /// Adds a fresh idempotency key.
     pub fn with_fresh_key(self) -> Result<Self, Failure> {
         self.key(&system::fresh_id().to_string())
@@ -99,7 +118,7 @@ impl Request {
 
     /// Sets the idempotency key, so that the node recognizes retries.
     pub fn key(self, key: &str) -> Result<Self, Failure> {
-        Ok(self.header("idempotency-key", key)?.idempotent())
+        Ok(self.header(IDEMPOTENCY_KEY, key)?.idempotent())
     }
 
     /// Adds a header.
@@ -159,11 +178,12 @@ impl Request {
     }
 }
 
-/// A client for one node.
+/// A client for one node, or for the nodes of a context.
 #[derive(Clone)]
 pub struct Client {
     http: reqwest::Client,
     address: Url,
+    nodes: Option<Arc<Nodes>>,
     read_only: bool,
     checks_status: bool,
     reads_subcodes: bool,
@@ -206,15 +226,41 @@ impl Client {
         };
         let http = builder.build().map_err(|error| {
             Failure::stopped(format!("cannot start an HTTP client: {}", with_causes(&error)))
+                .advise(CA_ADVICE)
         })?;
         Ok(Self {
             http,
             address: connection.address.clone(),
+            nodes: None,
             read_only: connection.read_only,
             checks_status: false,
             reads_subcodes: false,
             correlation_id: None,
         })
+    }
+
+    /// Creates a client for the cluster that a command selects.
+    ///
+    /// # Errors
+    /// As [`ConnectionOptions::resolve`] and [`Client::new`].
+    pub fn selected(options: &ConnectionOptions) -> Result<Self, Failure> {
+        Self::for_selection(&Selection::of(options)?)
+    }
+
+    /// Creates a client that fails over between the addresses of a selection.
+    ///
+    /// # Errors
+    /// As [`Client::selected`].
+    pub fn for_selection(selection: &Selection) -> Result<Self, Failure> {
+        let addresses = selection.context.urls()?;
+        let mut connection = selection.connection()?;
+        // This address decides about proxies, and a request for loopback must not go through one.
+        if let Some(local) = addresses.iter().find(|address| is_loopback(address)) {
+            connection.address = local.clone();
+        }
+
+        let nodes = selection.name.is_some().then(|| Arc::new(Nodes::new(addresses)));
+        Ok(Self { nodes, ..Self::new(&connection)? })
     }
 
     /// Abandons a slow request as soon as the node's status shows that it cannot succeed. Not for benchmarks,
@@ -234,10 +280,16 @@ impl Client {
         Self { correlation_id: Some(id), ..self.clone() }
     }
 
-    /// Returns a client for another node of the same cluster, given its advertised API address.
+    /// Returns a client for another node of the same cluster, given its advertised API address. With a context,
+    /// that must be one of its addresses.
     pub fn at(&self, api: &str) -> Option<Self> {
         let address = Url::parse(&format!("{}://{api}", self.address.scheme())).ok()?;
-        Some(Self { address, ..self.clone() })
+        let is_allowed = self.nodes.as_ref().is_none_or(|nodes| nodes.addresses.contains(&address));
+        is_allowed.then(|| self.only_at(address))
+    }
+
+    fn only_at(&self, address: Url) -> Self {
+        Self { address, nodes: None, ..self.clone() }
     }
 
     /// Sends a request, and retries if the node is busy and the request is idempotent.
@@ -279,7 +331,14 @@ impl Client {
     /// # Errors
     /// [`Failure`] for anything but a successful response.
     pub async fn execute_for_bytes(&self, request: &Request) -> Result<Bytes, Failure> {
-        self.await_with_status_checks(request, self.execute_with_retries(request)).await
+        let mut failover = Failover::start(self).await;
+        loop {
+            let node = failover.node();
+            match node.await_with_status_checks(request, node.execute_with_retries(request)).await {
+                Ok(body) => return Ok(body),
+                Err(failure) => failover.advance(request, failure)?,
+            }
+        }
     }
 
     async fn execute_with_retries(&self, request: &Request) -> Result<Bytes, Failure> {
@@ -298,7 +357,7 @@ impl Client {
                 // A retry that had no effect says nothing about an earlier try whose outcome is unknown.
                 return Err(unknown_outcome.filter(|_| status.is_server_error()).unwrap_or(refused));
             };
-            if request.method != Method::GET && refused.is_outcome_unknown() {
+            if request.is_change() && refused.is_outcome_unknown() {
                 unknown_outcome = Some(refused);
             }
             tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
@@ -321,7 +380,7 @@ impl Client {
         let response = tokio::select! {
             biased;
             response = response => response,
-            obstacle = self.obstacle() => return Err(obstacle.failure(request.method != Method::GET)),
+            obstacle = self.obstacle() => return Err(obstacle.failure(request.is_change())),
         };
         if matches!(&response, Err(Failure::Refused(problem)) if problem.code == "not_member") {
             // The status has the members' addresses. The rejection proves that nothing was changed.
@@ -363,7 +422,8 @@ impl Client {
         &self,
         request: &Request,
     ) -> Result<(StatusCode, Option<Duration>, String), Failure> {
-        let (status, wait, body) = self.send(request).await?;
+        let node = Failover::start(self).await.node();
+        let (status, wait, body) = node.send(request).await?;
         Ok((status, wait, text(&body)))
     }
 
@@ -380,21 +440,27 @@ impl Client {
     /// # Errors
     /// [`Failure`] for anything but a successful response.
     pub async fn begin(&self, request: &Request) -> Result<reqwest::Response, Failure> {
-        self.await_with_status_checks(request, self.receive_head(request)).await
+        let mut failover = Failover::start(self).await;
+        loop {
+            let node = failover.node();
+            match node.await_with_status_checks(request, node.receive_head(request)).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => failover.advance(request, failure)?,
+            }
+        }
     }
 
     async fn receive_head(&self, request: &Request) -> Result<reqwest::Response, Failure> {
         let opening = self.builder(request)?.send();
         let Ok(response) = tokio::time::timeout(request.timeout, opening).await else {
-            let address = self.address.as_str().trim_end_matches('/').to_owned();
-            return Err(Failure::NoResponse { address, reason: "timed out".into() });
+            return Err(self.no_response(request, "timed out".into()));
         };
-        let response = response.map_err(|error| self.failure(&error))?;
+        let response = response.map_err(|error| self.failure(request, &error))?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
-        let body = response.bytes().await.map_err(|error| self.failure(&error))?;
+        let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;
         Err(self.refusal(request, status, &text(&body)))
     }
 
@@ -419,27 +485,43 @@ impl Client {
 
     async fn send(&self, request: &Request) -> Result<(StatusCode, Option<Duration>, Bytes), Failure> {
         let sending = self.builder(request)?.timeout(request.timeout).send();
-        let response = sending.await.map_err(|error| self.failure(&error))?;
+        let response = sending.await.map_err(|error| self.failure(request, &error))?;
         let status = response.status();
         let wait = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-        let body = response.bytes().await.map_err(|error| self.failure(&error))?;
+        let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;
         Ok((status, wait.map(Duration::from_secs), body))
     }
 
-    fn failure(&self, error: &reqwest::Error) -> Failure {
-        let address = self.address.as_str().trim_end_matches('/').to_owned();
-        if error.is_timeout() && !error.is_connect() {
-            return Failure::NoResponse { address, reason: "timed out".into() };
-        }
+    fn failure(&self, request: &Request, error: &reqwest::Error) -> Failure {
         let reason = root_cause(error);
+        if !error.is_connect() {
+            return self.no_response(request, reason);
+        }
+
+        let address = self.address.as_str().trim_end_matches('/').to_owned();
         // The reply of a server without TLS is not a valid TLS record.
         if reason.contains("InvalidContentType") {
             let advice = format!("use --address {}", address.replacen("https:", "http:", 1));
             return Failure::stopped(format!("cannot reach {address}: it does not speak TLS")).advise(advice);
         }
-        match error.is_connect() {
-            true => Failure::Unreachable { address, reason },
-            false => Failure::NoResponse { address, reason },
+        match reason.strip_prefix("invalid peer certificate: ") {
+            // A bad signature is that of another CA with the same name.
+            Some("UnknownIssuer" | "BadSignature") => {
+                Failure::stopped(format!("cannot trust {address}: its certificate is from an unknown certificate authority"))
+                    .advise(CA_ADVICE)
+            }
+            Some(_) => Failure::stopped(format!("cannot reach {address}: {reason}"))
+                .advise("the node needs a current certificate for this address, from a CA of the system or of --ca-file"),
+            None => Failure::Unreachable { address, reason },
+        }
+    }
+
+    fn no_response(&self, request: &Request, reason: String) -> Failure {
+        let address = self.address.as_str().trim_end_matches('/').to_owned();
+        if request.is_change() {
+            Failure::NoResponse { address, reason }
+        } else {
+            Failure::Unreachable { address, reason }
         }
     }
 }
@@ -457,7 +539,7 @@ fn root_cause(error: &reqwest::Error) -> String {
     let mut text = "the connection failed".to_owned();
     while let Some(inner) = cause {
         text = match inner.downcast_ref::<std::io::Error>().map(std::io::Error::kind) {
-            Some(std::io::ErrorKind::ConnectionRefused) => "connection refused".into(),
+            Some(std::io::ErrorKind::ConnectionRefused) => CONNECTION_REFUSED.into(),
             _ => inner.to_string(),
         };
         cause = inner.source();

@@ -109,3 +109,66 @@ async fn https_on_a_plain_port_suggests_the_http_address() {
     let message = failure.error_text().expect("a text");
     assert!(message.contains("does not speak TLS\n  next: use --address http://127.0.0.1:"), "{message}");
 }
+
+/// The connection closes without a response.
+const SILENCE: &str = "";
+
+/// A client for a context of mock nodes, each of which goes down after its responses. The first request is a probe.
+async fn context(nodes: &[&[&'static str]]) -> Client {
+    let mut addresses = Vec::new();
+    for responses in nodes {
+        addresses.push(node(responses.to_vec()).await.0);
+    }
+    let first = client(addresses[0].clone());
+    Client { nodes: Some(Arc::new(Nodes::new(addresses))), ..first }
+}
+
+#[tokio::test]
+async fn only_a_change_may_have_taken_effect() {
+    let post = || Request::post(["api"]);
+    for (request, is_change) in [
+        (Request::get(["api"]), false),
+        (post().without_effect(), false),
+        (post().query("dry_run", Some(true)), false),
+        (post(), true),
+    ] {
+        let failure = client(node(vec![SILENCE]).await.0).execute(&request).await.expect_err("no response");
+        assert_eq!(failure.error_text().expect("a text").contains("taken effect"), is_change, "{request:?}");
+    }
+}
+
+#[tokio::test]
+async fn failover_repeats_only_what_is_idempotent_or_had_no_effect() {
+    const REMOVED: &str = "HTTP/1.1 503 X\r\nconnection: close\r\n\r\n{\"code\":\"not_member\"}";
+    const PROXY_TIMEOUT: &str = "HTTP/1.1 504 X\r\nconnection: close\r\n\r\n";
+    let post = || Request::post(["api"]);
+    for (request, first, is_repeated) in [
+        (Request::get(["api"]), &[DONE, SILENCE][..], true),
+        (post().key("k").expect("a key"), &[DONE, SILENCE], true),
+        (post(), &[DONE], true),
+        (post(), &[DONE, REMOVED], true),
+        (post(), &[DONE, SILENCE], false),
+        (post(), &[DONE, PROXY_TIMEOUT], false),
+    ] {
+        let outcome = context(&[first, &[DONE]]).await.execute(&request).await;
+        assert_eq!(outcome.is_ok(), is_repeated, "{request:?} after {first:?}");
+        let outcome = context(&[first, &[DONE]]).await.begin(&request).await;
+        assert_eq!(outcome.is_ok(), is_repeated, "{request:?} after {first:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_context_avoids_a_node_that_is_not_ready_and_any_that_it_does_not_list() {
+    let client = context(&[&[BUSY, SILENCE], &[DONE, DONE]]).await;
+    client.execute(&Request::post(["api"])).await.expect("done");
+    assert!(client.at("other.invalid:1").is_none());
+}
+
+#[tokio::test]
+async fn failover_does_not_hide_an_unknown_outcome() {
+    const NOT_FOUND: &str = "HTTP/1.1 404 X\r\nconnection: close\r\n\r\n";
+    for second in [&[][..], &[NOT_FOUND]] {
+        let client = context(&[&[DONE, SILENCE], second]).await;
+        assert!(client.execute(&Request::delete(["api"])).await.expect_err("failed").is_outcome_unknown());
+    }
+}

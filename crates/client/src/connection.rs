@@ -1,20 +1,16 @@
 //! Global options: node address, credentials and output format.
 //!
-//! A token that is discovered automatically is sent only to loopback. Does not contain: a client
-//! configuration file; options and environment variables are enough.
+//! Does not contain: their precedence over variables and contexts, which is in `selection`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use escapement_formats::text;
 use reqwest::Url;
 
 use crate::failure::Failure;
+use crate::selection::Selection;
 
 /// The default node address.
 pub const ADDRESS: &str = "http://127.0.0.1:7070";
-/// Where a development node writes its admin token.
-const ADMIN_TOKEN: &str = "data/admin.token";
 
 /// Whether output is for people or for scripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +41,10 @@ pub enum Format {
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Common options")]
 pub struct ConnectionOptions {
-    /// Any node of the cluster [env: ESCAPEMENT_ADDRESS] [default: http://127.0.0.1:7070]
+    /// Any node of the cluster [env: ESCAPEMENT_ADDRESS] [default: the context's, or http://127.0.0.1:7070]
     #[arg(long, global = true, value_name = "URL")]
     pub address: Option<String>,
-    /// A JSON Web Token [env: ESCAPEMENT_TOKEN] [default: the contents of ./data/admin.token, for a local
-    /// node]
+    /// A JSON Web Token [env: ESCAPEMENT_TOKEN] [default: the context's, or ./data/admin.token for a local node]
     #[arg(long, global = true, value_name = "TOKEN", conflicts_with = "token_file", hide_short_help = true)]
     pub token: Option<String>,
     /// Read the token from this file
@@ -84,41 +79,13 @@ pub struct Connection {
 }
 
 impl ConnectionOptions {
-    /// Resolves the address and token from options, environment variables and the working directory.
+    /// Resolves the token and the first address of the [`Selection`].
     ///
     /// # Errors
     /// [`Failure`] if the address is invalid or the token cannot be read.
     pub fn resolve(&self) -> Result<Connection, Failure> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        self.resolve_with(variable, Path::new(ADMIN_TOKEN))
+        Selection::of(self)?.connection()
     }
-
-    fn resolve_with(
-        &self,
-        variable: impl Fn(&str) -> Option<String>,
-        found: &Path,
-    ) -> Result<Connection, Failure> {
-        let address = self.address.clone().or_else(|| variable("ESCAPEMENT_ADDRESS"));
-        let address = parse_address(address.as_deref().unwrap_or(ADDRESS))?;
-        let token = match (&self.token, &self.token_file) {
-            (Some(token), _) => Some(token.clone()),
-            (None, Some(path)) => Some(read_token(path)?),
-            (None, None) => match variable("ESCAPEMENT_TOKEN") {
-                Some(token) => Some(token),
-                None if is_loopback(&address) && found.exists() => Some(read_token(found)?),
-                None => None,
-            },
-        };
-        let token = token.map(|token| token.trim().to_owned());
-        let ca_file = self.ca_file.clone().or_else(|| variable("ESCAPEMENT_CA_FILE").map(PathBuf::from));
-        Ok(Connection { address, token, ca_file, read_only: self.watch.is_some() })
-    }
-}
-
-fn read_token(path: &Path) -> Result<String, Failure> {
-    fs::File::open(path).and_then(text::read).map_err(|error| {
-        Failure::file("read the token in", path, &error).advise("pass another with --token-file")
-    })
 }
 
 /// `node-1:7070` means `http://node-1:7070`.
@@ -137,47 +104,6 @@ pub fn is_loopback(address: &Url) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn nothing(_: &str) -> Option<String> {
-        None
-    }
-
-    #[test]
-    fn the_default_is_the_local_node_with_its_admin_token() {
-        let directory = tempfile::tempdir().expect("temporary directory");
-        let found = directory.path().join("admin.token");
-        let options = ConnectionOptions::default();
-        let connection = options.resolve_with(nothing, &found).expect("resolved");
-        assert_eq!((connection.address.as_str(), connection.token), ("http://127.0.0.1:7070/", None));
-        fs::write(&found, "abc\n").expect("written");
-        assert_eq!(options.resolve_with(nothing, &found).expect("resolved").token.as_deref(), Some("abc"));
-    }
-
-    #[test]
-    fn a_discovered_token_is_sent_only_to_loopback() {
-        let directory = tempfile::tempdir().expect("temporary directory");
-        let found = directory.path().join("admin.token");
-        fs::write(&found, "abc").expect("written");
-        let options =
-            ConnectionOptions { address: Some("https://cluster.example".into()), ..Default::default() };
-        assert_eq!(options.resolve_with(nothing, &found).expect("resolved").token, None);
-    }
-
-    #[test]
-    fn an_option_overrides_a_variable() {
-        let variable =
-            |name: &str| Some(if name == "ESCAPEMENT_TOKEN" { "v" } else { "http://[::1]:1" }.to_owned());
-        let options = ConnectionOptions::default();
-        let connection = options.resolve_with(variable, Path::new("/none")).expect("resolved");
-        assert_eq!(
-            (connection.address.as_str(), connection.token.as_deref()),
-            ("http://[::1]:1/", Some("v"))
-        );
-        let options =
-            ConnectionOptions { address: Some("host:2".into()), token: Some("o".into()), ..options };
-        let connection = options.resolve_with(variable, Path::new("/none")).expect("resolved");
-        assert_eq!((connection.address.as_str(), connection.token.as_deref()), ("http://host:2/", Some("o")));
-    }
 
     #[test]
     fn an_invalid_address_is_a_usage_error() {

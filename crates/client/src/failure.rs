@@ -8,12 +8,16 @@ use std::process::ExitCode;
 
 use escapement_audit::AuditError;
 
+use crate::connection::ADDRESS;
 use crate::problem::Problem;
+
+/// The reason of [`Failure::Unreachable`] if nothing listens.
+pub(crate) const CONNECTION_REFUSED: &str = "connection refused";
 
 /// The reason a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The connection could not be made. Nothing was changed.
+    /// The connection could not be made, or a read got no response. Nothing was changed.
     #[error("cannot reach {address}: {reason}")]
     Unreachable { address: String, reason: String },
     /// The connection broke or timed out. The request may have taken effect.
@@ -93,9 +97,17 @@ impl Failure {
 
     fn advice(&self) -> Option<String> {
         match self {
-            Self::Unreachable { .. } => Some(
-                "is the node up? start one with `escapement dev`, or select another with --address".into(),
+            Self::Unreachable { address, reason } if address == ADDRESS && reason == CONNECTION_REFUSED => Some(
+                "is the node up? start one with `escapement dev`, or select another with --address or --context".into(),
             ),
+            Self::Unreachable { address, reason } | Self::NoResponse { address, reason }
+                if address.starts_with("http:") && reason.contains("invalid HTTP version") =>
+            {
+                Some(format!("the node probably expects TLS: use {}", address.replacen("http:", "https:", 1)))
+            }
+            Self::Unreachable { .. } => {
+                Some("check that the node is up; `escapement context show` explains which address is used".into())
+            }
             Self::NoResponse { .. } => {
                 Some("the request may have taken effect: check before you retry".into())
             }

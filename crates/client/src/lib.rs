@@ -14,6 +14,10 @@ pub mod colour;
 #[doc(hidden)]
 pub mod connection;
 #[doc(hidden)]
+pub mod contexts;
+#[doc(hidden)]
+pub mod discovery;
+#[doc(hidden)]
 pub mod event_stream;
 #[doc(hidden)]
 pub mod failure;
@@ -30,6 +34,8 @@ pub mod progress;
 pub mod response;
 #[doc(hidden)]
 pub mod screen;
+#[doc(hidden)]
+pub mod selection;
 #[doc(hidden)]
 pub mod system;
 #[doc(hidden)]
@@ -51,8 +57,7 @@ pub fn with_node<T>(
     options: &ConnectionOptions,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let connection = options.resolve()?;
-    runtime()?.block_on(async { work(Client::new(&connection)?.with_status_checks().with_subcodes()).await })
+    runtime()?.block_on(async { work(Client::selected(options)?.with_status_checks().with_subcodes()).await })
 }
 
 /// Like [`with_node`], but errors keep their released `code` and lose their subcode.
@@ -61,8 +66,7 @@ pub fn with_client<T>(
     options: &ConnectionOptions,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let connection = options.resolve()?;
-    runtime()?.block_on(async { work(Client::new(&connection)?.with_status_checks()).await })
+    runtime()?.block_on(async { work(Client::selected(options)?.with_status_checks()).await })
 }
 
 /// One thread is enough for a client.

@@ -110,7 +110,7 @@ impl Problem {
             400 | 422 => "correct the fields named above and send it again",
             401 => {
                 "pass a token with --token-file or ESCAPEMENT_TOKEN; a development node writes one to ./data/admin.token, \
-                 and `escapement token mint` makes one with the cluster's key"
+                 and `escapement token mint` makes one with the cluster's key. `escapement context show` names the token in use"
             }
             403 => return self.forbidden_advice(),
             404 if self.code == "no_such_timer" => "see what is pending with `escapement timer list TASK`",

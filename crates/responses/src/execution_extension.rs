@@ -43,6 +43,9 @@ pub struct ExecutionExtension {
     /// For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_watermarks: Vec<String>,
+    /// If `task_name` is null: the name that the task had when it last ran, while that definition's event is retained.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_task_name: Option<String>,
 }
 
 impl ExecutionExtension {

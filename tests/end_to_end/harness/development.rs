@@ -46,7 +46,10 @@ impl Development {
         // Ignore SIGXFSZ, so that an oversized file causes a write error instead of killing the process.
         let script = format!("trap '' XFSZ; ulimit -f {}; exec \"$@\"", file_bytes / 512);
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", &script, "sh", &PROGRAM]).args(arguments);
+        command
+            .args(["-c", &script, "sh", &PROGRAM])
+            .args(arguments)
+            .env("ESCAPEMENT_CLI_CONFIG", "/dev/null");
         self.node = Node::start(command, self.address, &self.directory.path().join("node.log"));
         self.node.await_ready();
     }

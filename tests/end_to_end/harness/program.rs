@@ -62,10 +62,11 @@ impl CliOutput {
     }
 }
 
-/// A command that runs the program without the token and address of the test's environment.
+/// A command that runs the program without the token, address and contexts of the test's environment.
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(&*PROGRAM);
     command.args(arguments).env_remove("ESCAPEMENT_TOKEN").env_remove("ESCAPEMENT_ADDRESS");
+    command.env("ESCAPEMENT_CLI_CONFIG", "/dev/null").env_remove("ESCAPEMENT_CONTEXT");
     command.env("SSL_CERT_FILE", &*CA_FILE).env_remove("SSL_CERT_DIR");
     command
 }

@@ -5,6 +5,7 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_responses::List;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
 
 use crate::executions::execution;
@@ -55,10 +56,14 @@ pub(super) async fn show(host: &str, client: &Client, screen: &mut Screen<'_>) -
         screen.line(&format!("more: escapement task list --host {host}"))?;
     }
 
-    let history: List<Execution> =
-        client.execute(&request("executions", EXECUTIONS_READ_MAX)).await?.parse()?;
+    let response = client.execute(&request("executions", EXECUTIONS_READ_MAX)).await?;
+    let history: List<Execution> = response.parse()?;
+    let extensions: List<ExecutionExtension> = response.parse()?;
     let latest = &history.items[..history.items.len().min(EXECUTIONS_SHOWN_MAX)];
-    screen.formatted(&format!("\nrecent history\n{}", execution::table(latest, &[], screen.zone)))?;
+    screen.formatted(&format!(
+        "\nrecent history\n{}",
+        execution::table(latest, &extensions.items, screen.zone)
+    ))?;
     if history.next_cursor.is_some() || history.items.len() > latest.len() {
         screen.line(&format!("older: escapement execution list --host {host}"))?;
     }

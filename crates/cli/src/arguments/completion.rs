@@ -34,13 +34,12 @@ pub(crate) fn role_names() -> ArgValueCompleter {
 }
 
 fn names_with_prefix(prefix: &str) -> Result<Vec<String>, Failure> {
-    let connection = ConnectionOptions::default().resolve()?;
     let request = Request::get(["api", "scheduled-tasks", ""])
         .query("search", Some(prefix).filter(|text| !text.is_empty()))
         .query("limit", Some(NAMES_MAX))
         .timeout(LOOKUP_TIMEOUT);
     escapement_client::runtime()?.block_on(async {
-        let (_, _, body) = Client::new(&connection)?.execute_once(&request).await?;
+        let (_, _, body) = Client::selected(&ConnectionOptions::default())?.execute_once(&request).await?;
         let tasks: List<Task> = request.response(body).parse()?;
         let names = tasks.items.into_iter().map(|task| task.definition.name);
         Ok(names.filter(|name| name.starts_with(prefix)).collect())

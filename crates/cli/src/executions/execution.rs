@@ -293,7 +293,8 @@ impl DeadLettersOptions {
             .query("limit", Some(self.limit))
             .query("cursor", self.cursor.as_ref());
         let response = client.execute(&request).await?;
-        screen.list(&response, |executions, zone| table(executions, &[], zone))
+        let extensions: List<ExecutionExtension> = response.parse()?;
+        screen.list(&response, |executions, zone| table(executions, &extensions.items, zone))
     }
 }
 
@@ -321,6 +322,7 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
     let mut table = Table::new(headers).narrowing(&narrowing[..narrowing.len() - usize::from(!has_titles)]);
     for (index, execution) in executions.iter().enumerate() {
         let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
+        let deleted_name = extensions.get(index).and_then(|it| it.deleted_task_name.as_deref());
         // A step's `scheduled_at` is that of its run.
         let reached_at =
             execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
@@ -328,7 +330,7 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
         let late = execution.start_delay_ms.or(execution.started_at.as_ref().and(execution.lateness_ms));
         let mut cells = vec![
             execution.id.clone(),
-            shortened(&task_and_step(execution)),
+            shortened(&label(execution, deleted_name)),
             execution.trigger.to_string(),
             execution.status.to_string(),
             short_time(reached_at.unwrap_or(&execution.scheduled_at), zone),
@@ -349,17 +351,22 @@ pub(crate) fn with_summary(status: &str, summary: Option<String>) -> String {
     summary.map_or_else(|| status.to_owned(), |summary| format!("{status} ({summary})"))
 }
 
-fn task_and_step(execution: &Execution) -> String {
-    match execution.step {
-        Some(_) => format!("{}/{}", execution.task_label(), super::step_logs::label(execution)),
-        None => execution.run_label(),
+/// The task's name with the step or the run's number.
+pub(super) fn label(execution: &Execution, deleted_name: Option<&str>) -> String {
+    let task = deleted_name.unwrap_or(execution.task_label());
+    let mark = if deleted_name.is_some() { " (deleted)" } else { "" };
+    match (&execution.step, execution.number) {
+        (Some(_), _) => format!("{task}/{}{mark}", super::step_logs::label(execution)),
+        (None, Some(number)) => format!("{task}#{number}{mark}"),
+        (None, None) => format!("{task}{mark}"),
     }
 }
 
 fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &execution.id);
-    sheet.line("task", or_empty(&execution.task_name));
+    let deleted_name = extension.deleted_task_name.as_ref().map(|name| format!("{name} (deleted)"));
+    sheet.line("task", deleted_name.unwrap_or_else(|| or_empty(&execution.task_name)));
     sheet.line("task id", &execution.task_id);
     sheet.line("number", or_empty(&execution.number));
     sheet.line("title", or_empty(&execution.title));

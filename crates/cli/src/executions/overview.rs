@@ -46,7 +46,8 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let next = first_of_each(client.fetch::<List<_>>(&next).await?.items);
     if screen.style.is_terse {
         let executions = running.items.iter().chain(&failed.items);
-        let named = executions.map(|execution| json!({ "id": execution.id, "name": execution.task_name }));
+        let named =
+            executions.map(|it| json!({ "id": it.id, "name": it.task_name.as_deref().or(deleted_name(it)) }));
         return screen.line(&json!({ "items": named.collect::<Vec<_>>() }).to_string());
     }
     let skipped =
@@ -106,7 +107,7 @@ async fn latest_causes(failed: &[WithJson<Execution>], client: &Client) -> Strin
     for execution in latest.into_iter().take(EXPLAINED_FAILURES) {
         let causes = super::causes::causes_of(&execution.id, 3, 3, client).await;
         if !causes.is_empty() {
-            text += &format!("why {} failed:\n{causes}", visible(&execution.run_label()));
+            text += &format!("why {} failed:\n{causes}", visible(&label(execution)));
         }
     }
     text
@@ -150,6 +151,14 @@ fn partial_successes(successes: Vec<WithJson<Execution>>) -> Vec<WithJson<Execut
     latest.filter(|run| step_summary(run).is_some()).take(ROWS as usize).collect()
 }
 
+fn deleted_name(execution: &WithJson<Execution>) -> Option<&str> {
+    execution.json["deleted_task_name"].as_str()
+}
+
+fn label(execution: &WithJson<Execution>) -> String {
+    super::execution::label(execution, deleted_name(execution))
+}
+
 fn step_summary(run: &WithJson<Execution>) -> Option<String> {
     serde_json::from_str::<ExecutionExtension>(&run.json.to_string()).ok()?.step_summary()
 }
@@ -188,7 +197,7 @@ fn table(
         let why =
             execution.error.as_deref().filter(|error| !error.is_empty()).or(execution.reason.as_deref());
         table.row([
-            shortened(&execution.run_label()),
+            shortened(&label(execution)),
             short_time(time(execution).as_ref().unwrap_or(&execution.scheduled_at), zone),
             execution.id.clone(),
             shortened(step_summary(execution).as_deref().or(why).unwrap_or_default()),

@@ -16,6 +16,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::{Connection, ConnectionOptions};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
+use escapement_client::selection::Selection;
 use escapement_client::{runtime, system};
 use escapement_domain::monitor::slug_of;
 use escapement_responses::monitors::PingAddress;
@@ -195,7 +196,7 @@ impl MonitoredJob {
         run_id: &str,
         body: &str,
     ) -> Result<(), Failure> {
-        let (client, mut path) = self.ping_path(options.resolve()?).await?;
+        let (client, mut path) = self.ping_path(options).await?;
         path.push(signal.to_owned());
         let request =
             Request::post(path).query("rid", Some(run_id)).query("create", self.create.then_some(1));
@@ -203,21 +204,27 @@ impl MonitoredJob {
     }
 
     /// Returns a client and the path of the ping URL.
-    async fn ping_path(&self, connection: Connection) -> Result<(Client, Vec<String>), Failure> {
+    async fn ping_path(&self, options: &ConnectionOptions) -> Result<(Client, Vec<String>), Failure> {
         if let Some(mut address) = self.ping_url() {
             // The path is secret, and errors name the client's address.
             let path = address.path().split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
             address.set_path("");
+            // Only the CA is needed, so a broken context or several development nodes must not stop the ping.
+            let own = ConnectionOptions { address: Some(address.to_string()), ..options.clone() };
+            let connection = options.resolve().or_else(|_| own.resolve())?;
             return Ok((Client::new(&Connection { address, token: None, ..connection })?, path));
         }
         if let Some(key) = std::env::var("ESCAPEMENT_PING_KEY").ok().filter(|key| !key.is_empty()) {
-            let client = Client::new(&Connection { token: None, ..connection })?;
+            let mut selection = Selection::of(options)?;
+            selection.token = None;
+            selection.context.token_file = None;
+            let client = Client::for_selection(&selection)?;
             return Ok((client, vec!["ping".into(), key, slug_of(&self.monitor)]));
         }
         if self.create {
             return Err(Failure::stopped("--create requires a ping key in ESCAPEMENT_PING_KEY"));
         }
-        let client = Client::new(&connection)?;
+        let client = Client::selected(options)?;
         let task = self.monitor.parse::<TaskRef>().map_err(Failure::stopped)?.find(&client).await?;
         let address: PingAddress = client.fetch(&Request::get(ResolvedTask(task).path(&["ping"]))).await?;
         let key = address.url.rsplit('/').next().unwrap_or_default().to_owned();

@@ -4,6 +4,7 @@
 
 use clap::Args;
 use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::{Narrow, Table, shortened};
@@ -49,7 +50,23 @@ impl StatisticsOptions {
             .query("label", self.label.as_ref())
             .query("sort", self.sort.as_ref())
             .slow();
-        screen.response(&client.execute(&request).await?, |statistics, _| show(statistics).to_string())
+        let response = client.execute(&request).await?;
+        if screen.output == Output::Json {
+            return screen.line(response.body.trim_end());
+        }
+
+        // Only executions carry the name of a deleted task. If that request fails, the id remains.
+        let mut statistics: Statistics = response.parse()?;
+        for task in statistics.tasks.iter_mut().filter(|task| task.task_name.is_none()) {
+            let request = Request::get(["api", "executions", ""])
+                .query("task_id", Some(&task.task_id))
+                .query("limit", Some(1));
+            let Ok(latest) = client.execute(&request).await else { break };
+            task.task_name = latest.json()?["items"][0]["deleted_task_name"]
+                .as_str()
+                .map(|name| format!("{name} (deleted)"));
+        }
+        screen.formatted(&show(&statistics).to_string())
     }
 }
 

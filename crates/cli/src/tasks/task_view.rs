@@ -111,7 +111,7 @@ pub(crate) async fn add_step_summary(task: &mut Task, client: &Client) {
 /// Tasks, a row each.
 pub(crate) fn table(tasks: &[Task], names: &Names, is_of_host: bool, zone: Zone) -> String {
     if tasks.is_empty() {
-        return "no tasks; create one with `escapement task create -f task.json`\n".into();
+        return "no tasks; create one with `escapement apply -f tasks.yaml`\n".into();
     }
     let next = format!("NEXT FIRE ({})", zone.name());
     let last = if is_of_host { "LAST (ANY HOST)" } else { "LAST" };

@@ -27,7 +27,7 @@ const EXAMPLES: &str = "Examples:
   make report | escapement event publish report.ready --payload -
   escapement event publish build.finished --key build-4711      fires once, even if sent twice
 
-A task listens with the trigger {\"type\": \"event\", \"name\": \"build.finished\", \"filter\": {\"/branch\": \"main\"}}: every value in the filter must match, and an empty filter matches every event with that name. The task's \"inputs\" copy payload values into the action: {\"/commit\": \"/event/payload/commit\"}.";
+A task listens with `trigger: {type: event, name: build.finished, filter: event.payload.branch == 'main'}`. Without a filter, every event with that name matches. A parameter takes its value from the payload with `from: /event/payload/commit`.";
 
 /// Commands on external events.
 #[derive(Debug, Subcommand)]

@@ -72,6 +72,13 @@ impl<'a> TaskService<'a> {
         Ok(found)
     }
 
+    /// The name of a deleted task for display, if the caller may see it and its event can be read.
+    #[must_use]
+    pub fn visible_name_of_deleted(self, caller: &Caller, id: TaskId) -> Option<String> {
+        self.access_service().require_readable(caller, id).ok()?;
+        self.name_of_deleted(caller.tenant(), id).ok()?
+    }
+
     /// The name that a deleted task had at its last execution, while both are retained.
     pub(crate) fn name_of_deleted(self, tenant: &str, id: TaskId) -> Result<Option<String>, ServiceError> {
         let Some(tenant) = self.tenant_number(tenant) else { return Ok(None) };

@@ -9,7 +9,7 @@ use escapement_service::ServiceError;
 use escapement_service::executions::dead_letters::Retried;
 
 use super::search::list_name;
-use super::{execution_response, filter};
+use super::{filter, summarized_responses};
 use crate::openapi::parameters::{ExecutionSearch, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Parameters};
@@ -49,7 +49,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let search = query.narrow(search, &Status::FAILURES);
     let page = call.service.execution_service().search(&caller, &search, query.before, query.limit).await?;
     Ok(HttpResponse::Ok().json(List {
-        items: page.items.iter().map(|row| execution_response(&call, &caller, row)).collect::<Vec<_>>(),
+        items: summarized_responses(&call, &caller, &page.items).await?,
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
     }))
 }

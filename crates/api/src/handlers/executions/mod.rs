@@ -7,6 +7,7 @@ pub(crate) mod follow;
 pub(crate) mod search;
 pub(crate) mod starts;
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -245,7 +246,7 @@ pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRo
     Execution::of(row, caller.tenant(), task_name, open).extended(row)
 }
 
-/// As [`execution_response`], with the steps of successful runs that did not succeed.
+/// As [`execution_response`], with the steps of successful runs that did not succeed, and the names of deleted tasks.
 async fn summarized_responses(
     call: &Call,
     caller: &Caller,
@@ -253,11 +254,18 @@ async fn summarized_responses(
 ) -> Result<Vec<ExtendedExecution>, Problem> {
     let summaries = call.service.workflow_service().step_summaries(caller, rows).await?;
     let mut responses = Vec::with_capacity(rows.len());
+    let mut deleted_names = BTreeMap::new();
     for (row, summary) in rows.iter().zip(summaries) {
         let mut response = execution_response(call, caller, row);
         response.extension.skipped_steps = summary.skipped;
         response.extension.failed_steps = summary.failed;
         response.extension.missing_watermarks = summary.missing_watermarks;
+        if response.execution.task_name.is_none() {
+            let look_up = || call.service.task_service().visible_name_of_deleted(caller, row.task);
+            response.extension.deleted_task_name =
+                deleted_names.entry(row.task).or_insert_with(look_up).clone();
+            tokio::task::coop::consume_budget().await;
+        }
         responses.push(response);
     }
     Ok(responses)

@@ -29,6 +29,7 @@ use super::apply_order::{missing_task, sort_by_dependency};
 use super::apply_report::{locate, note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
+use super::call_warnings::is_resolved;
 use super::export_portability::{
     depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
     without_other_tasks,
@@ -447,6 +448,7 @@ async fn plan(
     known: &mut TaskIdCache<'_>,
 ) -> Result<(Vec<PlannedChange>, Vec<String>), Failure> {
     let names: BTreeSet<String> = manifests.iter().map(|manifest| manifest.name.clone()).collect();
+    let parameters = manifests.iter().map(|it| (it.name.clone(), it.task["parameters"].clone())).collect();
     let mut steps = Vec::with_capacity(manifests.len());
     let mut errors = Vec::new();
     let mut is_forbidden = false;
@@ -466,7 +468,7 @@ async fn plan(
             }
         };
         let path = ["api", "scheduled-tasks", "by-name", name, "plan"];
-        match known.client.execute(&Request::post(path).idempotent().body(checked.to_string())).await {
+        match known.client.execute(&Request::post(path).without_effect().body(checked.to_string())).await {
             Ok(response) => {
                 let mut planned: TaskPlan<Value> = response.parse()?;
                 // The node has seen only the substitute's trigger.
@@ -475,7 +477,7 @@ async fn plan(
                 planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
                 let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
                 let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
-                planned.warnings.retain(|warning| !settings.resolves(task, warning));
+                planned.warnings.retain(|it| !settings.resolves(task, it) && !is_resolved(it, &parameters));
                 for warning in manifest.located_warnings(&planned.warnings) {
                     note(&format!("warning: {warning}"));
                 }

@@ -163,7 +163,7 @@ pub(crate) async fn editable(client: &Client, task: &Value, names: &BTreeMap<&st
 async fn defaults(client: &Client) -> Value {
     let task = json!({ "name": "?", "trigger": { "type": "manual" }, "action": { "type": "builtin", "operation": "noop" } });
     let path = ["api", "scheduled-tasks", "by-name", "?", "plan"];
-    let request = Request::post(path).idempotent().body(task.to_string());
+    let request = Request::post(path).without_effect().body(task.to_string());
     client.fetch::<TaskPlan<Value>>(&request).await.map_or_else(|_| tasks::defaults(), |plan| plan.task)
 }
 

@@ -84,12 +84,31 @@ pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
     });
 }
 
+fn is_from_predecessor(parameter: &Value) -> bool {
+    parameter["from"].as_str().is_some_and(|pointer| pointer.starts_with("/tasks/"))
+}
+
+fn depends_on_predecessor(step: &Value) -> bool {
+    step["if"]
+        .as_object()
+        .is_some_and(|condition| condition.keys().any(|pointer| pointer.starts_with("/tasks/")))
+}
+
 /// A substitute for a task that refers to tasks that do not exist yet, so that the rest of it can be validated.
 pub(crate) fn without_other_tasks(task: &Value) -> Value {
     let mut task = task.clone();
     if task["trigger"]["type"] == "after" {
         task["trigger"] = json!({ "type": "manual" });
         task.as_object_mut().map(|fields| fields.remove("inputs"));
+        let parameters = task.get_mut("parameters").and_then(Value::as_object_mut).into_iter().flatten();
+        for (_, parameter) in parameters.filter(|(_, parameter)| is_from_predecessor(parameter)) {
+            parameter.as_object_mut().map(|fields| fields.remove("from"));
+        }
+        change_steps(&mut task, &|step| {
+            if depends_on_predecessor(step) {
+                step.as_object_mut().map(|fields| fields.remove("if"));
+            }
+        });
     }
     change_steps(&mut task, &|step| {
         if let Some(fields) = step.as_object_mut()
@@ -106,6 +125,13 @@ pub(crate) fn with_other_tasks(mut planned: Value, written: &Value) -> Value {
     if written["trigger"]["type"] == "after" {
         planned["trigger"] = written["trigger"].clone();
         planned["inputs"] = written.get("inputs").cloned().unwrap_or_else(|| json!({}));
+        let parameters = written["parameters"].as_object().into_iter().flatten();
+        for (name, parameter) in parameters.filter(|(_, parameter)| is_from_predecessor(parameter)) {
+            planned["parameters"][name]["from"] = parameter["from"].clone();
+        }
+        for (name, step) in steps_of(written).filter(|(_, step)| depends_on_predecessor(step)) {
+            planned["action"]["steps"][name]["if"] = step["if"].clone();
+        }
     }
     for (name, step) in steps_of(written).filter(|(_, step)| step["call"].is_object()) {
         planned["action"]["steps"][name]["call"] = step["call"].clone();
@@ -193,6 +219,18 @@ pub(crate) fn caveats(stored: &Value) -> impl Iterator<Item = &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_substitute_refers_to_no_predecessor_and_can_be_reversed() {
+        let task = json!({
+            "trigger": { "type": "after", "tasks": ["build"] }, "inputs": {},
+            "parameters": { "n": { "type": "integer", "from": "/tasks/build/result/n" } },
+            "action": { "steps": { "a": { "if": { "/tasks/build/status": "failed" } } } },
+        });
+        let substitute = without_other_tasks(&task);
+        assert!(!substitute.to_string().contains("build"), "{substitute}");
+        assert_eq!(with_other_tasks(substitute, &task), task);
+    }
 
     #[test]
     fn only_whole_steps_of_a_pointer_are_renamed() {

@@ -27,6 +27,9 @@ pub(super) fn hint(task: &Value, pointer: &str) -> Option<String> {
             "declare the values of a run as `parameters: {NAME: {type: string, default: VALUE}}`"
         }
         (["vars" | "variables"], _) => "`vars` belongs at the top level of the file",
+        (["hosts"], Value::String(_) | Value::Array(_)) => {
+            "write `hosts: {names: [web-1]}` or `hosts: {match: {role: web}}`"
+        }
         (["retries"], _) => "`retry` counts the first attempt too, so two retries are `retry: 3`",
         (["timeout"], Value::Number(_)) => "add a unit, such as `90s` or `10m`",
         _ => return None,

@@ -6,6 +6,7 @@ pub(crate) mod apply_order;
 pub(crate) mod apply_report;
 pub(crate) mod apply_settings;
 mod backtest;
+mod call_warnings;
 mod check;
 mod expansion;
 pub(crate) mod export;

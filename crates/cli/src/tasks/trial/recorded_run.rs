@@ -39,7 +39,7 @@ pub(super) struct RecordedStep {
 
 impl RecordedRun {
     pub(super) async fn find(run: &ExecutionRef, connection: &ConnectionOptions) -> Result<Self, Failure> {
-        let client = Client::new(&connection.resolve()?)?;
+        let client = Client::selected(connection)?;
         let id = run.find(&client).await?.to_string();
         let mut run: Execution = client.fetch(&Request::get(["api", "executions", &id])).await?;
         if run.step.is_some() {

@@ -1,0 +1,206 @@
+//! Selects the cluster and the credentials of a command.
+//!
+//! Invariants: the token of a context or of a discovered node goes only to its own addresses, and `./data/admin.token`
+//! only to loopback. A command that names an address and no context reads no contexts.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use escapement_formats::text;
+
+use crate::connection::{ADDRESS, Connection, ConnectionOptions, is_loopback, parse_address};
+use crate::contexts::{self, Context, Contexts, DEVELOPMENT};
+use crate::discovery;
+use crate::failure::Failure;
+
+/// Where a development node writes its admin token.
+const ADMIN_TOKEN: &str = "data/admin.token";
+
+/// The value of `--context`, for which the released [`ConnectionOptions`] cannot gain a field.
+static CONTEXT_OPTION: OnceLock<String> = OnceLock::new();
+
+/// Applies `--context` to this process.
+pub fn set_context_option(name: &str) {
+    CONTEXT_OPTION.get_or_init(|| name.into());
+}
+
+/// Where a command goes, and why.
+#[non_exhaustive]
+pub struct Selection {
+    /// The context's name, if one was selected.
+    pub name: Option<String>,
+    /// What selected it, such as an option or a variable.
+    pub source: &'static str,
+    /// The addresses and files, after options and variables were applied.
+    pub context: Context,
+    /// A token that was given as text, in place of a file.
+    pub token: Option<String>,
+    read_only: bool,
+}
+
+impl Selection {
+    /// Applies the options, the variables, the working directory and the user's contexts.
+    pub fn of(options: &ConnectionOptions) -> Result<Self, Failure> {
+        let environment = Environment {
+            context_option: CONTEXT_OPTION.get().map(String::as_str),
+            variable: &|name| std::env::var(name).ok().filter(|value| !value.is_empty()),
+            local_token: Path::new(ADMIN_TOKEN),
+            contexts_file: contexts::file(),
+        };
+        environment.select(options)
+    }
+
+    /// Reads the token, and returns the connection to the first address.
+    pub fn connection(&self) -> Result<Connection, Failure> {
+        let token = match &self.context.token_file {
+            Some(path) => Some(File::open(path).and_then(text::read).map_err(|error| {
+                Failure::file("read the token in", path, &error).advise("pass another with --token-file")
+            })?),
+            None => self.token.clone(),
+        };
+
+        Ok(Connection {
+            address: self.context.urls()?.swap_remove(0),
+            token: token.map(|token| token.trim().to_owned()),
+            ca_file: self.context.ca_file.clone(),
+            read_only: self.read_only,
+        })
+    }
+
+    fn new(name: Option<&str>, source: &'static str, context: Context) -> Self {
+        Self { name: name.map(Into::into), source, context, token: None, read_only: false }
+    }
+}
+
+struct Environment<'a> {
+    context_option: Option<&'a str>,
+    variable: &'a dyn Fn(&str) -> Option<String>,
+    local_token: &'a Path,
+    contexts_file: Option<PathBuf>,
+}
+
+impl Environment<'_> {
+    fn select(&self, options: &ConnectionOptions) -> Result<Selection, Failure> {
+        let mut selection = self.cluster(options)?;
+        selection.read_only = options.watch.is_some();
+
+        // With --context, the variables are probably those of another cluster.
+        let variable = |name| (self.variable)(name).filter(|_| self.context_option.is_none());
+        let context = &mut selection.context;
+        if let Some(path) = options.ca_file.clone().or_else(|| variable("ESCAPEMENT_CA_FILE").map(Into::into))
+        {
+            context.ca_file = Some(path);
+        }
+        if options.token.is_none() && options.token_file.is_some() {
+            context.token_file.clone_from(&options.token_file);
+        } else if let Some(token) = options.token.clone().or_else(|| variable("ESCAPEMENT_TOKEN")) {
+            context.token_file = None;
+            selection.token = Some(token);
+        }
+        Ok(selection)
+    }
+
+    fn cluster(&self, options: &ConnectionOptions) -> Result<Selection, Failure> {
+        if let Some(name) = self.context_option {
+            return self.named(name, "--context", options.address.as_deref());
+        }
+        if let Some(address) = &options.address {
+            return self.at(address, "--address");
+        }
+        if let Some(address) = (self.variable)("ESCAPEMENT_ADDRESS") {
+            return self.at(&address, "ESCAPEMENT_ADDRESS");
+        }
+        if let Some(name) = (self.variable)("ESCAPEMENT_CONTEXT") {
+            return self.named(&name, "ESCAPEMENT_CONTEXT", None);
+        }
+
+        // A script with a credential for the default address must not be diverted when a development node starts.
+        let has_credential = options.token.is_some()
+            || options.token_file.is_some()
+            || (self.variable)("ESCAPEMENT_TOKEN").is_some()
+            || (self.variable)("ESCAPEMENT_PING_KEY").is_some();
+        let running = || discovery::running(self.contexts_file.as_deref().filter(|_| !has_credential));
+
+        if let Ok(token_file) = self.local_token.canonicalize() {
+            let source = "./data/admin.token";
+            return match running()
+                .into_iter()
+                .flatten()
+                .find(|node| node.token_file.as_ref() == Some(&token_file))
+            {
+                Some(node) => Ok(Selection::new(Some(DEVELOPMENT), source, node)),
+                None => self.at(ADDRESS, source),
+            };
+        }
+        if let Some(name) = Contexts::load(self.contexts_file.as_deref())?.current {
+            return self.named(&name, "escapement context use", None);
+        }
+        match only_node(running())? {
+            Some(node) => Ok(Selection::new(Some(DEVELOPMENT), "default", node)),
+            None => self.at(ADDRESS, "default"),
+        }
+    }
+
+    fn at(&self, address: &str, source: &'static str) -> Result<Selection, Failure> {
+        let is_local = is_loopback(&parse_address(address)?) && self.local_token.exists();
+        let token_file = is_local.then(|| self.local_token.into());
+        Ok(Selection::new(
+            None,
+            source,
+            Context { addresses: vec![address.into()], ca_file: None, token_file },
+        ))
+    }
+
+    /// Selects a context. `address` narrows it to one of its nodes.
+    fn named(&self, name: &str, source: &'static str, address: Option<&str>) -> Result<Selection, Failure> {
+        let mut context = if name == DEVELOPMENT {
+            let mut nodes = discovery::running(self.contexts_file.as_deref());
+            if let Some(address) = address {
+                nodes.retain(|node| node.as_ref().is_ok_and(|node| own_address(node, address).is_some()));
+            }
+            only_node(nodes)?.ok_or_else(|| {
+                let place = address.map(|address| format!(" at {address}")).unwrap_or_default();
+                Failure::stopped(format!("no development node is running{place}"))
+                    .advise("start one with `escapement dev`")
+            })?
+        } else {
+            Contexts::load(self.contexts_file.as_deref())?.get(name)?.clone()
+        };
+
+        if let Some(address) = address {
+            let own = own_address(&context, address).ok_or_else(|| {
+                let known = context.addresses.join(", ");
+                Failure::Usage(format!(
+                    "--address {address} is not in the context `{name}`, which has {known}"
+                ))
+            })?;
+            context.addresses = vec![own];
+        }
+        Ok(Selection::new(Some(name), source, context))
+    }
+}
+
+/// The address of a context that `typed` means, with or without its scheme.
+fn own_address(context: &Context, typed: &str) -> Option<String> {
+    let wanted = parse_address(typed).ok()?;
+    context.urls().ok()?.into_iter().find(|url| *url == wanted || url.authority() == typed).map(Into::into)
+}
+
+fn only_node(mut nodes: Vec<Result<Context, Failure>>) -> Result<Option<Context>, Failure> {
+    if nodes.len() <= 1 {
+        return nodes.pop().transpose();
+    }
+
+    let mut message = "several development nodes are running:".to_owned();
+    for node in nodes {
+        let node = node?;
+        let data = node.token_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
+        message += &format!("\n  {}  {}", node.addresses.concat(), data.display());
+    }
+    Err(Failure::stopped(message).advise("choose one with `--context dev --address URL`"))
+}
+
+#[cfg(test)]
+#[path = "selection_tests.rs"]
+mod tests;

@@ -1,0 +1,137 @@
+//! The shell commands that `cluster init` prints.
+//!
+//! Invariant: no command destroys a key that a host already has.
+
+use std::path::Path;
+
+use super::InitCommand;
+
+/// The steps from the written `directory` to a working cluster, with explanations as comments.
+pub(super) fn commands(init: &InitCommand, directory: &Path) -> String {
+    let mut script = Script { init, directory: quoted(directory), text: String::new() };
+    script.nodes();
+    script.context();
+    script.agents();
+    script.programs();
+    script.text.trim_start().into()
+}
+
+struct Script<'a> {
+    init: &'a InitCommand,
+    directory: String,
+    text: String,
+}
+
+impl Script<'_> {
+    fn nodes(&mut self) {
+        let init = self.init;
+        if init.debian {
+            self.text += "# The cluster replaces the package's single node, and starts empty. That node's data and keys stay.\n";
+        } else if !init.is_local() {
+            self.text += "# These steps are for a plain binary. For the Debian package, run `cluster init` with --debian.\n";
+        }
+        if !init.is_local() {
+            self.text += "\n# Here: copy each node's directory to its host.\n";
+        }
+        for (id, host) in (1..).zip(&init.hosts) {
+            self.copy(&format!("node-{id}"), &host.host());
+        }
+
+        for (id, host) in (1..).zip(&init.hosts) {
+            let path = self.go_to(&host.host(), &format!("node-{id}"));
+            self.text += &if init.debian {
+                format!(
+                    "sudo sed -i 's/^NODE=.*/NODE={id}/' /etc/default/escapement\n\
+                     sudo systemctl restart escapement\n"
+                )
+            } else {
+                format!(
+                    "nohup escapement server --config {path}/cluster.toml --node {id} >> {path}/log 2>&1 &\n"
+                )
+            };
+        }
+    }
+
+    fn context(&mut self) {
+        let name = &self.init.name;
+        let directory = &self.directory;
+        // On one machine, users paste all commands at once.
+        let pause = if self.init.is_local() { "sleep 2\n" } else { "" };
+        let urls: Vec<String> = self.init.urls().iter().map(|url| quoted(Path::new(url))).collect();
+        self.text += &format!(
+            "\n# Here, once all nodes run:\n{pause}\
+             escapement context put {name} {} --ca-file {directory}/tls/ca.pem --token-file {directory}/admin.token --use\n\
+             escapement --context {name} cluster status\n",
+            urls.join(" ")
+        );
+    }
+
+    fn agents(&mut self) {
+        let init = self.init;
+        // A host that got an empty token would refuse the second copy.
+        let and = if init.is_local() { "" } else { " &&" };
+        for agent in &init.agents {
+            self.text += &format!(
+                "escapement --context {} agent token --name {agent} > {}/agent-{agent}/agent.token{and}\n",
+                init.name, self.directory
+            );
+            self.copy(&format!("agent-{agent}"), agent);
+        }
+
+        for agent in &init.agents {
+            let path = self.go_to(agent, &format!("agent-{agent}"));
+            self.text += &if init.debian {
+                // The package's single node is stopped, but not a node of this cluster on the same host.
+                "sudo test -d /etc/escapement/keys || sudo systemctl disable --now escapement\n\
+                 sudo systemctl enable --now escapement-agent\n"
+                    .into()
+            } else {
+                format!("nohup escapement agent run --config {path}/agent.toml >> {path}/log 2>&1 &\n")
+            };
+        }
+    }
+
+    fn programs(&mut self) {
+        self.text.push('\n');
+        if let Some(agent) = self.init.agents.first() {
+            let user = if self.init.debian { "nobody" } else { "who started the agent" };
+            self.text += &format!(
+                "# A task with `hosts: {{names: [{agent}]}}` can now run any shell script there, as the user {user}.\n"
+            );
+        }
+        self.text += "# To run scripts on the nodes, uncomment `process_allow` in each node's cluster.toml, and `process_user` if the\n\
+                      # node runs as root. Then restart the node, or send it SIGHUP.\n";
+    }
+
+    fn copy(&mut self, folder: &str, host: &str) {
+        if !self.init.is_local() {
+            // Unlike scp, `tar -k` refuses to replace a file.
+            self.text += &format!("tar -C {} -cf - {folder} | ssh {host} tar -xkof -\n", self.directory);
+        }
+    }
+
+    /// Begins the steps on a host, and returns the path of its folder there.
+    fn go_to(&mut self, host: &str, folder: &str) -> String {
+        let is_local = self.init.is_local();
+        let path = if is_local { format!("{}/{folder}", self.directory) } else { folder.into() };
+        let place = if is_local { "Here".into() } else { format!("On {host}") };
+        self.text += &format!("\n# {place}: start {}.\n", folder.replacen('-', " ", 1));
+
+        if self.init.debian {
+            let removal = if is_local { String::new() } else { format!(" && rm -r {path}") };
+            self.text += &format!("sudo cp -r --backup=numbered {path}/. /etc/escapement/{removal}\n");
+        }
+        path
+    }
+}
+
+/// One word for a shell, which no program takes for an option.
+fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let prefix = if text.starts_with('-') { "./" } else { "" };
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte)) {
+        format!("{prefix}{text}")
+    } else {
+        format!("'{prefix}{}'", text.replace('\'', r"'\''"))
+    }
+}
