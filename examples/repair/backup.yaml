@@ -11,10 +11,11 @@ tasks:
   # `opened` leaves out the reminders of an alert that is still raised.
   trigger: {type: event, name: dump.suspect, filter: "event.payload.phase == 'opened'"}
   overlap: queue_all
+  directory: "{{vars.folder}}"
   steps:
-  - {name: resync, directory: "{{vars.folder}}", script: cp primary replica}
+  - {name: resync, script: cp primary replica}
   - {name: dump, call: {task: dump}}
-  - {name: verify, directory: "{{vars.folder}}", script: grep -q 'dump complete' dump.sql}
+  - {name: verify, script: grep -q 'dump complete' dump.sql}
 alerts:
 - {name: dump-size, figure: result, pointer: /bytes, tasks: {names: [dump]}}
 notifications:

@@ -29,6 +29,10 @@ pub const NAMES: &[&str] = &[
     "previous_date",
     "month",
     "previous_month",
+    "year",
+    "month_number",
+    "day",
+    "hour",
     "weekday",
     "timezone",
     "commit",
@@ -143,6 +147,12 @@ impl RunValues {
             ("timezone", self.clock.name().into()),
         ];
         let mut entries = BTreeMap::from(texts.map(|(name, text)| (name.to_owned(), Json::Text(text))));
+        let local = self.clock.show(self.scheduled_at);
+        for (name, digits) in
+            ["year", "month_number", "day", "hour"].into_iter().zip(local.split(['-', 'T', ':']))
+        {
+            entries.insert(name.into(), Json::Text(digits.into()));
+        }
         entries.extend(self.number.map(|number| ("number".to_owned(), Json::Plain(number.to_string()))));
         if let Some(workspace) = &self.workspace {
             // It is empty after a failed set-up, so that a `finally` step can still report that.
@@ -248,6 +258,8 @@ mod tests {
             RunValues::complete_loan(&mut order, ExecutionId(7));
             let env = order.action.env().unwrap();
             assert_eq!(env["ESCAPEMENT_RUN_DATE"], "2027-02-01");
+            let parts = ["year", "month_number", "day", "hour"].map(|name| &env[&variable(name)]);
+            assert_eq!(parts, ["2027", "02", "01", "05"]);
             assert_eq!(env["ESCAPEMENT_RUN_URL"], format!("https://h/base/executions/{}", ExecutionId(7)));
             let date =
                 order.values.map(|(document, _)| Json::parse(&document).unwrap().at("/run/date").cloned());

@@ -10,6 +10,7 @@
 
 mod artifacts;
 mod checkout;
+mod commits;
 mod end;
 mod environment;
 mod fork_client;
@@ -479,6 +480,7 @@ impl Attempt {
         }
         transcript.finish();
         written.note_skipped_commands(&order.action, transcript);
+        program.explain_exit(last.as_ref(), transcript);
         let are_named_by_engine = written.failed_items.is_some();
         let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };
         if let Some(writer) = writer {

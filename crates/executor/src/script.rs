@@ -218,14 +218,14 @@ pub(crate) fn result_json(text: &str) -> Result<String, String> {
     Ok(format!("{{{}}}", fields.join(",")))
 }
 
-/// A value as JSON text. It is a string unless it would be written back as the same text.
+/// A value as JSON text. It is a string unless it would be written back as the same text, apart from spaces between its parts.
 fn typed(value: &str) -> String {
-    let reads_back = json::parse(value.as_bytes()).is_ok_and(|node| match node.shape() {
+    let node = json::parse(value.as_bytes()).ok().filter(|node| match node.shape() {
         Shape::Text => false,
         Shape::Number => value.parse::<serde_json::Number>().is_ok_and(|number| number.to_string() == value),
-        _ => node.compact() == value,
+        _ => value.trim() == value,
     });
-    if reads_back { value.to_owned() } else { quoted(value) }
+    node.map_or_else(|| quoted(value), json::Node::compact)
 }
 
 #[cfg(test)]
@@ -265,6 +265,7 @@ mod tests {
         for json in ["7", "-1.5", "true", "null", "[1,\"a\"]", r#"{"b":1,"a":2}"#] {
             assert_eq!(result_json(&format!("x={json}\n")), Ok(format!(r#"{{"x":{json}}}"#)));
         }
+        assert_eq!(typed(r#"["a b", {"c": 1.10}]"#), r#"["a b",{"c":1.10}]"#);
         for text in ["007", "1.10", "1e3", " 7", "", "a=b", "\"q\"", "123456789012345678901234567890"] {
             assert_eq!(result_json(&format!("x={text}\r\n")), Ok(format!(r#"{{"x":{}}}"#, quoted(text))));
         }

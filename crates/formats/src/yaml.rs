@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 use serde::de::Error as _;
 use serde_json::{Number, Value};
-use serde_saphyr::granit_parser::{Event, Parser};
+use serde_saphyr::granit_parser::{Event, Parser, Tag};
 use serde_saphyr::{Budget, Error, Options, from_multiple_with_options};
 
 pub use self::writing::{difference, write};
@@ -20,6 +20,19 @@ const EXPANSION_BASE: Size = Size { values: 500_000, bytes: 64 << 20 };
 const EXPANSION_PER_BYTE: Size = Size { values: 10, bytes: 200 };
 /// What they may add at most.
 const EXPANSION_MAX: Size = Size { values: 20_000_000, bytes: 1 << 30 };
+/// The fields below which the user chooses the keys, so that `script` is not a task's script.
+const DATA_FIELDS: [&str; 10] = [
+    "payload",
+    "parameters",
+    "body",
+    "headers",
+    "env",
+    "labels",
+    "match",
+    "matrix",
+    "resources",
+    "kubernetes",
+];
 
 /// The documents of a text.
 #[derive(Debug, PartialEq)]
@@ -85,6 +98,32 @@ pub fn parse(text: &str) -> Result<Parsed, Box<Error>> {
     Ok(Parsed { documents, respelled })
 }
 
+/// The lines, from 1, with a tag that parsing ignores. Its `!` was probably meant as text.
+#[must_use]
+pub fn lines_with_dropped_tags(text: &str) -> Vec<usize> {
+    let mut lines = Vec::new();
+    if !text.contains('!') {
+        return lines;
+    }
+
+    for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
+        if let Event::Scalar { tag, .. } | Event::SequenceStart { tag, .. } | Event::MappingStart { tag, .. } =
+            event
+            && tag.is_some_and(|tag| !is_standard(&tag))
+        {
+            lines.push(span.start.line());
+        }
+    }
+    lines.dedup();
+    lines
+}
+
+fn is_standard(tag: &Tag) -> bool {
+    tag.core_suffix().is_some()
+        || tag.original_handle() == "!!"
+            && matches!(tag.suffix(), "binary" | "timestamp" | "merge" | "set" | "omap" | "pairs")
+}
+
 fn allowance(text: &str, unit: fn(Size) -> usize) -> usize {
     let earned = text.len().saturating_mul(unit(EXPANSION_PER_BYTE));
     earned.saturating_add(unit(EXPANSION_BASE)).min(unit(EXPANSION_MAX))
@@ -135,8 +174,18 @@ struct OpenCollection {
     size: Size,
     is_mapping: bool,
     children: usize,
-    /// Whether its latest key names a field that takes an expression.
-    is_at_expression: bool,
+    /// Whether it is below one of the [`DATA_FIELDS`].
+    is_data: bool,
+    latest_key: KeyKind,
+}
+
+/// What the value of a key is.
+#[derive(Clone, Copy, PartialEq)]
+enum KeyKind {
+    Expression,
+    Script,
+    Data,
+    Other,
 }
 
 /// Checks the expansion of aliases, and finds respelled numbers. Syntax errors are left to the second pass.
@@ -156,7 +205,10 @@ fn scan(text: &str, allowed: Size) -> Result<Vec<RespelledNumber>, Box<Error>> {
                     size,
                     is_mapping,
                     children: 0,
-                    is_at_expression: false,
+                    is_data: open
+                        .last()
+                        .is_some_and(|parent| parent.is_data || parent.latest_key == KeyKind::Data),
+                    latest_key: KeyKind::Other,
                 });
                 continue;
             }
@@ -169,9 +221,14 @@ fn scan(text: &str, allowed: Size) -> Result<Vec<RespelledNumber>, Box<Error>> {
                 let is_key = open.last().is_some_and(|parent| parent.is_mapping && parent.children % 2 == 0);
                 if let Some(parent) = open.last_mut() {
                     if is_key {
-                        parent.is_at_expression = matches!(&*value, "if" | "filter" | "expression");
-                    } else if let Some(tag) = tag.as_ref().filter(|_| parent.is_at_expression) {
-                        check_negation(tag.suffix(), &value, line)?;
+                        parent.latest_key = match &*value {
+                            "if" | "filter" | "expression" => KeyKind::Expression,
+                            "script" if !parent.is_data => KeyKind::Script,
+                            key if DATA_FIELDS.contains(&key) => KeyKind::Data,
+                            _ => KeyKind::Other,
+                        };
+                    } else if let Some(tag) = &tag {
+                        check_negation(parent.latest_key, tag, &value, line)?;
                     }
                 }
                 if style.is_plain() && tag.is_none() && !is_key {
@@ -205,16 +262,18 @@ fn scan(text: &str, allowed: Size) -> Result<Vec<RespelledNumber>, Box<Error>> {
     Ok(respelled)
 }
 
-/// Refuses `if: !parameters.dry_run`. Its first word is a tag, and dropping that would remove or invert the condition.
-fn check_negation(tag: &str, value: &str, line: usize) -> Result<(), Box<Error>> {
-    let text = [tag, value].concat();
+/// Refuses `if: !parameters.dry_run` and `script: ! test -e lock`. The first word is a tag, and dropping that would remove or
+/// invert the condition.
+fn check_negation(key: KeyKind, tag: &Tag, value: &str, line: usize) -> Result<(), Box<Error>> {
+    let text = [tag.suffix(), value].concat();
     let operands = ["(", "'", "has(", "parameters", "steps", "event", "true", "false"];
-    if operands.iter().any(|operand| text.trim_start_matches('!').starts_with(operand)) {
-        let detail =
-            format!("line {line}: YAML reads a leading `!` as a tag; put the expression into double quotes");
-        return Err(Box::new(Error::custom(detail)));
-    }
-    Ok(())
+    let has_operand = operands.iter().any(|operand| text.trim_start_matches('!').starts_with(operand));
+    let advice = match key {
+        KeyKind::Expression if has_operand => "put the expression into double quotes",
+        KeyKind::Script if !is_standard(tag) => "put the script into quotes, or below `script: |`",
+        _ => return Ok(()),
+    };
+    Err(Box::new(Error::custom(format!("line {line}: YAML reads a leading `!` as a tag; {advice}"))))
 }
 
 /// The number that an unquoted scalar is read as, if it is spelled differently.
@@ -268,6 +327,16 @@ mod tests {
         }
         let kept = read("if: '!parameters.a'\nfilter: !!str true\nother: !event a").expect("valid");
         assert_eq!(kept, [json!({ "if": "!parameters.a", "filter": "true", "other": "a" })]);
+    }
+
+    #[test]
+    fn a_tag_is_refused_on_a_script_and_reported_elsewhere() {
+        for text in ["script: ! test -d /", "steps:\n- env: {}\n  script: !grep a b"] {
+            assert!(read(text).is_err_and(|error| error.to_string().contains("as a tag")), "{text}");
+        }
+        let text = "script: !!str ls\nshell: ! ls\npayload: [{script: !x a}]\nb: '! a'";
+        assert!(read(text).is_ok());
+        assert_eq!(lines_with_dropped_tags(text), [2, 3]);
     }
 
     #[test]

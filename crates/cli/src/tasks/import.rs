@@ -77,7 +77,13 @@ pub enum ImportCommand {
         offline: Option<String>,
     },
     /// Import systemd timers, with their services
-    Systemd(Source),
+    Systemd {
+        #[command(flatten)]
+        source: Source,
+        /// Run the jobs on the agent with this name, which also goes before every task's name
+        #[arg(long, value_name = "NAME")]
+        host: Option<String>,
+    },
     /// Import Kubernetes CronJobs from YAML
     Kubernetes {
         #[command(flatten)]
@@ -126,7 +132,7 @@ impl ImportCommand {
     fn source(&self) -> &Source {
         match self {
             Self::Crontab { source, .. }
-            | Self::Systemd(source)
+            | Self::Systemd { source, .. }
             | Self::Kubernetes { source, .. }
             | Self::Dkron(source) => source,
         }
@@ -135,7 +141,9 @@ impl ImportCommand {
     /// The agent that runs the imported jobs.
     fn host(&self) -> Option<&str> {
         match self {
-            Self::Crontab { host, .. } | Self::Kubernetes { host, .. } => host.as_deref(),
+            Self::Crontab { host, .. } | Self::Systemd { host, .. } | Self::Kubernetes { host, .. } => {
+                host.as_deref()
+            }
             _ => None,
         }
     }
@@ -151,7 +159,7 @@ impl ImportCommand {
     fn format(&self) -> &'static str {
         match self {
             Self::Crontab { .. } => "crontab",
-            Self::Systemd(_) => "systemd",
+            Self::Systemd { .. } => "systemd",
             Self::Kubernetes { .. } => "kubernetes",
             Self::Dkron(_) => "dkron",
         }
@@ -181,7 +189,7 @@ impl ImportCommand {
                 }
                 Ok(import.finish())
             }
-            Self::Systemd(_) => {
+            Self::Systemd { .. } => {
                 let mut conversion = Conversion::default();
                 for path in paths {
                     match convert_systemd(path, zone) {
@@ -233,13 +241,17 @@ impl ImportCommand {
         source.check_options(zone, prefix, self.host(), self.offline())?;
         let mut conversion = self.convert(zone)?;
         conversion.add_prefix(prefix);
-        let is_for_agent = matches!(self, Self::Crontab { host: Some(_), .. });
-        if is_for_agent {
+        let is_for_agent =
+            matches!(self, Self::Crontab { host: Some(_), .. } | Self::Systemd { host: Some(_), .. });
+        let is_cron = matches!(self, Self::Crontab { .. });
+        if is_for_agent && is_cron {
             conversion.avoid_shells();
         }
         for task in &mut conversion.tasks {
             source.add_labels(&mut task.definition);
-            bind_to(self.host(), is_for_agent, &mut task.definition);
+            // A persistent timer catches up when its host returns.
+            let skips_offline = is_cron || is_for_agent && task.definition["misfire"]["policy"] == "skip";
+            bind_to(self.host(), skips_offline, &mut task.definition);
         }
         conversion.remove_invalid(system::now());
         if let Some(span) = self.offline() {
@@ -282,7 +294,7 @@ impl ImportCommand {
             let scope = ImportScope { format: self.format(), prefix, labels: &source.label };
             let is_piped = source.file.iter().any(|path| path == Path::new(STANDARD_INPUT));
             conversion.record_origin(&scope, is_piped.then_some(PIPED_CRONTAB));
-            if matches!(self, Self::Crontab { .. }) {
+            if is_cron {
                 conversion.match_by_command(&present, &scope);
             } else {
                 conversion.match_by_name(&present, &scope);

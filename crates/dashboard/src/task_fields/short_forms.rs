@@ -8,13 +8,16 @@ use serde_json::{Map, Value, json};
 
 type Object = Map<String, Value>;
 
-/// Writes out a list of steps or triggers, `script`, `retry: 3`, `needs: one`, an expression in `if` and an `interpreter` of one line.
+/// Writes out a list of steps or triggers, `script`, `retry: 3`, `misfire: skip`, `needs: one`, an expression in `if` and an `interpreter` of one line.
 pub(super) fn expand(document: &mut Value) {
     let list = document["steps"].as_array().filter(|list| list.len() <= WORKFLOW_STEPS_MAX);
     if let Some(steps) = list.and_then(|list| steps_by_name(list)) {
         document["steps"] = steps.into();
     }
 
+    if document["misfire"].is_string() {
+        document["misfire"] = json!({ "policy": document["misfire"].take() });
+    }
     if document["trigger"].is_array() {
         document["trigger"] = json!({ "type": "schedules", "schedules": document["trigger"].take() });
     }

@@ -165,6 +165,7 @@ impl Importer<'_> {
             conversion.add(ConvertedTask { at: schedule.at, definition, former_name });
         }
         let timer_file = timer.at.file.clone();
+        timer.take_dependencies_on(&service_name, conversion);
         timer.finish(conversion);
         service.finish(conversion);
         conversion.notes[first_note..].sort_by_key(|note| (note.at.file != timer_file, note.at.clone()));

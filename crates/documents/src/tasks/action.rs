@@ -303,6 +303,9 @@ pub(super) fn read_of_task(
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
     task.refuse("split", "`split` is a field of a step; move it with the script below `steps`", errors);
+    let advice = "outputs are not declared: a script writes `name=value` to $ESCAPEMENT_RESULT_FILE, and later steps read \
+                  `{{steps.STEP.result.name}}`";
+    task.refuse("outputs", advice, errors);
     let finally = task.take("finally");
     let script = task.take("script");
     let Some(steps) = task.take("steps") else {
@@ -331,7 +334,12 @@ pub(super) fn read_of_task(
     if let Some(script) = script {
         errors.add(&script.pointer, "a task has either `script` or `steps`; make the script a step");
     }
-    steps::read(&steps, finally.as_ref(), context, names, errors)
+    let directory = task.take("directory");
+    let mut workflow = steps::read(&steps, finally.as_ref(), context, names, errors)?;
+    if let Some(directory) = directory {
+        super::task_env::inherit_directory(&mut workflow, &directory, errors);
+    }
+    Some(workflow)
 }
 
 /// Reports a task or a step without work. It probably has another word for `script`, so a script's fields are no further errors.

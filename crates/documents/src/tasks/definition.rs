@@ -1,6 +1,7 @@
 //! The task document of requests and responses: the schema, serialization and validation of each field.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_domain::agent::Hosts;
@@ -11,6 +12,7 @@ use escapement_domain::limits::{
     DEFINITION_BYTES_MAX, DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
     OPEN_EXECUTIONS_PER_TASK_MAX, PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
 };
+use escapement_domain::schedule::LocalClock;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::state::Phase;
@@ -105,7 +107,7 @@ request_body! {
         /// tenant's tasks that set this.
         circuit_breaker: Option<CircuitBreaker> = optional(CircuitBreaker::read),
         /// What happens to occurrences that were not fired in time.
-        misfire: Misfire = optional(Misfire::read) or domain::Misfire::default().into(),
+        misfire: Misfire = optional(Misfire::read_or_policy) or domain::Misfire::default().into(),
         /// What happens when it is due while an earlier execution is open. Default: `skip`.
         overlap: domain::Overlap as Overlap = optional(Field::word) or domain::Overlap::default(),
         /// What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
@@ -126,9 +128,11 @@ request_body! {
         /// Key-value pairs for organizing and filtering tasks.
         labels: BTreeMap<String, String> = optional(labels) or BTreeMap::new(),
         /// Nothing is due before this time.
-        start_at: Option<Timestamp> as Option<String> = optional(Field::instant),
+        start_at: Option<Timestamp> as Option<String> =
+            optional(|field, errors| Some(*instant_or_day(field, trigger.as_ref(), errors)?.start())),
         /// Nothing is due after this time.
-        end_at: Option<Timestamp> as Option<String> = optional(Field::instant),
+        end_at: Option<Timestamp> as Option<String> =
+            optional(|field, errors| Some(*instant_or_day(field, trigger.as_ref(), errors)?.end())),
         /// The task is finished after this many fires.
         #[schema(minimum = 1)]
         max_runs: Option<u32> = optional(read::integer(1..=u32::MAX)),
@@ -376,6 +380,32 @@ pub fn labels(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeM
         }
     }
     Some(labels)
+}
+
+/// Reads an instant, or a date as all instants of that day in the trigger's zone.
+fn instant_or_day(
+    field: &Field<'_>,
+    trigger: Option<&task::trigger::Trigger>,
+    errors: &mut ValidationErrors,
+) -> Option<RangeInclusive<Timestamp>> {
+    /// More than any zone is ahead of UTC.
+    const LEAD_MS: i64 = 15 * 3_600_000;
+
+    let date = field.node.string().unwrap_or_default();
+    let Ok(in_utc) = Timestamp::parse(&format!("{date}T00:00:00Z")) else {
+        return field.instant(errors).map(|at| at..=at);
+    };
+
+    let clock = LocalClock::of(trigger.unwrap_or(&task::trigger::Trigger::Manual));
+    // A day can be reached at the second midnight from here, and a clock change can repeat one.
+    let mut midnights = [Timestamp(in_utc.0 - LEAD_MS); 5];
+    for index in 1..midnights.len() {
+        midnights[index] = clock.next_time_of_day(0, midnights[index - 1]);
+    }
+    let first_from = |local: &str| midnights.into_iter().find(|at| *clock.show(*at) >= *local);
+    let start = first_from(&date).unwrap_or(in_utc);
+    let end = first_from(&format!("{date}T24")).map_or(Timestamp::MAX, |next| Timestamp(next.0 - 1));
+    Some(start.max(Timestamp::MIN)..=end)
 }
 
 fn check_bounds(

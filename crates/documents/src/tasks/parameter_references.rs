@@ -13,6 +13,7 @@ use escapement_formats::json::{ValidationErrors, escaped, shown, suggestion};
 use serde_json::Value;
 
 use super::parameter_commands;
+use super::text_warnings::invalid_secret;
 
 /// The fields of actions in which references are substituted.
 const SUBSTITUTED: [&str; 11] = [
@@ -55,6 +56,12 @@ pub(super) fn check_references(
         let is_substituted = SUBSTITUTED.contains(&name.as_str()) && !is_backup;
         let has_fixed_keys = matches!(name.as_str(), "headers" | "env");
         visit_texts(value, &format!("{pointer}/{name}"), &mut |text, place, is_key| {
+            // A task in the older forms may mean it as text, and gets a warning.
+            if !scope.run.is_empty()
+                && let Some(detail) = invalid_secret(text)
+            {
+                errors.add(place, detail);
+            }
             for (range, reference) in value_references(text).into_iter().chain(scope.run_references(text)) {
                 let checked = if !is_substituted {
                     let what =

@@ -121,6 +121,16 @@ request_body! {
     }
 }
 
+impl Misfire {
+    /// Reads the object, or only its policy.
+    pub(super) fn read_or_policy(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Self> {
+        match field.node.shape() {
+            Shape::Text => Some(domain::Misfire::of(field.word(errors)?).into()),
+            _ => Self::read(field, errors),
+        }
+    }
+}
+
 impl Retry {
     pub(super) fn of(
         retry: domain::Retry,

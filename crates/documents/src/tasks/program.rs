@@ -152,7 +152,7 @@ pub(super) fn pattern(field: &Field<'_>, errors: &mut ValidationErrors) -> Optio
     }
 }
 
-fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+pub(super) fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let path = field.text(1..=PATH_BYTES_MAX, no_nul, " without NUL", errors)?;
     // Whether the action has a workspace is checked with its task.
     let is_below = !path.starts_with('~') && path.split('/').all(|part| part != "..");

@@ -63,8 +63,13 @@ fn bytes(
     if found.is_none() {
         let least = shown(*allowed.start());
         let most = shown(*allowed.end());
+        let example = if allowed.contains(&(512 << 20)) {
+            "512MiB".into()
+        } else {
+            most.replace(' ', "").replace("bytes", "")
+        };
         let detail = format!(
-            "expected a size of at least {least} and at most {most}{why}, as a number of bytes or with a unit such as `512MiB`"
+            "expected a size of at least {least} and at most {most}{why}, as a number of bytes or with a unit such as `{example}`"
         );
         errors.add(&field.pointer, detail);
     }

@@ -63,6 +63,9 @@ pub fn written_pointer(task: Node<'_>, pointer: &str) -> String {
     };
     match rest.split('/').nth(1) {
         Some("env") if has_variable(action).is_none() && has_variable(task).is_some() => rest.to_owned(),
+        Some("directory") if field(action, "directory").is_none() && field(task, "directory").is_some() => {
+            rest.to_owned()
+        }
         None | Some("program" | "args" | "entrypoint") if field(action, "script").is_some() => {
             let is_interpreter = !rest.is_empty() && field(action, "interpreter").is_some();
             action_pointer + if is_interpreter { "/interpreter" } else { "/script" }

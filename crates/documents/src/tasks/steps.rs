@@ -433,7 +433,14 @@ pub(super) fn check_name(what: &str, name: &str, field: &Field<'_>, errors: &mut
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if !(1..=STEP_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
         let allowed = format!("1 to {STEP_NAME_BYTES_MAX} ASCII letters, digits, `-` or `_`");
-        errors.add(&field.pointer, format!("the name of {what} must have {allowed}"));
+        let joined = name.to_ascii_lowercase().replace(' ', "-");
+        let is_usable = (1..=STEP_NAME_BYTES_MAX).contains(&joined.len()) && joined.bytes().all(is_allowed);
+        let advice = if is_usable {
+            format!(", such as `{joined}`; a step's `description` takes any text")
+        } else {
+            String::new()
+        };
+        errors.add(&field.pointer, format!("the name of {what} must have {allowed}{advice}"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! A task's `env`, which applies to all of its programs and containers.
+//! A task's `env`, which applies to all of its programs and containers, and its `directory`.
 //!
 //! Each action stores the variables that it inherits among its own, so checks, masks and hosts need not know the difference.
 
@@ -73,5 +73,25 @@ pub(super) fn inherit(
             }
         }
         action => inherit_one(action),
+    }
+}
+
+/// Gives a workflow's `directory` to each script and program that has none.
+pub(super) fn inherit_directory(workflow: &mut Action, field: &Field<'_>, errors: &mut ValidationErrors) {
+    let Action::Workflow { steps, .. } = workflow else { return };
+    let Some(directory) = super::program::directory(field, errors) else { return };
+
+    let mut has_program = false;
+    for step in steps {
+        if let StepWork::Action(Action::Process(process)) = &mut step.work {
+            process.directory.get_or_insert_with(|| directory.clone());
+            has_program = true;
+        }
+    }
+    if !has_program {
+        errors.add(
+            &field.pointer,
+            "`directory` applies only to scripts and programs outside containers, and this task has none",
+        );
     }
 }

@@ -7,7 +7,7 @@ use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::script::{InterpreterSource, Script};
 use escapement_formats::json::{escaped, nearest, shown};
-use escapement_security::references;
+use escapement_security::{is_secret_name, references};
 
 use super::action::document_with_inherited;
 use super::hosts::HOST_AXIS;
@@ -27,13 +27,19 @@ const ROOTS: [(&str, &[&str]); 4] = [
 ];
 
 /// Names and functions in the templates of Airflow and Kestra, each with our reference.
-const FOREIGN: [(&str, &str); 5] = [
+const FOREIGN: [(&str, &str); 8] = [
     ("ds", "run.date"),
     ("prev_ds", "run.previous_date"),
     ("logical_date", "run.scheduled_at"),
     ("execution_date", "run.scheduled_at"),
     ("secret", "secrets.NAME"),
+    ("run_id", "run.id"),
+    ("execution.id", "run.id"),
+    ("trigger.date", "run.scheduled_at"),
 ];
+
+/// The first words of lines that only group commands or set the shell up.
+const SET_UP_WORDS: [&str; 8] = ["{", "}", "(", ")", "exec", "export", "trap", "umask"];
 
 pub(super) fn warnings(definition: &Definition) -> Vec<String> {
     let has_run = definition.has_run_references();
@@ -66,8 +72,8 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
 
         visit_texts(&document_with_inherited(action), &place, &mut |text, pointer, _| {
             let is_script = pointer.strip_prefix(&place) == Some("/script");
-            let Some(detail) = near_miss(text, has_values, has_run, is_script).filter(|_| !is_imported)
-            else {
+            let detail = near_miss(text, has_values, has_run, is_script).or_else(|| invalid_secret(text));
+            let Some(detail) = detail.filter(|_| !is_imported) else {
                 return;
             };
             let pointer = if line == Some(text) { &format!("{place}/shell") } else { pointer };
@@ -115,7 +121,7 @@ fn of_shell(line: &str) -> Vec<&'static str> {
     if shape.has_pipe && !line.contains("pipefail") {
         found.push("a failure before the last command of a pipe is ignored; use `script`, which stops at any failure");
     }
-    if shape.commands > 1 && !stops_at_failures(line) {
+    if shape.ignores_failure && !stops_at_failures(line) {
         found.push("a failure before the last line is ignored; use `script`, which stops at any failure");
     }
     found
@@ -155,7 +161,7 @@ fn of_script(action: &Action, known: &[String]) -> Vec<(&'static str, String)> {
         InterpreterSource::Shebang if matches!(name, "sh" | "bash" | "dash" | "ksh" | "zsh") => {
             let shape = ShellShape::of(text);
             // A script that sets `+e` handles its failures itself.
-            let goes_on = shape.commands > 1 && !stops_at_failures(text)
+            let goes_on = shape.ignores_failure && !stops_at_failures(text)
                 || shape.has_pipe && !text.contains("pipefail");
             if goes_on && !text.contains("set +e") {
                 let detail = "after `#!`, the shell ignores failures in pipes and before the last line; remove that line, or add \
@@ -171,6 +177,16 @@ fn of_script(action: &Action, known: &[String]) -> Vec<(&'static str, String)> {
             found.push(("interpreter", detail.into()));
         }
         _ => {}
+    }
+
+    if let Some((name, _)) = text.split_once("@option.").and_then(|(_, rest)| rest.split_once('@'))
+        && !name.contains(char::is_whitespace)
+    {
+        let variable = shown(&Script::variable(Script::PARAMETER_PREFIX, name));
+        found.push((
+            "script",
+            format!("`@option.{}@` stays text; a parameter arrives in `${variable}`", shown(name)),
+        ));
     }
 
     let is_set = |name: &str| {
@@ -211,8 +227,8 @@ fn shell_variables(text: &str) -> impl Iterator<Item = &str> {
 #[derive(Default)]
 struct ShellShape {
     has_pipe: bool,
-    /// The lines that do not continue an earlier one.
-    commands: usize,
+    /// Whether a line follows one whose failure nothing handles.
+    ignores_failure: bool,
 }
 
 impl ShellShape {
@@ -223,6 +239,7 @@ impl ShellShape {
         let mut last = None;
         let mut is_after_space = true;
         let mut has_here_document = false;
+        let mut is_handled = true;
         while let Some(character) = characters.next() {
             match character {
                 '#' if is_after_space => while characters.next_if(|next| *next != '\n').is_some() {},
@@ -232,7 +249,15 @@ impl ShellShape {
                 _ if character.is_whitespace() => {}
                 '\\' if characters.next_if_eq(&'\n').is_some() => {}
                 _ => {
-                    shape.commands += usize::from(last.is_none());
+                    if last.is_none() {
+                        // The last command of a group gives it its status.
+                        shape.ignores_failure |= !is_handled && !matches!(character, '}' | ')');
+                        let mut word = String::from(character);
+                        word.extend(characters.clone().take_while(|next| !next.is_whitespace()));
+                        is_handled = SET_UP_WORDS.contains(&word.as_str())
+                            || word.ends_with("()")
+                            || word.ends_with("=$?");
+                    }
                     last = Some(character);
                     match character {
                         '\\' => _ = characters.next(),
@@ -241,7 +266,8 @@ impl ShellShape {
                                 characters.next_if(|_| inner == '\\' && character == '"');
                             }
                         }
-                        '|' => shape.has_pipe |= characters.next_if_eq(&'|').is_none(),
+                        '|' if characters.next_if_eq(&'|').is_some() => is_handled = true,
+                        '|' => shape.has_pipe = true,
                         '<' => has_here_document |= characters.next_if_eq(&'<').is_some(),
                         _ => {}
                     }
@@ -253,6 +279,15 @@ impl ShellShape {
     }
 }
 
+/// Describes the first reference to a name that no secret can have.
+pub(super) fn invalid_secret(text: &str) -> Option<String> {
+    text.split_inclusive("}}").find_map(|piece| {
+        let (_, inside) = piece.strip_suffix("}}")?.rsplit_once("{{")?;
+        let name = inside.trim_matches(' ').strip_prefix("secrets.").filter(|name| !is_secret_name(name))?;
+        Some(format!("`{{{{secrets.{}}}}}` is not a reference: the name of a secret has only letters, digits, `-`, `_` and `.`", shown(name)))
+    })
+}
+
 /// Describes the first text in braces that looks like one of our references, but stays text or keeps a `$`.
 fn near_miss(text: &str, has_values: bool, has_run: bool, is_script: bool) -> Option<String> {
     text.split("}}").take(text.matches("}}").count()).find_map(|piece| {
@@ -260,7 +295,10 @@ fn near_miss(text: &str, has_values: bool, has_run: bool, is_script: bool) -> Op
         let inside = inside.trim_matches(' ');
         let is_plain = !before.ends_with('$') && !is_script;
         if let Some((_, ours)) = FOREIGN.iter().find(|(theirs, _)| inside.split('(').next() == Some(theirs)) {
-            return Some(format!("`{{{{{}}}}}` is not a reference, and stays text; ours is `{{{{{ours}}}}}`", shown(inside)));
+            let place = if is_script { ", in `env`" } else { "" };
+            let is_of_interval = inside.ends_with("ds") || inside.ends_with("_date");
+            let caveat = if is_of_interval { ". Airflow 2's value is one interval earlier" } else { "" };
+            return Some(format!("`{{{{{}}}}}` is not a reference, and stays text; ours is `{{{{{ours}}}}}`{place}{caveat}", shown(inside)));
         }
         let (root, rest) = inside.split_once('.').filter(|(root, _)| *root != "secrets" || !is_plain)?;
         let written = shown(inside);

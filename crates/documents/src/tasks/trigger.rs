@@ -250,6 +250,7 @@ fn schedules(
             Some("cron" | "rrule" | "interval" | "event") => {
                 schedules.extend(read(&element, context, &TaskNames::new(), errors))
             }
+            Some("manual") => errors.add(&element.pointer, "a trigger in a list cannot be `manual`; remove it, because every task can be started manually"),
             _ => errors.add(
                 &element.pointer,
                 "a trigger in a list must have the type `cron`, `rrule`, `interval` or `event`",

@@ -32,7 +32,7 @@ fn is_commit(text: &str) -> bool {
     (DIGITS_MIN..=SHA256_DIGITS).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn is_whole_commit(text: &str) -> bool {
+pub(super) fn is_whole_commit(text: &str) -> bool {
     is_commit(text) && matches!(text.len(), SHA1_DIGITS | SHA256_DIGITS)
 }
 
@@ -141,7 +141,7 @@ impl<'a> Checkout<'a> {
     }
 
     /// Runs a command, and returns the lines of its standard output.
-    async fn git(&self, arguments: &[&str]) -> Result<Vec<String>, AttemptEnd> {
+    pub(super) async fn git(&self, arguments: &[&str]) -> Result<Vec<String>, AttemptEnd> {
         let Job { context, order, workspace, transcript } = *self.job;
         let mut git = workspace.git_for(&order.action);
         git.args = arguments.iter().map(|argument| (*argument).to_owned()).collect();

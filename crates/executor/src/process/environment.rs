@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::run_values::VARIABLE_PREFIX;
-use escapement_domain::task::action::ProcessAction;
+use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE};
 use escapement_telemetry::traceparent;
 
@@ -17,6 +17,8 @@ use super::super::user::UserAccount;
 
 /// The same for every user, as in cron. A service account often has no login shell.
 const SHELL: &str = "/bin/sh";
+/// Names a script's private directory. As `TMPDIR`, its path would be too long for the sockets that programs create there.
+pub(super) const TEMP_VARIABLE: &str = "ESCAPEMENT_TEMP_DIR";
 
 /// Builds a program's complete environment.
 pub(super) fn environment(
@@ -69,6 +71,9 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     environment.insert("ESCAPEMENT_OWNER".into(), order.owner.clone());
     if let Some(requester) = &order.requested_by {
         environment.insert("ESCAPEMENT_REQUESTED_BY".into(), requester.clone());
+    }
+    if matches!(order.action, Action::Container(..)) && order.action.script().is_some() {
+        environment.insert(TEMP_VARIABLE.into(), "/tmp".into());
     }
     if order.execution.is_step() {
         environment.insert("ESCAPEMENT_ARTIFACTS".into(), text(&Launch::artifacts(directory)));

@@ -1,7 +1,9 @@
 //! Checks an attempt against this host's rules, and builds the request for its guardian.
 
 use std::collections::BTreeMap;
+use std::fs::DirBuilder;
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,14 +11,20 @@ use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::script::InterpreterSource;
 
-use super::environment::{chosen_directory, environment, own_variables};
+use super::environment::{TEMP_VARIABLE, chosen_directory, environment, own_variables};
 use super::workspace::{add_variables, is_set_up};
 use super::{Inner, ResolvedRules, millis};
 use crate::container::{ATTEMPT_FILES, Container, ContainerHandle, WORKSPACE};
-use crate::launcher::{Launch, Limits, StablePath, Wanted};
+use crate::launcher::{GuardianMessage, Launch, Limits, StablePath, Wanted};
+use crate::output::Transcript;
 use crate::test_plan::{SCRIPT_VARIABLE, splitter};
 use crate::users::Identity;
-use crate::{descriptors, script, umask};
+use crate::{ProcessPolicy, descriptors, script, umask};
+
+/// The exit code of a shell that has not found a command.
+const NOT_FOUND: i32 = 127;
+/// A script's directory for temporary files, below that of its attempt.
+const TEMP_DIRECTORY: &str = "tmp";
 
 /// A program that this host allows, with its user and the attempt's directory.
 pub(super) struct Program<'a> {
@@ -92,6 +100,39 @@ impl<'a> Program<'a> {
         })
     }
 
+    /// The `PATH` of a script. A development node passes its own on, as `try` does.
+    fn script_path(&self, action: &ProcessAction) -> String {
+        let ResolvedRules { policy, files, .. } = self.rules;
+        if let Some(own) = action.env.get("PATH") {
+            return own.clone();
+        }
+
+        let mut files = files.clone();
+        if *policy == ProcessPolicy::Any && files.path.is_empty() {
+            let inherited = std::env::var_os("PATH").unwrap_or_default();
+            files.path.extend(std::env::split_paths(&inherited).filter(|path| path.is_absolute()));
+        }
+        files.default_path()
+    }
+
+    /// Says where a script has looked for a command that it did not find.
+    pub(super) fn explain_exit(&self, last: Option<&GuardianMessage>, transcript: &Transcript) {
+        if let (Work::Process(action, _), Some(GuardianMessage::Exited(NOT_FOUND))) = (&self.work, last)
+            && action.extension.script.is_some()
+        {
+            transcript.system(transcript.mask().text(format!(
+                "the script started with PATH={}; the task's `env` or else the host's `execution.path` sets it",
+                self.script_path(action)
+            )));
+        }
+    }
+
+    fn create_temp_directory(&self) -> io::Result<()> {
+        let path = self.directory.join(TEMP_DIRECTORY);
+        DirBuilder::new().mode(0o700).create(&path)?;
+        self.identity.run_as.map_or(Ok(()), |user| user.own(&path))
+    }
+
     /// The request for the guardian. The attempt's directory must exist.
     pub(super) fn launch(&self, inner: &Inner, last_resort: Duration) -> io::Result<Launch> {
         let name = self.directory.file_name().and_then(|name| name.to_str());
@@ -131,6 +172,13 @@ impl<'a> Program<'a> {
                 let seen_as = linked.as_deref().unwrap_or(self.directory);
 
                 launch.env = environment(self.order, action, &self.identity.account, seen_as, &launch.files);
+                if action.extension.script.is_some() {
+                    self.create_temp_directory()?;
+                    launch
+                        .env
+                        .insert(TEMP_VARIABLE.into(), seen_as.join(TEMP_DIRECTORY).display().to_string());
+                    launch.env.insert("PATH".into(), self.script_path(action));
+                }
                 self.workspace
                     .iter()
                     .for_each(|path| add_variables(&self.order.action, path, &mut launch.env));

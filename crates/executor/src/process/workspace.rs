@@ -15,6 +15,7 @@ use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::{Workspace, WorkspaceRun};
 
 use super::checkout::{Checkout, Revision};
+use super::commits::StepCommits;
 use super::workspace_directory::{GONE, OpenWorkspace, create, run_of_workspace};
 use super::{Context, DirectoryGuard, attempt_name, remove_in_background};
 use crate::container::TOKEN_FILE;
@@ -120,7 +121,7 @@ impl Job<'_> {
             let directory = field("directory").and_then(|path| directory_of(root, run, Path::new(&path)));
             let directory = directory.ok_or_else(|| GONE.to_owned());
             match directory.and_then(|it| OpenWorkspace::open(&it, &run.succeeded, revision.is_some())) {
-                Ok(open) => return Ok(self.run_in(open, run.step).await),
+                Ok(open) => return self.run_in(open, run).await,
                 Err(reason) if run.is_finally => loss = Some(reason),
                 Err(reason) => return Err(lost(reason)),
             }
@@ -149,17 +150,27 @@ impl Job<'_> {
         Ok(finished)
     }
 
-    async fn run_in(&self, open: OpenWorkspace, step: usize) -> Finished {
+    async fn run_in(&self, open: OpenWorkspace, run: &WorkspaceRun) -> Result<Finished, AttemptEnd> {
         let files = open.files.clone();
+        let mut commits = self.workspace.git.as_ref().map(|_| StepCommits::new(self, &files, run));
+        if let Some(commits) = &mut commits {
+            commits.begin(open.is_alone).await?;
+        }
+
         let mut finished = self.context.run(self.order, Some(&files), self.transcript).await;
+        if let Some(commits) = commits
+            && let Err(end) = commits.end(matches!(finished.end, AttemptEnd::Succeeded { .. }))
+        {
+            finished.end = end;
+        }
 
         let has_succeeded = matches!(finished.end, AttemptEnd::Succeeded { .. });
-        if let Err(error) = open.close(has_succeeded.then_some(step)) {
+        if let Err(error) = open.close(has_succeeded.then_some(run.step)) {
             finished.end = self.unwritten(&error);
         } else if let Err(end) = self.sync(files).await {
             finished.end = end;
         }
-        finished
+        Ok(finished)
     }
 
     async fn set_up(&self, directory: &Path, earlier: Option<Revision>) -> Result<Finished, AttemptEnd> {
@@ -206,7 +217,7 @@ impl Job<'_> {
         synced.map_err(|error| self.unwritten(&error.into()))
     }
 
-    fn unwritten(&self, error: &std::io::Error) -> AttemptEnd {
+    pub(super) fn unwritten(&self, error: &std::io::Error) -> AttemptEnd {
         self.fail(FailureClass::Died, format!("cannot write the workspace to disk: {error}"))
     }
 }

@@ -4,7 +4,7 @@
 //! sandbox or a container engine would follow.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -64,6 +64,8 @@ fn mark_of(step: usize) -> String {
 /// A workspace that a step is using.
 pub(super) struct OpenWorkspace {
     pub(super) files: PathBuf,
+    /// Whether no other step was using it when it was opened.
+    pub(super) is_alone: bool,
     /// Parallel steps share this lock.
     lock: File,
 }
@@ -75,6 +77,7 @@ impl OpenWorkspace {
         let lock = File::open(directory).map_err(|_| GONE)?;
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let _ = futimens(&lock, &Timestamps { last_access: now, last_modification: now });
+        let is_alone = !matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
         // On a file system without locks, `NAMES` is never written.
         let _ = lock.lock_shared();
 
@@ -98,7 +101,7 @@ impl OpenWorkspace {
         }
 
         let _ = fs::remove_file(directory.join(NAMES));
-        Ok(Self { files, lock })
+        Ok(Self { files, is_alone, lock })
     }
 
     /// Records the end of an attempt, with its step if it has succeeded.

@@ -11,16 +11,31 @@ use escapement_security::references;
 
 /// Headers that hold credentials even if they are written out.
 const CREDENTIAL_HEADERS: [&str; 3] = ["authorization", "cookie", "x-api-key"];
+/// Maximum number of fields that an error lists.
+const LISTED_MAX: usize = 12;
 
 /// Looks the value of a reference up in an attempt's document.
 pub(super) fn find<'a>(reference: ValueReference<'_>, document: &'a Json) -> Result<&'a Json, String> {
     let whole = shown(reference.text());
     let path = reference.path().ok_or_else(|| format!("`{whole}` is not a valid reference"))?;
     let mut value = document;
+    let mut is_truncated = false;
     for (depth, name) in path.iter().enumerate() {
+        is_truncated |= *name == "body" && value.field("truncated").is_some();
         value = child(value, name).ok_or_else(|| {
             let parent = shown(&path[..depth].join("."));
-            format!("`{{{{{whole}}}}}` has no value: there is no `{}` in `{parent}`", shown(name))
+            let reason = match value {
+                Json::Text(_) if is_truncated => {
+                    ", which is text, because the response was too long for a result; fetch it in a script"
+                        .into()
+                }
+                Json::Object(fields) if (1..=LISTED_MAX).contains(&fields.len()) => {
+                    let names: Vec<String> = fields.keys().map(|name| shown(name)).collect();
+                    format!("; it has {}", names.join(", "))
+                }
+                _ => String::new(),
+            };
+            format!("`{{{{{whole}}}}}` has no value: there is no `{}` in `{parent}`{reason}", shown(name))
         })?;
     }
     Ok(value)

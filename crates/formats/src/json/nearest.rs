@@ -39,7 +39,13 @@ pub fn suggestion(found: &str, allowed: &[&str]) -> String {
 
 /// Truncates and escapes client input for an error message.
 pub fn shown(found: &str) -> String {
-    let mut text: String = found.chars().take(WORD_BYTES_MAX).flat_map(char::escape_debug).collect();
+    let mut text = String::new();
+    for character in found.chars().take(WORD_BYTES_MAX) {
+        match character {
+            '\'' => text.push(character),
+            _ => text.extend(character.escape_debug()),
+        }
+    }
     if found.chars().nth(WORD_BYTES_MAX).is_some() {
         text.push('…');
     }

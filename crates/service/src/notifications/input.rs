@@ -231,6 +231,11 @@ fn channel(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Channel> 
     let mut fields = field.object(errors)?;
     let read = fields.required("type", errors)?.choice(&readers, errors)?;
     let channel = read(&mut fields, errors);
+    fields.refuse(
+        "subject",
+        "a channel has no `subject`; a mail's subject is the title of the message",
+        errors,
+    );
     fields.finish("this channel", errors);
     channel
 }

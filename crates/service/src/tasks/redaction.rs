@@ -358,6 +358,8 @@ fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
     };
     let named = named_values(action).into_iter().flat_map(|(part, values, is_secret)| {
         let secret = values.iter().filter(move |(name, value)| is_secret(name) && is_plaintext(value));
+        // A misspelt reference has its own warning.
+        let secret = secret.filter(|(_, value)| !value.starts_with("{{secrets."));
         secret.map(move |(name, _)| advice(format!("{place}/{part}/{}", escaped(name))))
     });
     let has_reference =

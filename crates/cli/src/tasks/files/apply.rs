@@ -26,7 +26,9 @@ use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
 use super::apply_order::{missing_task, sort_by_dependency};
-use super::apply_report::{locate, note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
+use super::apply_report::{
+    locate, note_kept_pauses, note_past_starts, note_unchecked, print_changes, warn_of_blind_approvals,
+};
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
 use super::call_warnings::is_resolved;
@@ -242,6 +244,7 @@ async fn apply_all(
         ));
     }
     note_kept_pauses(tasks);
+    note_past_starts(tasks);
     warn_of_blind_approvals(&plan);
     if options.dry_run {
         note_unchecked(settings);

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
+use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::minimal_fields;
+use escapement_domain::timestamp::Timestamp;
 use escapement_formats::yaml;
 use escapement_service::hooks::input::{blind_approval, may_publish};
 use serde_json::{Value, json};
@@ -212,4 +214,20 @@ fn settings_json(plan: &SettingsPlan) -> Value {
         }
     });
     steps.chain(plan.deletions.iter().map(|id| entry(id, "deleted"))).collect()
+}
+
+/// Says that a new task does not catch up from its `start_at`, as one in Airflow would.
+pub(super) fn note_past_starts(tasks: &[PlannedChange]) {
+    for step in tasks.iter().filter(|step| matches!(step.change, Change::Create)) {
+        let task = &step.manifest.task;
+        let Some(start) = task["start_at"].as_str() else { continue };
+        let at = Timestamp::parse(start).or_else(|_| Timestamp::parse(&format!("{start}T00:00:00Z")));
+        let catches_up = task["misfire"] == "run_all" || task["misfire"]["policy"] == "run_all";
+        if catches_up && at.is_ok_and(|at| at < system::now()) {
+            note(&visible(&format!(
+                "note: occurrences from before `{}` was created run only with `escapement task backfill TASK --from {start} --to now`",
+                step.manifest.name
+            )));
+        }
+    }
 }

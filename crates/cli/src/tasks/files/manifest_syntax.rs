@@ -14,14 +14,15 @@ use super::origin::{Origin, SourceFile};
 
 /// The key under which the TOML crate stores an unquoted date.
 const TOML_DATE: &str = "$__toml_private_datetime";
-/// Maximum warnings about numbers for one file.
-const NUMBER_WARNINGS_MAX: usize = 20;
+/// Maximum warnings of one kind for one file.
+const WARNINGS_MAX: usize = 20;
 /// A float holds any decimal number with this many digits.
 const EXACT_DIGITS: usize = 15;
 
 /// What parsing has lost of a file.
 pub(super) struct Syntax {
     respelled: Vec<RespelledNumber>,
+    tagged_lines: Vec<usize>,
     /// The lines and texts of the numbers whose spelling was restored.
     kept: BTreeSet<(usize, String)>,
 }
@@ -37,22 +38,27 @@ impl Syntax {
         text.to_owned()
     }
 
-    /// Adds the warnings about characters and numbers that may be misread.
+    /// Adds the warnings about characters, tags and numbers that may be misread.
     pub(super) fn warn(mut self, file: &SourceFile, warnings: &mut Vec<String>) {
         warnings.extend(odd_character_warning(file));
+        for line in self.tagged_lines.iter().take(WARNINGS_MAX) {
+            let at = file.byte_at(*line, 1);
+            let text = "YAML reads a leading `!` as a tag, and drops that word; put the value into quotes";
+            warnings.push(file.message(at..at, text));
+        }
 
         self.respelled.retain(|number| !self.kept.contains(&(number.line, number.written.clone())));
-        for RespelledNumber { line, written, read } in self.respelled.iter().take(NUMBER_WARNINGS_MAX) {
+        for RespelledNumber { line, written, read } in self.respelled.iter().take(WARNINGS_MAX) {
             let line_start = file.byte_at(*line, 1);
             let start = line_start + file.text[line_start..].find(written).unwrap_or_default();
             let text = format!("{written} is read as the number {read}; put it into quotes if it is text");
             warnings.push(file.message(start..start + written.len(), &text));
         }
-        if self.respelled.len() > NUMBER_WARNINGS_MAX {
+        if self.respelled.len() > WARNINGS_MAX {
             warnings.push(format!(
                 "{}: {} more such numbers",
                 file.name,
-                self.respelled.len() - NUMBER_WARNINGS_MAX
+                self.respelled.len() - WARNINGS_MAX
             ));
         }
     }
@@ -69,6 +75,7 @@ fn odd_character_warning(file: &SourceFile) -> Option<String> {
 /// Parses the documents of a file that are not empty. Without a known extension it is YAML, a superset of JSON.
 pub(super) fn parse(file: &SourceFile) -> Result<(Vec<Value>, Syntax), Failure> {
     let text = &file.text;
+    let mut tagged_lines = Vec::new();
     let (mut documents, respelled) = match file.extension.as_deref() {
         Some("toml") if is_blank(text) => return Err(Failure::stopped(format!("{} is empty", file.name))),
         Some("toml") => {
@@ -86,11 +93,12 @@ pub(super) fn parse(file: &SourceFile) -> Result<(Vec<Value>, Syntax), Failure> 
         }
         _ => {
             let parsed = yaml::parse(text).map_err(|error| yaml_error(file, &error))?;
+            tagged_lines = yaml::lines_with_dropped_tags(text);
             (parsed.documents, parsed.respelled)
         }
     };
     documents.retain(|document| !document.is_null());
-    Ok((documents, Syntax { respelled, kept: BTreeSet::new() }))
+    Ok((documents, Syntax { respelled, tagged_lines, kept: BTreeSet::new() }))
 }
 
 fn syntax_error(file: &SourceFile, at: Option<usize>, problem: &str, detail: &str) -> Failure {

@@ -215,6 +215,17 @@ impl<'a> Adaptation<'a> {
                 note(&format!("note: `{}` {difference}", visible(&subject)));
             }
         }
+
+        let runs_here = |step: &Value| {
+            let has_workspace = task.document["workspace"].is_object() && step["workspace"] != "none";
+            step["action"]["type"] == "process" && step["action"]["directory"].is_null() && !has_workspace
+        };
+        if task.steps().iter().any(|(_, step)| runs_here(step)) {
+            note(&format!(
+                "note: `{}` runs in this directory; once applied, it gets an empty one unless you set `directory`",
+                visible(&task.manifest.name)
+            ));
+        }
         Ok(())
     }
 

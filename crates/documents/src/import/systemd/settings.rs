@@ -205,6 +205,20 @@ impl Settings {
         })
     }
 
+    /// Takes a timer's dependencies on its own service.
+    pub(super) fn take_dependencies_on(&mut self, service: &str, conversion: &mut Conversion) {
+        self.remaining.retain(|setting| {
+            let is_own = matches!(setting.key.as_str(), "Requires" | "Wants") && setting.value == service;
+            if is_own {
+                conversion.advise(
+                    &setting.at,
+                    format!("{setting} is left out: it adds a run whenever the timer is started"),
+                );
+            }
+            !is_own
+        });
+    }
+
     /// Reports every setting that was not taken.
     pub(super) fn finish(self, conversion: &mut Conversion) {
         for setting in self.remaining {

@@ -303,3 +303,9 @@ fn a_bad_unit_does_not_stop_the_others() {
     assert_eq!(omissions(&found), expected);
     assert!(found.notes[1].text.ends_with("b.timer is masked"));
 }
+
+#[test]
+fn a_timer_may_require_its_own_service() {
+    let timer = format!("[Unit]\nRequires=a.service\nRequires=b.service\n{DAILY}");
+    assert_eq!(omissions(&pair(&timer, TRUE)), ["a.timer:3"]);
+}

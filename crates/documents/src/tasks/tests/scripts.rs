@@ -102,6 +102,7 @@ fn mistakes_around_a_script_are_refused_where_they_were_written() {
         ("ls", json!({ "title": "{{run.date}}" }), "/title", "only actions"),
         ("ls", json!({ "args": ["-l"] }), "/args", "`script` replaces"),
         ("ls", json!({ "retry": 1 }), "/retry", "write 2"),
+        ("ls", json!({ "env": { "A": "{{secrets.keys/a}}" } }), "/env/A", "name of a secret"),
     ] {
         refused(&script(text, fields), pointer, detail);
     }
@@ -119,6 +120,8 @@ fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
         ("#!/bin/bash\nls", "`#!`"),
         ("test -e a\nls", "before the last line"),
         ("login {{secrets.pw}}", "as code"),
+        ("cd a || exit\nb\nc", "before the last line"),
+        ("echo {{secrets.keys/a}}", "name of a secret"),
         ("echo {{secret.x}}", "`{{secrets.x}}`?"),
         ("echo {{params.x}}", "`{{parameters.x}}`?"),
         ("echo {{parameters.x}}", "stays text"),
@@ -137,6 +140,7 @@ fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
 
     for line in [
         "a || b 'c|d' \"e\\\"|\" # f | g",
+        "f() {\n a\n}\nf || exit\nb",
         "set -eu\na\nb",
         "a &&\n b \\\n c\n",
         "cat <<E\nx\nE",
@@ -155,6 +159,8 @@ fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
         ("#!/bin/bash\nfalse | gzip", json!({}), "set -eo pipefail"),
         ("\n#!/usr/bin/env python3\npass", json!({}), "very start"),
         ("select 1", json!({ "interpreter": "psql" }), "--file"),
+        ("ls @option.repo@", repo.clone(), "`$PARAM_REPO`"),
+        ("ls {{ execution.id }}", json!({}), "`{{run.id}}`, in `env`"),
         ("ls ${PARAM_REPOS}", repo.clone(), "did you mean `$PARAM_REPO`?"),
         ("ls", json!({ "env": { "PATH": "/opt/bin:$PATH" } }), "`$` stays text"),
         ("ls", json!({ "env": { "DAY": "{{ ds }}" } }), "`{{run.date}}`"),
@@ -178,4 +184,30 @@ fn only_equal_scripts_share_a_breaker() {
     let target = |text| escapement_domain::task::claims::target(&accepted(&script(text, json!({}))).action);
     assert_eq!(&*target("abc"), "script:ba7816bf8f01");
     assert_ne!(target("ls"), target("df"));
+}
+
+#[test]
+fn steps_inherit_the_directory_of_their_task() {
+    let steps = json!({ "a": { "script": "ls" }, "b": { "script": "ls", "directory": "/b" } });
+    let task = definition_json(&accepted(&json!({ "name": "job", "directory": "/a", "steps": steps })));
+    assert_eq!(["a", "b"].map(|name| &task["action"]["steps"][name]["action"]["directory"]), ["/a", "/b"]);
+    refused(&json!({ "name": "job", "directory": "a", "steps": steps }), "/directory", "absolute path");
+}
+
+#[test]
+fn a_date_is_a_whole_day_in_the_zone_of_the_trigger() {
+    for (zone, offset) in [("UTC", "Z"), ("Pacific/Kiritimati", "+14:00"), ("Pacific/Pago_Pago", "-11:00")] {
+        let task = |start: &str, end: &str, misfire: Value| {
+            let trigger = json!({ "type": "cron", "expression": "@hourly", "timezone": zone });
+            accepted(&script(
+                "ls",
+                json!({ "trigger": trigger, "start_at": start, "end_at": end, "misfire": misfire }),
+            ))
+        };
+        let [start, end] = ["00:00:00", "23:59:59.999"].map(|time| format!("2030-05-01T{time}{offset}"));
+        assert_eq!(
+            task("2030-05-01", "2030-05-01", json!("run_all")),
+            task(&start, &end, json!({ "policy": "run_all" }))
+        );
+    }
 }

@@ -6,14 +6,18 @@ use super::*;
 
 /// Runs a step in the shared workspace of a host, which the first step creates.
 async fn run_step(host: &Path, script: &str) -> AttemptEnd {
-    let mut order = order(Action::Process(shell(script)));
+    run_action(host, 1, Action::Process(shell(script))).await
+}
+
+pub(super) async fn run_action(host: &Path, step: usize, action: Action) -> AttemptEnd {
+    let mut order = order(action);
     let directory = host.join(format!("workspaces/{}.1.1", order.execution));
     if !directory.exists() {
         workspace_directory::create(&directory, None).unwrap();
     }
     let run = json!({
         "id": (1, order.execution), "prepared": json!({ "directory": directory.join("files") }).to_string(),
-        "is_finally": false, "is_successful": true, "step": 1, "succeeded": [], "remedy": "",
+        "is_finally": false, "is_successful": true, "step": step, "succeeded": [], "remedy": "",
     });
     order.action.change_extension(|extension| {
         let workspace = extension.workspace.get_or_insert_default();

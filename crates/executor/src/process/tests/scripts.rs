@@ -80,3 +80,11 @@ fn an_unusable_directory_of_the_path_gets_a_warning() {
         assert!(files.warnings().last().is_some_and(|warning| warning.contains(problem)), "{directory}");
     }
 }
+
+#[tokio::test]
+async fn a_script_has_a_private_directory_and_the_path_of_a_development_node() {
+    let (_, stdout) = run_script(r#"stat -c %a "$ESCAPEMENT_TEMP_DIR"; echo "$PATH""#).await;
+    assert_eq!(stdout[0], "700");
+    let inherited = std::env::var("PATH").unwrap();
+    assert!(inherited.split(':').all(|path| !path.starts_with('/') || stdout[1].contains(path)));
+}

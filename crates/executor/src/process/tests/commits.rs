@@ -1,0 +1,41 @@
+//! Steps that are repeated after they have made a commit.
+
+use escapement_domain::task::script::{InterpreterSource, Script};
+
+use super::renames::run_action;
+use super::*;
+
+const CLONE: &str = "git init --bare ../remote; git clone ../remote .; git config user.name a; git config user.email a@example.com
+    git commit --allow-empty -m first; git push; echo 7 > data";
+const COMMIT: &str = "git add -A; git commit -m data; false";
+const PUBLISH: &str = "git add -A; git commit -m data || exit 0; git push";
+
+/// Runs attempts, each with its step and whether it succeeds, and compares the subjects of the pushed commits.
+async fn check(attempts: &[(usize, &str, bool)], pushed: &str) {
+    let host = tempfile::tempdir().unwrap();
+    let compare = format!("test \"$(git -C ../remote log --format=%s | xargs)\" = '{pushed}'");
+    for (step, text, succeeds) in [&[(0, CLONE, true)], attempts, &[(9, &compare, true)]].concat() {
+        let mut process = ProcessAction::new("bash");
+        process.env.insert("HOME".into(), host.path().display().to_string());
+        let mut action = Action::Process(process);
+        action.change_extension(|extension| {
+            extension.script = Some(Script::new(text, InterpreterSource::Default));
+            extension.workspace.get_or_insert_default().git = Some("/remote".into());
+        });
+        let end = run_action(host.path(), step, action).await;
+        assert_eq!(end == exit(0), succeeds, "{text}: {end:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_step_must_make_its_unpushed_commit_again() {
+    check(&[(1, COMMIT, false), (2, "true", true), (1, COMMIT, false), (1, PUBLISH, true)], "data first")
+        .await;
+    check(&[(1, COMMIT, false), (1, "false", false), (1, "git push", false)], "first").await;
+}
+
+#[tokio::test]
+async fn pushed_commits_and_those_of_other_steps_stay() {
+    check(&[(1, &format!("{PUBLISH}; false"), false), (1, "git push", true)], "data first").await;
+    check(&[(1, "false", false), (2, COMMIT, false), (1, "git push", true)], "data first").await;
+}
