@@ -1,5 +1,7 @@
 //! Programs whose host's data directory is renamed while they run.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use serde_json::json;
 
 use super::*;
@@ -10,7 +12,11 @@ async fn run_step(host: &Path, script: &str) -> AttemptEnd {
 }
 
 pub(super) async fn run_action(host: &Path, step: usize, action: Action) -> AttemptEnd {
+    // The names of attempts, and so their links, must differ between concurrent tests.
+    static TOKEN: AtomicU64 = AtomicU64::new(1_000);
+
     let mut order = order(action);
+    order.fencing_token = TOKEN.fetch_add(1, Ordering::Relaxed);
     let directory = host.join(format!("workspaces/{}.1.1", order.execution));
     if !directory.exists() {
         workspace_directory::create(&directory, None).unwrap();
