@@ -70,11 +70,19 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
     write_secret(path, text.as_bytes()).map_err(|error| Failure::file("write", path, &error))
 }
 
+fn this_year() -> i32 {
+    1970 + i32::try_from(system::now().0 / YEAR_MS).unwrap_or(0)
+}
+
+/// New certificates expire when this year begins.
+pub(super) fn expiry_year() -> i32 {
+    this_year() + YEARS
+}
+
 /// Valid from last year on, to tolerate clock skew.
 fn with_name_and_validity(name: &str, mut params: CertificateParams) -> CertificateParams {
-    let year = 1970 + i32::try_from(system::now().0 / YEAR_MS).unwrap_or(0);
     (params.not_before, params.not_after) =
-        (date_time_ymd(year - 1, 1, 1), date_time_ymd(year + YEARS, 1, 1));
+        (date_time_ymd(this_year() - 1, 1, 1), date_time_ymd(expiry_year(), 1, 1));
     params.distinguished_name.push(DnType::CommonName, name);
     params
 }

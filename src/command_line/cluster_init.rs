@@ -159,7 +159,7 @@ impl InitCommand {
         // The keys have a folder, so that they do not replace those of the package's single node.
         for (name, text) in [
             (".gitignore", "*\n"),
-            ("README.txt", commands),
+            ("README.txt", &format!("{commands}{}", instructions::maintenance(self))),
             ("admin.token", &token),
             ("cluster.toml", &cluster_file),
             ("keys/jwt.key", &jwt_key),
@@ -237,10 +237,13 @@ fn execution_section(file: &str) -> &str {
 
 fn create_private(directory: &Path) -> Result<(), Failure> {
     DirBuilder::new().mode(0o700).create(directory).map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => {
-            Failure::stopped(format!("{} already exists, and may hold a cluster's keys", directory.display()))
-                .advise("name a new directory with --to")
-        }
+        io::ErrorKind::AlreadyExists => Failure::stopped(format!(
+            "{} already exists, and may hold a cluster's keys",
+            directory.display()
+        ))
+        .advise(
+            "to add a node or an agent, see its README.txt; for another cluster, pass another --name or --to",
+        ),
         _ => Failure::file("create", directory, &error),
     })
 }

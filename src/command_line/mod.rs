@@ -218,10 +218,14 @@ impl CommandLine {
             Some(Command::Bench(_)) if self.context.is_some() && self.connection.address.is_none() => {
                 "`bench` measures one node of a context: name it with --address"
             }
-            Some(Command::Config(configuration::ConfigCommand::Reload))
-                if Selection::of(&self.connection)?.context.addresses.len() > 1 =>
-            {
-                "`config reload` reloads one node: name it with `--context NAME --address URL`"
+            Some(Command::Config(configuration::ConfigCommand::Reload)) => {
+                let Selection { name, context, .. } = Selection::of(&self.connection)?;
+                let Some(name) = name.filter(|_| context.addresses.len() > 1) else { return Ok(()) };
+                let mut message = "`config reload` reloads one node; for all, run:".to_owned();
+                for address in &context.addresses {
+                    message += &format!("\n  escapement --context {name} --address {address} config reload");
+                }
+                return Err(Failure::Usage(message));
             }
             _ => return Ok(()),
         };

@@ -44,6 +44,7 @@ pub use tls::{NodeTls, PeerTlsConfig, TlsConfig};
 
 use self::error::ConfigFieldErrors;
 pub use self::error::{ConfigError, ConfigFieldError, Place};
+pub(crate) use self::tls::expiry_warnings;
 pub use crate::released::in_config::*;
 
 /// The prefix of variables that override a key: `ESCAPEMENT__SECTION__KEY`, or `ESCAPEMENT__NODE__ID__KEY`
@@ -404,6 +405,9 @@ pub fn check(path: &Path) -> Result<String, ConfigError> {
         ConfigError::Faulty(vec![ConfigFieldError { file: path.into(), place: Place::File, key, problem }])
     })?;
     config.warnings.extend(of_machine);
+    config.warnings.extend(expiry_warnings(&config.certificate_files()));
+    let barred = config.nodes.iter().find_map(|node| config.execution.programs.users.barred_from(&node.data));
+    config.warnings.extend(barred.map(|error| format!("a node would not start on this machine: {error}")));
 
     let nodes: Vec<_> = config.nodes.iter().map(|node| format!("{} ({})", node.id, node.api)).collect();
     let noun = if nodes.len() == 1 { "node" } else { "nodes" };

@@ -6,7 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use escapement_security::{CertificateFiles, Identity, PeerTls, TlsError};
+use escapement_client::system;
+use escapement_security::{CertificateFiles, Identity, PeerTls, TlsError, expiry};
 
 use super::document::Section;
 use super::error::ConfigFieldErrors;
@@ -98,7 +99,31 @@ pub struct NodeTls {
     pub identities: Vec<Arc<Identity>>,
 }
 
+/// A warning for each of these files that has a certificate near its end. Missing files are skipped.
+pub(crate) fn expiry_warnings(files: &[PathBuf]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (index, file) in files.iter().enumerate() {
+        if !files[..index].contains(file) {
+            warnings.extend(expiry::certificate_warning(file, system::now()));
+        }
+    }
+    warnings
+}
+
 impl Config {
+    /// The certificates and authorities of all nodes.
+    pub(super) fn certificate_files(&self) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        for node in &self.nodes {
+            files.extend(self.tls.api.as_ref().map(|api| of_node(&api.certificate, node)));
+            if let Some(peers) = &self.tls.peers {
+                files.push(of_node(&peers.files.certificate, node));
+                files.push(of_node(&peers.authorities, node));
+            }
+        }
+        files
+    }
+
     /// Loads a node's TLS material.
     ///
     /// # Errors

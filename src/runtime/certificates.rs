@@ -11,10 +11,12 @@ use escapement_http::ServerControl;
 use escapement_security::{Identity, PeerTls};
 use parking_lot::Mutex;
 
-use crate::config::NodeTls;
+use crate::config::{NodeTls, expiry_warnings};
 
 /// How often the files are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// An approaching expiry is logged once a day.
+const POLLS_PER_DAY: u64 = 24 * 3_600 / POLL_INTERVAL.as_secs();
 
 /// The TLS files of a running node.
 pub(super) struct Certificates {
@@ -35,8 +37,13 @@ impl Certificates {
             let watched = certificates.clone();
             actix_web::rt::spawn(async move {
                 loop {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                    watched.refresh(None);
+                    for warning in watched.expiry_warnings() {
+                        tracing::warn!("{warning}");
+                    }
+                    for _ in 0..POLLS_PER_DAY {
+                        tokio::time::sleep(POLL_INTERVAL).await;
+                        watched.refresh(None);
+                    }
                 }
             });
         }
@@ -73,6 +80,13 @@ impl Certificates {
             warn_if_untrusted(peers);
         }
         changed
+    }
+
+    pub(super) fn expiry_warnings(&self) -> Vec<String> {
+        let tls = self.tls.lock();
+        let mut files: Vec<_> = tls.identities.iter().map(|identity| identity.file().to_owned()).collect();
+        files.extend(tls.peers.as_ref().map(|peers| peers.authorities_file()));
+        expiry_warnings(&files)
     }
 
     /// The warning that applies while `tls.peer_ca` does not accept this node's own certificate.

@@ -35,6 +35,7 @@ use super::modes;
 use super::settings::record_settings;
 use crate::config::{Config, NodeConfig};
 
+const RESTART_WARNING: &str = "changed keys of the configuration need a restart";
 const REFUSED_WARNING: &str =
     "the last reload of the configuration was rejected; see the node's log for the reason";
 
@@ -176,8 +177,8 @@ impl Configuration for Reloader {
         let mut found = warnings(&state.loaded.config, &self.node_config);
         if !needs_restart.is_empty() {
             let keys = needs_restart.join(", ");
-            tracing::warn!(keys, "changed keys of the configuration need a restart");
-            found.push(format!("changed keys of the configuration need a restart: {keys}"));
+            tracing::warn!(keys, "{RESTART_WARNING}");
+            found.push(format!("{RESTART_WARNING}: {keys}"));
         }
         found.extend(applied.is_err().then(|| REFUSED_WARNING.to_owned()));
         *self.warnings.lock() = found;
@@ -192,7 +193,17 @@ impl Configuration for Reloader {
     fn warnings(&self) -> Option<Vec<String>> {
         let mut warnings = self.warnings.lock().clone();
         warnings.extend(self.certificate_warning());
+        if let Some(components) = self.components.get().and_then(Weak::upgrade) {
+            warnings.extend(components.certificates.expiry_warnings());
+        }
         Some(warnings)
+    }
+
+    fn reload_warnings(&self) -> Vec<String> {
+        let mut warnings = self.warnings().unwrap_or_default();
+        // The response has a field for those keys.
+        warnings.retain(|warning| !warning.starts_with(RESTART_WARNING));
+        warnings
     }
 
     fn certificate_warning(&self) -> Option<String> {

@@ -64,6 +64,16 @@ fn the_printed_commands_start_a_cluster_whose_context_survives_a_node() {
     assert!(output.contains("answer 42"), "{output}");
     let listed = run(home, "escapement execution list").expect(0).out;
     assert!(listed.contains("exec-answer#1 (deleted)"), "{listed}");
+
+    let id = run(home, "escapement execution list -q").expect(0).out;
+    let shown = run(home, &format!("escapement run show {id}")).expect(0).out;
+    assert!(shown.contains("exec-answer#1 (deleted)") && shown.contains("exec-answer (deleted)"), "{shown}");
+    assert!(run(home, "escapement logs exec-answer").expect(1).err.contains("execution list"));
+
+    let refused = run(home, "escapement exec --on web-1 -- id").expect(1);
+    assert!(refused.err.contains("sh -c 'id"), "{}", refused.err);
+    assert_eq!(refused.out.matches("does not allow").count(), 1, "{}", refused.out);
+    assert_eq!(run(home, "escapement config reload").expect(2).err.matches("--address https").count(), 3);
 }
 
 #[test]
@@ -104,4 +114,71 @@ fn a_development_node_is_found_from_another_directory_and_leaves_nothing() {
     development.node.kill();
     assert!(shown()["token_file"].is_null());
     assert_eq!(fs::read_dir(home).expect("a directory").count(), 0);
+}
+
+#[test]
+fn a_change_below_a_project_never_goes_to_the_current_context() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let mut development = Development::start_as(|mut command| {
+        command.env_remove("ESCAPEMENT_CLI_CONFIG").env_remove("XDG_CONFIG_HOME").env("HOME", home);
+        command
+    });
+    fs::create_dir_all(home.join("project/jobs")).expect("created");
+    std::os::unix::fs::symlink(development.data(), home.join("project/data")).expect("linked");
+    run(home, &format!("escapement context put production {} --use", development.address)).expect(0);
+    let change = |directory: &str| run(home, &format!("env -C {directory} escapement cluster undrain 1"));
+
+    assert!(change("project/jobs").expect(0).err.starts_with("using the context dev"));
+    assert!(change(".").expect(1).err.starts_with("using the context production"));
+    let listed = run(home, "env -C project/jobs escapement context list -o json").json();
+    assert!(listed["items"][0]["current"] == false && listed["items"][1]["current"] == true, "{listed}");
+
+    development.node.kill();
+    assert!(change("project/jobs").expect(1).err.contains("nothing was changed"));
+}
+
+#[test]
+fn mistakes_during_the_setup_are_named() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let port = free_port();
+    let [first, second] = [1, 2].map(|id| format!("127.{}.{}.{id}:{port}", port / 256, port % 256));
+    let says = |line: &str, code, expected: &str| {
+        let CliOutput { out, err, .. } = run(home, &format!("escapement {line}")).expect(code);
+        assert!(out.contains(expected) || err.contains(expected), "{line}: {out}{err}");
+    };
+    for name in ["a", "b"] {
+        says(
+            &format!("cluster init {first} {second} --agent web --name {name}"),
+            0,
+            "admin.token expires on",
+        );
+    }
+    let readme = fs::read_to_string(home.join("a/README.txt")).expect("read");
+    let renewal = readme.lines().find(|line| line.contains("token mint")).expect("a command");
+    run(&home.join("a"), &renewal[1..]).expect(0);
+    says("agent run --config a/agent-web/agent.toml", 1, "agent.token is empty");
+
+    let file = home.join("a/node-1/cluster.toml");
+    let text = fs::read_to_string(&file).expect("read");
+    let start = shell(home, "escapement server --config a/node-1/cluster.toml --node 1");
+    let _node = Node::start(start, first.parse().expect("an address"), &home.join("log"));
+    says(
+        &format!("context put a {first} --ca-file a/tls/ca.pem --token-file a/admin.token --use"),
+        0,
+        "created",
+    );
+    until("the node responds", || run(home, "escapement cluster status").code == 0);
+    says("cluster status", 0, "waiting for node 2");
+    says("agent token", 1, "Not prepared: the cluster has not formed");
+    says("--ca-file b/tls/ca.pem status", 1, "b/tls/ca.pem is not");
+
+    fs::write(&file, text.replace("write = []", "write = ['/no/such']")).expect("written");
+    says("config reload", 0, "warning: execution.sandbox: /no/such");
+    if rustix::process::geteuid().is_root() {
+        fs::write(&file, text.replace("# process_user", "process_user")).expect("written");
+        says("config check a/node-1/cluster.toml", 0, "cannot enter");
+    }
+    says(&format!("context put a {first}"), 0, "no longer has --ca-file");
 }

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_status, cancel, manual, run, script, with};
+use crate::harness::definitions::{await_status, cancel, execution, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::notice::skip;
 use crate::harness::ports::free_port;
@@ -159,6 +159,35 @@ fn a_program_runs_as_its_own_user_and_cannot_access_node_data() {
     let pretend = format!("ln -s {} ../refusal; exit 127", token.display());
     let (ended, _) = run_script(&api, &pretend, json!({}), "failed");
     assert_eq!(ended["error"], "exit code 127");
+}
+
+#[test]
+fn an_error_before_the_change_of_user_is_reported() {
+    let Some(mut development) = with_user("61238:61238") else { return };
+    development.node.kill();
+    development.restart_as(|mut command| {
+        command.env(USER, "61238:61238").env("ESCAPEMENT__EXECUTION__SANDBOX", "{ read = ['/usr'] }");
+        command
+    });
+    if development.node.printed().contains("cannot enforce") {
+        return skip("this kernel has no Landlock");
+    }
+
+    let api = development.api();
+    let mut task = script("outside", &manual(), "true");
+    task["action"]["directory"] = "/var".into();
+    let created = api.create(&task);
+    assert!(created["warnings"].to_string().contains("does not list `/var`"), "{created}");
+    let id = run(&api, created["id"].as_str().expect("an id"));
+    let error = eventually("it fails", || execution(&api, &id)["error"].as_str().map(str::to_owned));
+    assert!(error.contains("does not list the directory /var"), "{error}");
+
+    for (line, is_denied) in [("ls /var", true), ("false", false)] {
+        let id = run(&api, &api.create_id(&script("job", &manual(), line)));
+        until("it fails", || execution(&api, &id)["error"].is_string());
+        let output = api.get(&format!("/api/executions/{id}/logs")).to_string();
+        assert_eq!(output.contains("execution.sandbox"), is_denied, "{output}");
+    }
 }
 
 #[test]

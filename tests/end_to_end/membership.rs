@@ -13,7 +13,7 @@ use crate::harness::definitions::{await_count, call, every_second, executions, m
 use crate::harness::development::Development;
 use crate::harness::node::Node;
 use crate::harness::ports::free_port;
-use crate::harness::program::{CliOutput, command, escapement, run_cli};
+use crate::harness::program::{CliOutput, command, escapement, run_cli, run_to_completion};
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, instant_in, until, within};
 
@@ -325,4 +325,20 @@ fn the_data_of_a_development_node_grow_into_a_cluster() {
     run_cli(&first.api(&token), &["cluster", "add-node", "2", "--api", &api, "--peer", peer], None).expect(0);
     run_cli(&first.api(&token), &["cluster", "promote", "2"], None).expect(0);
     assert_eq!(second.api(&token).get(&format!("/api/scheduled-tasks/{task}"))["name"], "kept");
+}
+
+#[test]
+fn a_node_is_added_under_a_context_that_lacks_the_leader() {
+    let mut cluster = Cluster::start(2);
+    let api = cluster.api(cluster.follower());
+    let contexts = tempfile::NamedTempFile::new().expect("a file");
+    let stored = json!({ "contexts": { "own": { "addresses": [api.address.to_string()] } } });
+    fs::write(&contexts, stored.to_string()).expect("written");
+
+    let (address, peer) = cluster.join(3);
+    let mut add =
+        command(&["--context", "own", "cluster", "add-node", "3", "--api", &address, "--peer", &peer]);
+    add.args(["--token", api.token.as_deref().expect("a token")])
+        .env("ESCAPEMENT_CLI_CONFIG", contexts.path());
+    run_to_completion(add, None).expect(0);
 }

@@ -85,7 +85,13 @@ pub(crate) fn load_key(config: &AgentConfig) -> Result<(AgentKey, Option<JoinTok
         }
     };
     let token = JoinTokenText::parse(text.trim()).ok_or_else(|| {
-        Failure::stopped("the join token is malformed").advise("create one with `escapement agent token`")
+        let place = match &config.join {
+            Some(JoinSource::File(path)) => format!(" in {}", path.display()),
+            _ => String::new(),
+        };
+        let problem = if text.trim().is_empty() { "empty" } else { "malformed" };
+        Failure::stopped(format!("the join token{place} is {problem}"))
+            .advise("create one with `escapement agent token`")
     })?;
     let name = config.name.clone().or_else(host_name);
     let name =

@@ -11,6 +11,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::selection::Selection;
 use escapement_client::table::{Narrow, Sheet, Table};
+use escapement_security::expiry;
 use serde_json::{Value, json};
 
 const PUT_EXAMPLES: &str = "Examples:
@@ -55,7 +56,7 @@ pub enum ContextCommand {
 impl ContextCommand {
     pub fn run(self, options: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::List => list(screen),
+            Self::List => list(options, screen),
             Self::Show => show(&Selection::of(options)?, screen),
             _ if options.watch.is_some() => {
                 Err(Failure::Usage("--watch only works with read-only commands".into()))
@@ -108,12 +109,22 @@ fn put(name: &str, addresses: Vec<String>, options: &ConnectionOptions) -> Resul
         context.ca_file = Some(readable(path)?);
     }
 
-    let mut existed = false;
+    let mut previous = None;
     Contexts::update(&mut |stored| {
-        existed = stored.contexts.insert(name.into(), context.clone()).is_some();
+        previous = stored.contexts.insert(name.into(), context.clone());
         Ok(())
     })?;
-    note(&format!("{} context {name}", if existed { "replaced" } else { "created" }));
+    note(&format!("{} context {name}", if previous.is_some() { "replaced" } else { "created" }));
+
+    let previous = previous.unwrap_or_default();
+    for (option, old, new) in [
+        ("--ca-file", &previous.ca_file, &context.ca_file),
+        ("--token-file", &previous.token_file, &context.token_file),
+    ] {
+        if let Some(path) = shown(old).filter(|_| old != new) {
+            note(&format!("warning: the context no longer has {option} {path}"));
+        }
+    }
     Ok(())
 }
 
@@ -153,19 +164,23 @@ fn set_current(name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-fn list(screen: &mut Screen<'_>) -> Result<(), Failure> {
+fn list(options: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let file = contexts::file();
     let stored = Contexts::load(file.as_deref())?;
-    let current = stored.current.as_deref().unwrap_or(DEVELOPMENT);
+    let selection = Selection::of(options).ok();
 
     let mut items = Vec::new();
     let mut table = Table::new(["NAME", "CURRENT", "ADDRESSES", "TOKEN FILE"])
         .narrowing(&[Narrow::Below("TOKEN FILE"), Narrow::Below("ADDRESSES")]);
     let mut add = |name: &str, context: &Context| {
         let mut item = to_json(Some(name), context);
-        item["current"] = (name == current).into();
+        let is_current = selection.as_ref().is_some_and(|it| {
+            it.name.as_deref() == Some(name)
+                && (name != DEVELOPMENT || it.context.urls().ok() == context.urls().ok())
+        });
+        item["current"] = is_current.into();
         items.push(item);
-        let mark = if name == current { "yes" } else { "-" };
+        let mark = if is_current { "yes" } else { "-" };
         table.row([
             name.into(),
             mark.into(),
@@ -198,9 +213,11 @@ fn list(screen: &mut Screen<'_>) -> Result<(), Failure> {
 
 fn show(selection: &Selection, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let context = &selection.context;
+    let expires_at = selection.connection().ok().and_then(|it| expiry::of_token(&it.token?));
     if screen.output == Output::Json {
         let mut item = to_json(selection.name.as_deref(), context);
         item["selected_by"] = selection.source.into();
+        item["token_expires_at"] = expires_at.map(|at| at.to_string()).into();
         return screen.line(&item.to_string());
     }
 
@@ -211,6 +228,7 @@ fn show(selection: &Selection, screen: &mut Screen<'_>) -> Result<(), Failure> {
     sheet.line("addresses", context.addresses.join(", "));
     sheet.line("CA file", shown(&context.ca_file).unwrap_or_default());
     sheet.line("token", shown(&context.token_file).as_deref().unwrap_or(without_file));
+    sheet.line("expires", expires_at.map(|at| screen.zone.show(at)).unwrap_or_default());
     screen.text(&sheet.to_string())
 }
 

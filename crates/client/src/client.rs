@@ -3,10 +3,12 @@
 //! Invariant: a request that is not idempotent is never repeated if it may have taken effect. Does not contain:
 //! redirects, cookies, or knowledge of what requests mean.
 
+mod errors;
 mod failover;
+mod notices;
 
-use std::error::Error as _;
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,18 +21,20 @@ use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::errors::CA_ADVICE;
 use self::failover::{Failover, Nodes};
+use self::notices::Notices;
 use crate::availability::Obstacle;
 use crate::connection::{Connection, ConnectionOptions, is_loopback};
 use crate::event_stream::EventStream;
-use crate::failure::{CONNECTION_REFUSED, Failure, with_causes};
+use crate::failure::{Failure, with_causes};
 use crate::problem::Problem;
 use crate::response::ApiResponse;
+use crate::screen::note;
 use crate::selection::Selection;
 use crate::system::{self, Stopwatch};
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
-const CA_ADVICE: &str = "pass the certificate of the cluster's CA with --ca-file or ESCAPEMENT_CA_FILE, or store it with `escapement context put`";
 /// The largest page of a list.
 const PAGE_ITEMS_MAX: u32 = 1_000;
 /// Default response timeout.
@@ -184,6 +188,8 @@ pub struct Client {
     http: reqwest::Client,
     address: Url,
     nodes: Option<Arc<Nodes>>,
+    notices: Option<Arc<Notices>>,
+    ca_file: Option<Arc<Path>>,
     read_only: bool,
     checks_status: bool,
     reads_subcodes: bool,
@@ -232,6 +238,8 @@ impl Client {
             http,
             address: connection.address.clone(),
             nodes: None,
+            notices: None,
+            ca_file: connection.ca_file.as_deref().map(Into::into),
             read_only: connection.read_only,
             checks_status: false,
             reads_subcodes: false,
@@ -260,7 +268,8 @@ impl Client {
         }
 
         let nodes = selection.name.is_some().then(|| Arc::new(Nodes::new(addresses)));
-        Ok(Self { nodes, ..Self::new(&connection)? })
+        let notices = Some(Arc::new(Notices::new(selection, connection.token.as_deref())));
+        Ok(Self { nodes, notices, ..Self::new(&connection)? })
     }
 
     /// Abandons a slow request as soon as the node's status shows that it cannot succeed. Not for benchmarks,
@@ -394,6 +403,7 @@ impl Client {
 
     /// Resolves only when waiting has become pointless.
     async fn obstacle(&self) -> Obstacle {
+        static EXPLAINED: Once = Once::new();
         let status = Request::get(["api", "cluster", "status"]).query("consistency", Some("local"));
         let mut missing_since: Option<Stopwatch> = None;
         tokio::time::sleep(STATUS_CHECK_DELAY).await;
@@ -401,6 +411,12 @@ impl Client {
             let started = Stopwatch::start();
             let reported = self.send(&status).await.ok();
             let reported = reported.and_then(|(_, _, body)| serde_json::from_slice::<Cluster>(&body).ok());
+            // The request keeps waiting, because a script may have only just started the nodes.
+            if let Some(cause) =
+                reported.as_ref().filter(|it| it.nodes.is_empty()).and_then(|it| it.warnings.first())
+            {
+                EXPLAINED.call_once(|| note(cause));
+            }
             match reported.as_ref().and_then(Obstacle::of) {
                 Some(removed @ Obstacle::Removed { .. }) => return removed,
                 Some(missing) => {
@@ -432,7 +448,7 @@ impl Client {
     /// # Errors
     /// [`Failure`] for anything but a successful response.
     pub async fn open(&self, request: &Request) -> Result<EventStream, Failure> {
-        Ok(EventStream::new(self.begin(request).await?))
+        Ok(EventStream::new(self.begin(request).await?).watched_by(self.clone()))
     }
 
     /// Starts a streaming response. The timeout applies only to the response head.
@@ -473,6 +489,16 @@ impl Client {
         if self.read_only && request.method != Method::GET {
             return Err(Failure::Usage("--watch only works with read-only commands".into()));
         }
+        if let Some(notices) = &self.notices {
+            // Completions and pings check no status, and must stay silent.
+            if self.checks_status {
+                notices.warn_of_expiry();
+            }
+            if request.is_change() {
+                notices.before_change()?;
+            }
+        }
+
         let url = request.url(&self.address);
         let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
         let builder =
@@ -491,60 +517,10 @@ impl Client {
         let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;
         Ok((status, wait.map(Duration::from_secs), body))
     }
-
-    fn failure(&self, request: &Request, error: &reqwest::Error) -> Failure {
-        let reason = root_cause(error);
-        if !error.is_connect() {
-            return self.no_response(request, reason);
-        }
-
-        let address = self.address.as_str().trim_end_matches('/').to_owned();
-        // The reply of a server without TLS is not a valid TLS record.
-        if reason.contains("InvalidContentType") {
-            let advice = format!("use --address {}", address.replacen("https:", "http:", 1));
-            return Failure::stopped(format!("cannot reach {address}: it does not speak TLS")).advise(advice);
-        }
-        match reason.strip_prefix("invalid peer certificate: ") {
-            // A bad signature is that of another CA with the same name.
-            Some("UnknownIssuer" | "BadSignature") => {
-                Failure::stopped(format!("cannot trust {address}: its certificate is from an unknown certificate authority"))
-                    .advise(CA_ADVICE)
-            }
-            Some(_) => Failure::stopped(format!("cannot reach {address}: {reason}"))
-                .advise("the node needs a current certificate for this address, from a CA of the system or of --ca-file"),
-            None => Failure::Unreachable { address, reason },
-        }
-    }
-
-    fn no_response(&self, request: &Request, reason: String) -> Failure {
-        let address = self.address.as_str().trim_end_matches('/').to_owned();
-        if request.is_change() {
-            Failure::NoResponse { address, reason }
-        } else {
-            Failure::Unreachable { address, reason }
-        }
-    }
 }
 
 fn text(body: &[u8]) -> String {
     String::from_utf8_lossy(body).into_owned()
-}
-
-/// The innermost cause, which is the operating system's error.
-fn root_cause(error: &reqwest::Error) -> String {
-    if error.is_timeout() {
-        return "timed out".into();
-    }
-    let mut cause = error.source();
-    let mut text = "the connection failed".to_owned();
-    while let Some(inner) = cause {
-        text = match inner.downcast_ref::<std::io::Error>().map(std::io::Error::kind) {
-            Some(std::io::ErrorKind::ConnectionRefused) => CONNECTION_REFUSED.into(),
-            _ => inner.to_string(),
-        };
-        cause = inner.source();
-    }
-    text
 }
 
 #[cfg(test)]

@@ -172,3 +172,27 @@ async fn failover_does_not_hide_an_unknown_outcome() {
         assert!(client.execute(&Request::delete(["api"])).await.expect_err("failed").is_outcome_unknown());
     }
 }
+
+#[tokio::test]
+async fn a_stream_leaves_a_node_that_has_stopped_responding() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
+    let silent =
+        Url::parse(&format!("http://{}", listener.local_addr().expect("an address"))).expect("a URL");
+    let nodes = Nodes::new(vec![silent.clone(), node(vec![DONE]).await.0]);
+    let client = Client { nodes: Some(Arc::new(nodes)), ..client(silent) };
+    let serve = async move {
+        let mut open = Vec::new();
+        for response in [DONE, "HTTP/1.1 200 OK\r\n\r\n"] {
+            let (mut stream, _) = listener.accept().await.expect("accepted");
+            assert!(stream.read(&mut [0; 4_096]).await.expect("read") > 0);
+            stream.write_all(response.as_bytes()).await.expect("written");
+            open.push(stream);
+        }
+        open
+    };
+
+    let request = Request::get(["api"]);
+    let (events, _open) = tokio::join!(client.open(&request), serve);
+    assert_eq!(tokio::time::timeout(RESPONSE_TIMEOUT * 3, events.expect("open").next()).await, Ok(None));
+    client.execute_once(&request).await.expect("the other node responds");
+}

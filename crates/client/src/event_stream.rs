@@ -7,6 +7,8 @@ use std::time::Duration;
 use escapement_responses::audit::event::ServerSentEvent;
 use reqwest::Response;
 
+use crate::client::Client;
+
 /// Read timeout. A node sends a keep-alive at least every 15 s.
 const READ_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -14,11 +16,17 @@ const READ_TIMEOUT: Duration = Duration::from_secs(45);
 pub struct EventStream {
     response: Response,
     received: Vec<u8>,
+    client: Option<Client>,
 }
 
 impl EventStream {
     pub fn new(response: Response) -> Self {
-        Self { response, received: Vec::new() }
+        Self { response, received: Vec::new(), client: None }
+    }
+
+    /// Ends the stream early if `client` finds that its node is frozen.
+    pub(crate) fn watched_by(self, client: Client) -> Self {
+        Self { client: Some(client), ..self }
     }
 
     /// Waits for the next event. Returns `None` when the stream ends or is interrupted.
@@ -30,7 +38,19 @@ impl EventStream {
                     return Some(event);
                 }
             }
-            let chunk = tokio::time::timeout(READ_TIMEOUT, self.response.chunk()).await.ok()?.ok()??;
+
+            let url = self.response.url().clone();
+            let lost = async {
+                match &self.client {
+                    Some(client) => Box::pin(client.await_loss(&url)).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let chunk = tokio::select! {
+                biased;
+                chunk = tokio::time::timeout(READ_TIMEOUT, self.response.chunk()) => chunk.ok()?.ok()??,
+                () = lost => return None,
+            };
             self.received.extend_from_slice(&chunk);
         }
     }

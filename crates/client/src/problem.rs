@@ -109,7 +109,7 @@ impl Problem {
             400 | 422 if self.errors.is_empty() => "correct it and send it again",
             400 | 422 => "correct the fields named above and send it again",
             401 => {
-                "pass a token with --token-file or ESCAPEMENT_TOKEN; a development node writes one to ./data/admin.token, \
+                "pass a token with --token-file or ESCAPEMENT_TOKEN, or use that of --context NAME; a development node writes one to ./data/admin.token, \
                  and `escapement token mint` makes one with the cluster's key. `escapement context show` names the token in use"
             }
             403 => return self.forbidden_advice(),

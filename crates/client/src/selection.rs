@@ -4,6 +4,7 @@
 //! only to loopback. A command that names an address and no context reads no contexts.
 
 use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -37,6 +38,16 @@ pub struct Selection {
     /// A token that was given as text, in place of a file.
     pub token: Option<String>,
     read_only: bool,
+    pub(crate) ambiguity: Option<Ambiguity>,
+}
+
+/// Why the user may have meant another cluster than the selected one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Ambiguity {
+    /// There is both a context and a development node, so a change names its target.
+    BothExist,
+    /// A parent directory has this token of a node that is not running, so a change is refused.
+    StoppedProject(PathBuf),
 }
 
 impl Selection {
@@ -46,6 +57,7 @@ impl Selection {
             context_option: CONTEXT_OPTION.get().map(String::as_str),
             variable: &|name| std::env::var(name).ok().filter(|value| !value.is_empty()),
             local_token: Path::new(ADMIN_TOKEN),
+            directory: std::env::current_dir().unwrap_or_default(),
             contexts_file: contexts::file(),
         };
         environment.select(options)
@@ -69,7 +81,7 @@ impl Selection {
     }
 
     fn new(name: Option<&str>, source: &'static str, context: Context) -> Self {
-        Self { name: name.map(Into::into), source, context, token: None, read_only: false }
+        Self { name: name.map(Into::into), source, context, token: None, read_only: false, ambiguity: None }
     }
 }
 
@@ -77,6 +89,7 @@ struct Environment<'a> {
     context_option: Option<&'a str>,
     variable: &'a dyn Fn(&str) -> Option<String>,
     local_token: &'a Path,
+    directory: PathBuf,
     contexts_file: Option<PathBuf>,
 }
 
@@ -111,35 +124,54 @@ impl Environment<'_> {
         if let Some(address) = (self.variable)("ESCAPEMENT_ADDRESS") {
             return self.at(&address, "ESCAPEMENT_ADDRESS");
         }
-        if let Some(name) = (self.variable)("ESCAPEMENT_CONTEXT") {
-            return self.named(&name, "ESCAPEMENT_CONTEXT", None);
-        }
 
         // A script with a credential for the default address must not be diverted when a development node starts.
         let has_credential = options.token.is_some()
             || options.token_file.is_some()
             || (self.variable)("ESCAPEMENT_TOKEN").is_some()
             || (self.variable)("ESCAPEMENT_PING_KEY").is_some();
-        let running = || discovery::running(self.contexts_file.as_deref().filter(|_| !has_credential));
+        let nodes = discovery::running(self.contexts_file.as_deref().filter(|_| !has_credential));
+        let both_exist = (!nodes.is_empty()).then_some(Ambiguity::BothExist);
+        if let Some(name) = (self.variable)("ESCAPEMENT_CONTEXT") {
+            let ambiguity = both_exist.filter(|_| name != DEVELOPMENT);
+            return Ok(Selection { ambiguity, ..self.named(&name, "ESCAPEMENT_CONTEXT", None)? });
+        }
 
-        if let Ok(token_file) = self.local_token.canonicalize() {
-            let source = "./data/admin.token";
-            return match running()
-                .into_iter()
-                .flatten()
-                .find(|node| node.token_file.as_ref() == Some(&token_file))
-            {
-                Some(node) => Ok(Selection::new(Some(DEVELOPMENT), source, node)),
-                None => self.at(ADDRESS, source),
+        let current = Contexts::load(self.contexts_file.as_deref()).map(|stored| stored.current);
+        let local = self.local_token.canonicalize().ok();
+        let project = local.clone().or_else(|| self.parent_token().filter(|_| !has_credential));
+        let own_node = nodes.iter().flatten().find(|node| node.token_file == project);
+        if local.is_some() || own_node.is_some() {
+            let source =
+                if local.is_some() { "./data/admin.token" } else { "data/admin.token in a parent directory" };
+            let selection = match own_node {
+                Some(node) => Selection::new(Some(DEVELOPMENT), source, node.clone()),
+                None => self.at(ADDRESS, source)?,
             };
+            let ambiguity =
+                (!has_credential && matches!(current, Ok(Some(_)))).then_some(Ambiguity::BothExist);
+            return Ok(Selection { ambiguity, ..selection });
         }
-        if let Some(name) = Contexts::load(self.contexts_file.as_deref())?.current {
-            return self.named(&name, "escapement context use", None);
+
+        let stopped = project.map(Ambiguity::StoppedProject);
+        if let Some(name) = current? {
+            let ambiguity = stopped.or(both_exist);
+            return Ok(Selection { ambiguity, ..self.named(&name, "escapement context use", None)? });
         }
-        match only_node(running())? {
-            Some(node) => Ok(Selection::new(Some(DEVELOPMENT), "default", node)),
+        match only_node(nodes)? {
+            Some(node) => {
+                Ok(Selection { ambiguity: stopped, ..Selection::new(Some(DEVELOPMENT), "default", node) })
+            }
             None => self.at(ADDRESS, "default"),
         }
+    }
+
+    /// The token of the nearest project above the working directory. Other users' files, as in `/tmp`, do not count.
+    fn parent_token(&self) -> Option<PathBuf> {
+        self.directory.ancestors().skip(1).find_map(|parent| {
+            let token = parent.join(ADMIN_TOKEN).canonicalize().ok()?;
+            (token.metadata().ok()?.uid() == rustix::process::geteuid().as_raw()).then_some(token)
+        })
     }
 
     fn at(&self, address: &str, source: &'static str) -> Result<Selection, Failure> {

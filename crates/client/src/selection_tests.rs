@@ -53,6 +53,7 @@ impl Home {
             context_option: value("--context"),
             variable: &|name| value(name.strip_prefix("ESCAPEMENT_")?).map(Into::into),
             local_token: &self.0.path().join("local"),
+            directory: PathBuf::new(),
             contexts_file: Some(self.0.path().join("contexts")),
         };
 

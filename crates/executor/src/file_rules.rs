@@ -59,6 +59,12 @@ impl Sandbox {
     pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         self.read.iter().chain(&self.write)
     }
+
+    /// Whether an absolute path exists on this machine, and is not listed.
+    #[must_use]
+    pub fn excludes(&self, path: &Path) -> bool {
+        path.is_absolute() && path.canonicalize().is_ok_and(|path| !is_within(&path, self.paths()))
+    }
 }
 
 impl FileRules {

@@ -124,11 +124,6 @@ impl Launch {
     pub(crate) fn artifacts(directory: &Path) -> PathBuf {
         directory.join("artifacts")
     }
-
-    /// The file where the starter writes why it could not execute the program.
-    fn start_error_file(directory: &Path) -> PathBuf {
-        directory.join("refusal")
-    }
 }
 
 /// Resource limits. Memory covers the whole process tree; the others apply per process.

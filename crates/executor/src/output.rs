@@ -42,6 +42,7 @@ struct Inner {
     mask: Mask,
     is_interrupted: AtomicBool,
     watches_runner: AtomicBool,
+    has_denial: AtomicBool,
     observed: Mutex<Observed>,
     lines: Mutex<Lines>,
 }
@@ -76,6 +77,7 @@ impl Transcript {
             mask,
             is_interrupted,
             watches_runner: AtomicBool::new(false),
+            has_denial: AtomicBool::new(false),
             observed: Mutex::default(),
             lines,
         }))
@@ -109,6 +111,11 @@ impl Transcript {
             ));
         }
         self.0.observed.lock().xargs_codes = xargs;
+    }
+
+    /// Whether the program has reported a lack of permission on standard error.
+    pub(crate) fn has_denial(&self) -> bool {
+        self.0.has_denial.load(Ordering::Relaxed)
     }
 
     /// What was noted about the test runner.
@@ -188,6 +195,10 @@ impl Inner {
     /// Writes a line if it fits in the head, and otherwise buffers it in the tail.
     fn line(&self, stream: OutputStream, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).into_owned();
+        // Go and Node.js write the first letter in lower case.
+        if stream == OutputStream::Stderr && text.contains("ermission denied") {
+            self.has_denial.store(true, Ordering::Relaxed);
+        }
         if self.watches_runner.load(Ordering::Relaxed) {
             self.observed.lock().read_line(&text);
         }

@@ -56,6 +56,14 @@ impl ProcessUsers {
         ))
     }
 
+    /// The error of the first user who exists on this machine and cannot reach the data directory `data`.
+    #[must_use]
+    pub fn barred_from(&self, data: &Path) -> Option<UserError> {
+        // A host sets the mode of the directory itself.
+        let data = std::path::absolute(data).ok()?;
+        self.all().find_map(|user| RunAs::find(user).ok()??.check_reachable(user, data.parent()?).err())
+    }
+
     /// Every configured user.
     pub fn all(&self) -> impl Iterator<Item = &ProgramUser> {
         self.by_tenant.values().flatten().chain(&self.others)

@@ -288,6 +288,7 @@ impl Node {
         );
         let clocks = ClockWatch::new(node, environment.clock.clone());
         let core = Core {
+            formation: formation.clone(),
             queues: QueueWatch::start(&machine),
             node,
             machine,
@@ -359,6 +360,7 @@ impl Node {
 
 /// A node whose log is running but whose actors have not started.
 struct Core {
+    formation: Formation,
     node: NodeId,
     machine: Arc<Machine>,
     group: Group,
@@ -555,6 +557,7 @@ impl Core {
                 self.transport.clone(),
             )),
             cluster: Arc::new(NodeCluster {
+                formation: self.formation.clone(),
                 group: self.group.clone(),
                 history_guard: self.history_guard.clone(),
                 disk_space: environment.room.clone(),

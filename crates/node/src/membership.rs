@@ -13,7 +13,7 @@ use escapement_actors::ports::Clock;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
-use escapement_raft::{Group, Transport};
+use escapement_raft::{Formation, Group, Transport};
 use escapement_security::Vault;
 use escapement_service::cluster::service::{ClusterError, ClusterStatus, DiskStatus, NodeStatus};
 use escapement_service::secrets::master_keys::MemberKeys;
@@ -95,6 +95,7 @@ impl From<WireClusterStatus> for ClusterStatus {
 
 /// The cluster, as seen from any node.
 pub(crate) struct NodeCluster {
+    pub(crate) formation: Formation,
     pub(crate) group: Group,
     pub(crate) history_guard: HistoryGuard,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
@@ -224,6 +225,28 @@ fn removal_warning(node: NodeId, members: &[NodeStatus]) -> Option<String> {
     })
 }
 
+/// Why this node knows no members.
+async fn formation_warning(formation: &Formation, group: &Group, transport: &dyn Transport) -> String {
+    let Formation::Together(nodes) = formation else {
+        return format!(
+            "node {} is not a member yet: waiting for `escapement cluster add-node`",
+            group.node()
+        );
+    };
+
+    let mut missing = Vec::new();
+    for (id, address) in nodes {
+        if *id != group.node() && transport.hello(&address.peer, group.id(), STATUS_TIMEOUT).await.is_err() {
+            missing.push(format!("node {id} ({})", address.peer));
+        }
+    }
+    if missing.is_empty() {
+        return "the cluster has not formed, although all nodes respond: if this lasts, see their logs"
+            .into();
+    }
+    format!("the cluster has not formed: waiting for {}", missing.join(", "))
+}
+
 /// The median, or 0 for no numbers.
 fn median(numbers: impl Iterator<Item = i64>) -> i64 {
     let mut numbers: Vec<i64> = numbers.collect();
@@ -257,6 +280,7 @@ impl Cluster for NodeCluster {
         let group = self.group.clone();
         let history_guard = self.history_guard.clone();
         let disk_space = self.disk_space.clone();
+        let formation = self.formation.clone();
         let own = self.configuration.as_ref().and_then(|configuration| configuration.warnings());
         let own = own.unwrap_or_else(|| self.warnings.clone());
         Box::pin(async move {
@@ -306,6 +330,10 @@ impl Cluster for NodeCluster {
             status
                 .own_warnings
                 .extend(removal_warning(node, &status.nodes).into_iter().chain(recovery_warnings(&group)));
+            if status.nodes.is_empty() {
+                // Clients take the first warning of a node without members as the cause.
+                status.own_warnings.insert(0, formation_warning(&formation, &group, &**transport).await);
+            }
             let responsive =
                 status.nodes.iter().map(|other| other.id).filter(|other| !status.silent.contains(other));
             let responsive = responsive.collect();

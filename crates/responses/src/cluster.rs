@@ -132,14 +132,14 @@ pub struct ReloadedConfiguration {
     /// The keys whose new values take effect after a restart.
     #[schema(example = json!(["raft.heartbeat"]))]
     pub needs_restart: Vec<String>,
-    /// Problems with the TLS files that are now in effect.
+    /// Problems with the configuration and the TLS files that are now in effect.
     #[serde(default)]
     #[schema(required = true)]
     pub warnings: Vec<String>,
 }
 
 impl ReloadedConfiguration {
-    /// Converts the result of a reload, and adds warnings about the TLS files.
+    /// Converts the result of a reload, and adds the warnings.
     pub fn new(reloaded: Reloaded, warnings: Vec<String>) -> Self {
         let Reloaded { node, file, taken_over, needs_restart } = reloaded;
         Self { node: node.0, file, applied: taken_over, needs_restart, warnings }

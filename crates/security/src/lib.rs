@@ -13,6 +13,8 @@ mod api_key;
 mod cluster_key;
 mod code;
 mod data_key;
+#[doc(hidden)]
+pub mod expiry;
 pub mod grants;
 mod jwt_provider;
 mod keys;

@@ -51,6 +51,12 @@ impl Service {
         if machine.supports(capability) {
             return Ok(());
         }
+        if machine.applied() == 0 {
+            let status = self.deps.cluster.status().await;
+            if let ([], [cause, ..]) = (&status.nodes[..], &status.own_warnings[..]) {
+                return Err(ServiceError::Unprepared { reason: cause.clone() });
+            }
+        }
         let reason =
             format!("not every node supports {what} yet: upgrade the others first, and see storage.format");
         Err(ServiceError::Unprepared { reason })

@@ -4,7 +4,10 @@
 
 use std::path::Path;
 
-use super::InitCommand;
+use escapement_client::system;
+use escapement_domain::timestamp::Span;
+
+use super::{ADMIN_TOKEN_LIFETIME, InitCommand, certificates};
 
 /// The steps from the written `directory` to a working cluster, with explanations as comments.
 pub(super) fn commands(init: &InitCommand, directory: &Path) -> String {
@@ -13,7 +16,32 @@ pub(super) fn commands(init: &InitCommand, directory: &Path) -> String {
     script.context();
     script.agents();
     script.programs();
+    script.expiry();
     script.text.trim_start().into()
+}
+
+/// The later steps, which only README.txt has. They are comments, so that the file can be pasted as a whole.
+pub(super) fn maintenance(init: &InitCommand) -> String {
+    let name = &init.name;
+    let tenant = quoted(Path::new(&init.tenant));
+    let id = init.hosts.len() + 1;
+    format!(
+        "
+# Later, in this directory. To renew the token:
+#   escapement token mint --key-file keys/jwt.key --subject admin --tenant {tenant} --role admin --role cluster-admin --ttl 366d > admin.token
+# To add node {id}, give it a [[node]] in cluster.toml, and run:
+#   escapement cluster certificates --config cluster.toml
+#   mkdir -m 700 node-{id} && cp -r --parents cluster.toml keys tls/ca.pem tls/node-{id}.* node-{id}
+# Copy it to its host like the others, start its `escapement server` with --join, and run:
+#   escapement --context {name} cluster add-node {id} --api HOST:PORT --peer HOST:PORT
+#   escapement --context {name} cluster promote {id}
+# Then repeat the whole `context put` with its address added.
+# To add an agent, copy tls/ca.pem and a join token to its host, and start it there:
+#   (umask 077; escapement --context {name} agent token --name NAME > agent.token)
+#   escapement agent run --name NAME --address {} --ca-file ca.pem --join-file agent.token --data data --allow /bin/bash /bin/sh
+",
+        quoted(Path::new(&init.urls().join(",")))
+    )
 }
 
 struct Script<'a> {
@@ -101,6 +129,25 @@ impl Script<'_> {
         }
         self.text += "# To run scripts on the nodes, uncomment `process_allow` in each node's cluster.toml, and `process_user` if the\n\
                       # node runs as root. Then restart the node, or send it SIGHUP.\n";
+        if !self.init.debian {
+            let paths = if self.init.is_local() {
+                format!("{0} {0}/node-*", self.directory)
+            } else {
+                "node-*".into()
+            };
+            self.text += &format!(
+                "# `process_user` must first be able to enter the node's directory and all above it: `chmod o+x {paths}`.\n"
+            );
+        }
+    }
+
+    fn expiry(&mut self) {
+        let token_end = system::now().plus(Span(ADMIN_TOKEN_LIFETIME.as_secs() * 1_000)).to_string();
+        self.text += &format!(
+            "\n# admin.token expires on {token_end:.10}, and the certificates on {}-01-01.\n\
+             # README.txt says how to renew the token, and how to add a node or an agent.\n",
+            certificates::expiry_year()
+        );
     }
 
     fn copy(&mut self, folder: &str, host: &str) {

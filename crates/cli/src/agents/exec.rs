@@ -39,7 +39,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(15);
 const INTERRUPTED: u8 = 130;
 
 const EXAMPLES: &str = "Examples:
-  escapement exec --on-each role=web -- uptime
+  escapement exec --on-each role=web -- sh -c uptime
   escapement exec --on db-1 -- /usr/local/bin/backup --full
   escapement exec --on-each role=web --script check.sh --user deploy
   escapement exec --on-each role=web --batch 1,25% --stop-after-failures 1 -- /usr/local/bin/patch
@@ -299,6 +299,10 @@ impl HostReport<'_> {
             if let Err(failure) = read.await {
                 note(&visible(&format!("cannot read the output of execution {}: {failure}", item.id)));
             }
+        }
+        // The heading has the reason already.
+        if why(item).is_some_and(|why| lines.trim() == why) {
+            lines.clear();
         }
         self.printed.insert(item.id.clone());
         self.succeeded += usize::from(item.status == Status::Succeeded);

@@ -53,6 +53,7 @@ pub(crate) async fn resolve(
 fn choose(name: &str, selector: &HostSelector, hosts: &[Host]) -> Result<String, Failure> {
     let default = format!("{DEFAULT_DIRECTORY}/{name}");
     let mut paths = BTreeSet::new();
+    let mut shell = None;
     for host in hosts.iter().filter(|host| host.condition != "revoked") {
         let labels: Labels = host
             .labels
@@ -64,6 +65,8 @@ fn choose(name: &str, selector: &HostSelector, hosts: &[Host]) -> Result<String,
         }
         match host.programs.as_ref().filter(|allowed| !allowed.contains(&default)) {
             Some(allowed) => {
+                shell =
+                    shell.or(allowed.iter().find(|path| path.ends_with("/sh") || path.ends_with("/bash")));
                 paths.extend(allowed.iter().filter(|path| path.rsplit('/').next() == Some(name)).cloned());
             }
             None => drop(paths.insert(default.clone())),
@@ -73,6 +76,9 @@ fn choose(name: &str, selector: &HostSelector, hosts: &[Host]) -> Result<String,
         let paths = Vec::from_iter(paths).join(", ");
         let message = format!("the hosts allow several programs named `{name}`: {paths}");
         return Err(Failure::stopped(visible(&message)).advise("give the program's path"));
+    }
+    if let Some(shell) = shell.filter(|_| paths.is_empty()) {
+        note(&visible(&format!("note: to run it in an allowed shell, use `-- {shell} -c '{name} …'`")));
     }
     Ok(paths.pop_first().unwrap_or(default))
 }

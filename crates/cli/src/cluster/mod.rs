@@ -334,13 +334,8 @@ async fn leaders_status(client: &Client) -> Result<Cluster, Failure> {
     let status: Cluster = client.fetch(&request).await?;
     let leader = status.leader.and_then(|id| member(&status, id));
     let Some(leader) = leader.filter(|leader| Some(leader.id) != status.node) else { return Ok(status) };
-    let leader = client.at(&leader.api).ok_or_else(|| {
-        Failure::stopped(format!(
-            "only the leader knows the learner's progress, and the context lacks its address {}",
-            leader.api
-        ))
-        .advise("add it with `escapement context put`; the learner continues to catch up")
-    })?;
+    // A context's token goes only to its own addresses. A follower relays the leader's view if it can.
+    let Some(leader) = client.at(&leader.api) else { return Ok(status) };
     match leader.execute(&request).await {
         Ok(response) => response.parse(),
         Err(_) => Ok(status),

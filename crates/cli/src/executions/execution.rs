@@ -352,7 +352,7 @@ pub(crate) fn with_summary(status: &str, summary: Option<String>) -> String {
 }
 
 /// The task's name with the step or the run's number.
-pub(super) fn label(execution: &Execution, deleted_name: Option<&str>) -> String {
+pub(crate) fn label(execution: &Execution, deleted_name: Option<&str>) -> String {
     let task = deleted_name.unwrap_or(execution.task_label());
     let mark = if deleted_name.is_some() { " (deleted)" } else { "" };
     match (&execution.step, execution.number) {

@@ -48,7 +48,7 @@ impl TaskRef {
             "tasks" | "jobs" | "cronjobs" => "`escapement task list` lists the tasks",
             "executions" | "runs" => "`escapement execution list` lists the executions",
             "nodes" => "`escapement cluster status` lists the nodes",
-            _ => "`escapement task list --search TEXT` finds tasks by a part of their names",
+            _ => "`escapement task list --search TEXT` finds tasks by a part of their names; `escapement execution list` has the execution ids of deleted tasks",
         }))
     }
 

@@ -24,7 +24,7 @@ use crate::arguments::completion::task_names;
 use crate::executions::causes::{causes_of, causes_section};
 use crate::executions::changed_task::note_changes_of_run;
 use crate::executions::clean_up::{clean_up_note, note_clean_up};
-use crate::executions::execution::{Status, with_summary};
+use crate::executions::execution::{Status, label, with_summary};
 use crate::executions::execution_ref::ExecutionRef;
 use crate::executions::logs::LogsOptions;
 use crate::tasks::task::ResolvedTask;
@@ -183,7 +183,8 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     if screen.output == Output::Json {
         return screen.line(response.body.trim_end());
     }
-    let run: Run = response.parse()?;
+    let mut run: Run = response.parse()?;
+    name_deleted_tasks(&mut run.steps, client).await;
     let extension: RunExtension = response.parse()?;
     let own = client.execute(&Request::get(["api", "executions", id])).await.ok();
     let first: Option<Execution> = own.as_ref().and_then(|own| own.parse().ok());
@@ -205,6 +206,16 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let tables = tables(&run, &extension, &defined, screen.zone);
     let tests = tests_section(id, client).await;
     screen.formatted(&format!("{sheet}{causes}{tests}{tables}{advice}"))
+}
+
+/// Only its executions report the name of a deleted task.
+async fn name_deleted_tasks(steps: &mut [Step], client: &Client) {
+    for step in steps.iter_mut().filter(|step| step.name.is_none() && step.task_name.is_none()) {
+        let Some(id) = step.execution_id.as_deref() else { continue };
+        let response = client.execute(&Request::get(["api", "executions", id])).await;
+        let found: ExecutionExtension = response.and_then(|it| it.parse()).unwrap_or_default();
+        step.task_name = found.deleted_task_name.map(|name| format!("{name} (deleted)"));
+    }
 }
 
 /// The steps of the definition that a workflow's run started with, unless that version was pruned.
@@ -259,7 +270,7 @@ fn sheet(
 ) -> Sheet {
     let mut sheet = Sheet::default();
     if let Some(first) = first {
-        sheet.line("run", first.run_label());
+        sheet.line("run", label(first, options.deleted_task_name.as_deref()));
         sheet.line("title", or_empty(&first.title));
     }
     sheet.line("id", &run.id);

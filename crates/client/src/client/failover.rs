@@ -10,10 +10,13 @@ use std::time::Duration;
 use reqwest::Url;
 
 use super::{Client, IDEMPOTENCY_KEY, Request};
-use crate::failure::Failure;
+use crate::failure::{CONNECTION_REFUSED, Failure};
+use crate::screen::note;
 
 /// How long a node has to report that it is ready before the next one is preferred.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a stream may be silent before its node is checked, and how long the node then has to respond.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 const NOT_PROBED: usize = usize::MAX;
 
 /// The nodes of a context, shared by the clones of a client.
@@ -41,6 +44,25 @@ impl Nodes {
             }
         }
         responding.unwrap_or(0)
+    }
+}
+
+impl Client {
+    /// Resolves when the node that serves `url` no longer responds, provided that there is another one.
+    pub(crate) async fn await_loss(&self, url: &Url) {
+        let nodes = self.nodes.as_deref().filter(|nodes| nodes.addresses.len() > 1);
+        let index = nodes.and_then(|nodes| nodes.addresses.iter().position(|it| it.origin() == url.origin()));
+        let (Some(nodes), Some(index)) = (nodes, index) else { return std::future::pending().await };
+
+        loop {
+            tokio::time::sleep(SILENCE_TIMEOUT).await;
+            let request = Request::get(["healthz"]).timeout(SILENCE_TIMEOUT);
+            if let Err(failure) = self.only_at(nodes.addresses[index].clone()).send(&request).await {
+                note(&format!("{failure}; trying another node"));
+                nodes.preferred.store((index + 1) % nodes.addresses.len(), Ordering::Relaxed);
+                return;
+            }
+        }
     }
 }
 
@@ -89,8 +111,15 @@ impl<'a> Failover<'a> {
         self.index = (self.index + 1) % nodes.addresses.len();
         nodes.preferred.store(self.index, Ordering::Relaxed);
         let may_repeat = request.idempotent || !request.is_change() || !failure.is_outcome_unknown();
+        let continues = may_repeat && self.failures.len() + 1 < nodes.addresses.len();
+        // A node that is down causes no delay to explain.
+        if continues
+            && matches!(&failure, Failure::Unreachable { reason, .. } | Failure::NoResponse { reason, .. } if reason != CONNECTION_REFUSED)
+        {
+            note(&format!("{failure}; trying another node"));
+        }
         self.failures.push(failure);
-        if may_repeat && self.failures.len() < nodes.addresses.len() {
+        if continues {
             return Ok(());
         }
         Err(self.unknown_outcome(request).unwrap_or_else(|| self.summary()))

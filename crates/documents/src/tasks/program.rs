@@ -266,7 +266,7 @@ fn refusal(problem: &str, program: Option<&str>, context: &ValidationContext<'_>
     format!(
         "{problem}: add {entry} to execution.process_allow in the node's configuration file \
          (/etc/escapement/cluster.toml in the Debian package), and run `escapement config reload` or \
-         `systemctl reload escapement`"
+         `systemctl reload escapement` for each node; to run it on an agent instead, set `hosts`"
     )
 }
 

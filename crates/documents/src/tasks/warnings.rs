@@ -108,6 +108,14 @@ fn of_program(action: &ProcessAction, place: &str, tenant: &str, rules: &Process
     if let Err(detail) = rules.users.choose(tenant, action.user.as_deref()) {
         return Some(format!("{place}: {detail}"));
     }
+    if let (Some(sandbox), Some(directory)) = (&rules.files.sandbox, &action.directory)
+        && sandbox.excludes(Path::new(directory))
+    {
+        return Some(format!(
+            "{place}/directory: execution.sandbox of this node does not list `{}`",
+            shown(directory)
+        ));
+    }
     // A path that cannot be checked may still exist.
     let is_missing = !is_name && matches!(Path::new(&action.program).try_exists(), Ok(false));
     is_missing.then(|| {

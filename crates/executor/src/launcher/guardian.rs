@@ -143,7 +143,7 @@ fn supervise(
         (Some(GuardianEvent::MemoryExceeded(memory_limit)), _) | (_, Some(memory_limit)) => {
             GuardianMessage::MemoryExceeded(memory_limit)
         }
-        _ => final_message(launch, status),
+        _ => final_message(program.start_error, status),
     })
 }
 
@@ -188,12 +188,13 @@ fn file_messages(launch: &Launch, directory: &Path) -> impl Iterator<Item = Guar
 }
 
 /// The final message for a program that ended with this status.
-fn final_message(launch: &Launch, status: WaitStatus) -> GuardianMessage {
+fn final_message(mut start_error: io::PipeReader, status: WaitStatus) -> GuardianMessage {
     match (status.exit_status(), status.terminating_signal()) {
         (Some(EXIT_NOT_STARTED), _) => {
-            match read_program_file(launch, &Launch::start_error_file(&launch.directory)) {
-                Some(reason) => GuardianMessage::Refused(reason),
-                None => GuardianMessage::Exited(EXIT_NOT_STARTED),
+            let mut reason = Vec::new();
+            match start_error.read_to_end(&mut reason) {
+                Ok(1..) => GuardianMessage::Refused(String::from_utf8_lossy(&reason).into_owned()),
+                _ => GuardianMessage::Exited(EXIT_NOT_STARTED),
             }
         }
         (Some(code), _) => GuardianMessage::Exited(code),

@@ -2,8 +2,8 @@
 //! `exec`. The program's environment takes effect only there.
 
 use std::fs::File;
-use std::io::{self, PipeWriter};
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::io::{self, PipeReader, PipeWriter, Write as _};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -16,10 +16,16 @@ use super::group::Group;
 use super::sandbox::Confinement;
 use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, Limits, send_message};
 
+/// Every pipe holds this much, so the starter never waits for a reader.
+const ERROR_BYTES_MAX: usize = 4_096;
+
 pub(super) struct StartedProgram {
     /// The id of the process and of its process group.
     pub(super) pid: Pid,
     pub(super) stdin: Option<PipeWriter>,
+    /// Why the program was not executed. A pipe works under any user, limit and sandbox, and on a full disk. `exec`
+    /// closes it, so the program cannot write to it.
+    pub(super) start_error: PipeReader,
 }
 
 /// Forks the starter. The calling process must have only one thread.
@@ -31,24 +37,22 @@ pub(super) fn spawn(launch: &Launch, group: Option<&Group>, node: &UnixStream) -
     // Built before the fork, after which every page that is written must be copied.
     let mut command = Command::new(&launch.program);
     command.args(&launch.args).env_clear().envs(&launch.env);
+    let (start_error, mut error_writer) = io::pipe()?;
     let guardian = process::getpid();
     if let fork::Fork::Parent(child) = fork::fork()? {
         let pid = Pid::from_raw(child).ok_or(Errno::RANGE)?;
         // Both processes create the group, so that it exists whichever runs first.
         let _ = process::setpgid(Some(pid), Some(pid));
-        return Ok(StartedProgram { pid, stdin });
+        return Ok(StartedProgram { pid, stdin, start_error });
     }
     let error = match detach(&input, node).and_then(|()| confine(launch, group, guardian)) {
         Ok(()) => command.exec(),
         Err(error) => error,
     };
-    // Frees a descriptor below the program's limit on open files.
-    let _ = nix::unistd::close(io::stdin().as_raw_fd());
     let is_confined = launch.files.sandbox.is_some() && error.kind() == io::ErrorKind::PermissionDenied;
     let advice = if is_confined { "; execution.sandbox must list its interpreter and libraries" } else { "" };
     let reason = format!("cannot start {}: {error}{advice}", launch.program);
-    // Without this file, the guardian treats the exit status as the program's own.
-    let _ = std::fs::write(Launch::start_error_file(&launch.directory), reason);
+    let _ = error_writer.write_all(&reason.as_bytes()[..reason.len().min(ERROR_BYTES_MAX)]);
     std::process::exit(EXIT_NOT_STARTED)
 }
 

@@ -115,8 +115,14 @@ impl<'a> Program<'a> {
         files.default_path()
     }
 
-    /// Says where a script has looked for a command that it did not find.
+    /// Says where a script has looked for a command that it did not find, and names the sandbox after a denial.
     pub(super) fn explain_exit(&self, last: Option<&GuardianMessage>, transcript: &Transcript) {
+        if matches!((&self.work, last), (Work::Process(..), Some(GuardianMessage::Exited(1..))))
+            && self.rules.files.sandbox.is_some()
+            && transcript.has_denial()
+        {
+            transcript.system("this host's execution.sandbox denies access to whatever it does not list");
+        }
         if let (Work::Process(action, _), Some(GuardianMessage::Exited(NOT_FOUND))) = (&self.work, last)
             && action.extension.script.is_some()
         {

@@ -29,6 +29,11 @@ pub trait Configuration: Send + Sync + 'static {
         None
     }
 
+    /// The warnings for the response to a reload.
+    fn reload_warnings(&self) -> Vec<String> {
+        self.certificate_warning().into_iter().collect()
+    }
+
     /// A warning about the TLS files that are in effect.
     fn certificate_warning(&self) -> Option<String> {
         None
@@ -87,11 +92,7 @@ impl<'a> ClusterService<'a> {
 
     /// The warnings for the response to a reload.
     pub fn reload_warnings(self) -> Vec<String> {
-        self.deps
-            .configuration
-            .iter()
-            .filter_map(|configuration| configuration.certificate_warning())
-            .collect()
+        self.deps.configuration.iter().flat_map(|configuration| configuration.reload_warnings()).collect()
     }
 
     /// Reloads the configuration of this node. Blocks while it reads files or runs

@@ -16,6 +16,7 @@ fn a_program_is_checked_against_the_workers_offers() {
     let none = errors(listed(&[]));
     assert_eq!(none[0].pointer, "/action/type");
     assert!(none[0].detail.contains("`/usr/bin/true` to execution.process_allow"), "{none:?}");
+    assert!(none[0].detail.contains("`hosts`"), "{none:?}");
 }
 
 #[test]
