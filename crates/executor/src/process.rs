@@ -44,7 +44,6 @@ use tokio_util::sync::CancellationToken;
 use super::cgroups::Cgroups;
 use super::container::ContainerHandle;
 use super::files::AttemptFiles;
-use super::junit::{Engine, RetryItems};
 use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
@@ -481,7 +480,7 @@ impl Attempt {
         transcript.finish();
         written.note_skipped_commands(&order.action, transcript);
         program.explain_exit(last.as_ref(), transcript);
-        let are_named_by_engine = written.failed_items.is_some();
+        let items = written.retry_items(order);
         let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };
         if let Some(writer) = writer {
             let mut files = AttemptFiles::new(writer, transcript);
@@ -497,10 +496,7 @@ impl Attempt {
             } else {
                 splitter.complete(&mut files, &order.action, transcript).await;
             }
-            let given = order.retry_items.as_deref();
-            files
-                .finish(&mut finished, RetryItems { given, are_named_by_engine, engine: Engine::Program })
-                .await;
+            files.finish(&mut finished, items).await;
         }
         splitter.judge(&mut finished.end, order, transcript);
         self.reap().await;

@@ -5,6 +5,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 
+use super::super::junit::{Engine, RetryItems};
 use super::super::launcher::GuardianMessage;
 use super::super::output::Transcript;
 use super::super::{failure, items};
@@ -35,6 +36,14 @@ pub(super) struct Written {
 }
 
 impl Written {
+    pub(super) fn retry_items<'a>(&self, order: &'a AttemptOrder) -> RetryItems<'a> {
+        RetryItems {
+            given: order.retry_items.as_deref(),
+            are_named_by_engine: self.failed_items.is_some(),
+            engine: Engine::Program,
+        }
+    }
+
     /// A quarantine excuses a failed test, but not the commands that its failure has kept from running.
     pub(super) fn note_skipped_commands(&self, action: &Action, transcript: &Transcript) {
         if action.junit().is_some() && crate::junit::may_skip_commands(action, self.failed_line) {
