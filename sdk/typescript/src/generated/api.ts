@@ -4277,8 +4277,7 @@ export interface components {
             failures: number;
             /**
              * @description Its target, from the path: `http:` and a host, `process:` and a program, `container:` and an
-             *     image, `queue:` and a queue, or
-             *     `builtin`.
+             *     image, `script:` and the start of its hash, `queue:` and a queue, or `builtin`.
              * @example http:runner.example
              */
             key: string;
@@ -5137,6 +5136,8 @@ export interface components {
             correlation_id: string;
             /** @description The end of the delay with which it was started. Absent in leases. */
             delayed_until?: string | null;
+            /** @description If `task_name` is null: the name that the task had when it last ran, while that definition's event is retained. */
+            deleted_task_name?: string | null;
             /**
              * Format: int64
              * @description Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
@@ -6441,8 +6442,7 @@ export interface components {
                 failures: number;
                 /**
                  * @description Its target, from the path: `http:` and a host, `process:` and a program, `container:` and an
-                 *     image, `queue:` and a queue, or
-                 *     `builtin`.
+                 *     image, `script:` and the start of its hash, `queue:` and a queue, or `builtin`.
                  * @example http:runner.example
                  */
                 key: string;
@@ -6634,6 +6634,8 @@ export interface components {
                 correlation_id: string;
                 /** @description The end of the delay with which it was started. Absent in leases. */
                 delayed_until?: string | null;
+                /** @description If `task_name` is null: the name that the task had when it last ran, while that definition's event is retained. */
+                deleted_task_name?: string | null;
                 /**
                  * Format: int64
                  * @description Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
@@ -8559,7 +8561,7 @@ export interface components {
              *     ]
              */
             taken_over: string[];
-            /** @description Problems with the TLS files that are now in effect. */
+            /** @description Problems with the configuration and the TLS files that are now in effect. */
             warnings: string[];
         };
         /** @description A request to resend messages. */
