@@ -24,7 +24,7 @@ import tempfile
 import threading
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 HERE = pathlib.Path(__file__).resolve().parent
 # Members know each other by their addresses, so a cluster is opened where it was recorded: below the ports that systems hand out.
@@ -50,6 +50,10 @@ FINAL = {"succeeded", "failed", "cancelled", "timed_out", "lost", "skipped"}
 SECRET = "not a real pässword"
 # Recordings that have this file use the keys of `write_fake_keys`.
 FAKE_KEYS = "fake-keys"
+FAR_FUTURE = "2099-01-01T00:00:00Z"
+# Recordings with the data of format 24 have this task. Its job is the only execution that stays open.
+HELD = "held"
+HELD_START = {"key": "shelf-7", "priority": 9, "headers": {"tenant": "ü"}}
 
 
 class Api:
@@ -188,7 +192,7 @@ def fill(api, runs):
     for _ in range(runs):
         api.ask("POST", f"/api/scheduled-tasks/{busy}/run")
     deadline = time.monotonic() + 60
-    while any(one["status"] not in FINAL for one in api.all("/api/executions/")):
+    while any(one["status"] not in FINAL and one["task_name"] != HELD for one in api.all("/api/executions/")):
         if time.monotonic() > deadline:
             raise SystemExit("executions do not end")
         time.sleep(0.1)
@@ -209,7 +213,7 @@ def fill_credentials(api: Api) -> dict[str, str]:
     keys = {name: api.ask("POST", "/api/api-keys", {"name": name, "roles": ["editor"]})["token"] for name in ("ci", "revoked")}
     api.ask("DELETE", "/api/api-keys/revoked")
     compare = {"type": "process", "shell": f'test "$S" = "{SECRET}"', "env": {"S": "{{secrets.database}}"}}
-    pinged = task("pinged", {"type": "cron", "expression": "0 3 29 2 *"}, {"type": "queue", "queue": "pings"}, queue_timeout="5m")
+    pinged = task("pinged", {"type": "cron", "expression": "0 3 29 2 *"}, {"type": "queue", "queue": "pings"}, queue_timeout="5m", start_at=FAR_FUTURE)
     return {
         "api_key": keys["ci"], "revoked_api_key": keys["revoked"], "secret_task": task("uses a secret", {"type": "manual"}, compare),
         "pinged_task": pinged, "ping_path": ping_path(api, pinged),
@@ -234,6 +238,140 @@ def fill_workflows(api: Api) -> None:
             raise SystemExit("the run does not reach its approval")
         time.sleep(0.1)
     api.ask("POST", f"/api/executions/{waiting[0]['id']}/approve", {"comment": "fine"})
+
+
+def create_task(api: Api, name: str, **fields: object) -> str:
+    """Returns the path of the new task."""
+    task = api.ask("POST", "/api/scheduled-tasks/", {"name": name, "trigger": {"type": "manual"}, **fields})
+    return f"/api/scheduled-tasks/{task['id']}"
+
+
+def wait_for(api: Api, path: str, is_reached: Callable[[dict], object]) -> dict:
+    deadline = time.monotonic() + 60
+    while not is_reached(response := api.ask("GET", path)):
+        if time.monotonic() > deadline:
+            raise SystemExit(f"{path} is not as expected within 60 s: {response}")
+        time.sleep(0.1)
+    return response
+
+
+def run_task(api: Api, task: str, wanted: str = "succeeded", **start: object) -> dict:
+    started = api.ask("POST", f"{task}/run", start)
+    ended = wait_for(api, f"/api/executions/{started['id']}", lambda one: one["status"] in FINAL)
+    if ended["status"] != wanted:
+        raise SystemExit(f"{ended['task_name']} is {ended['status']} instead of {wanted}: {ended['error']}")
+    return ended
+
+
+def script(text: str, **fields: object) -> dict:
+    return {"script": text, "interpreter": ["/bin/sh", "-e"], **fields}
+
+
+def fill_scripts(api: Api) -> None:
+    """Stores format 24's tasks and their runs: a watermark, a result alert, mixed triggers, workspaces and a rollout."""
+    api.ask("PUT", "/api/alerts/rows", {"figure": "result", "pointer": "/last_id", "below": 10, "tasks": {"names": ["load"]}})
+    load = create_task(
+        api, "load", env={"ROWS": "7"}, parameters={"since": {"type": "integer", "default": 0, "from": "/previous/result/last_id"}},
+        **script('echo "last_id=$((PARAM_SINCE + ROWS))" >> "$ESCAPEMENT_RESULT_FILE"; echo "run $ESCAPEMENT_RUN_NUMBER"'))
+    run_task(api, load)
+    wait_for(api, "/api/alerts/rows", lambda alert: alert["raised"])
+
+    create_task(api, "mixed", action=NOOP, parameters={"region": {"type": "string"}}, trigger=[
+        {"type": "rrule", "rule": "FREQ=DAILY", "start": "2099-01-01T00:00", "parameters": {"region": "north"}},
+        {"type": "event", "name": "corrected", "filter": "event.payload.rows > 0", "parameters": {"region": "south"}}])
+    api.ask("POST", "/api/events/", {"name": "corrected", "payload": {"rows": 1}})
+
+    run_task(api, create_task(api, "build", workspace=True, steps=[
+        {"name": "fetch", "description": "Writes a file", **script('echo changed=3 > shared; echo changed=3 > "$ESCAPEMENT_RESULT_FILE"')},
+        {"name": "lint", "allow_failure": True, "workspace": "own", **script("exit 1")},
+        {"name": "use", "if": "steps.fetch.result.changed > 0", "matrix": {"os": ["a", "b"]}, "exclude": [{"os": "b"}], **script("test -s shared")},
+        {"name": "idle", "if": "steps.fetch.result.changed == 0", "action": NOOP},
+        {"name": "join", "when": "none_failed", "action": NOOP}]))
+    hosts = {"names": ["node-1"], "run": "each", "order": "by_host", "batch": [1, "25%"], "stop_after_failures": 1}
+    steps = [{"name": name, **script('echo "$MATRIX_HOST"')} for name in ("upgrade", "check")]
+    run_task(api, create_task(api, "rollout", hosts=hosts, steps=steps), on=["node-1"])
+
+    # These two never run, because they need an agent.
+    create_task(api, "checkout", hosts={"names": ["web-1"]}, workspace={"git": "/srv/shop.git", "ref": "main", "depth": 5}, **script("true"))
+    create_task(api, "reboot", hosts={**hosts, "names": ["web-1"]}, steps=[{"name": "reboot", "reboots": True, **script("true")}])
+
+
+def fill_test_suite(api: Api) -> None:
+    """Stores a split step, an excluded run that a case has failed, and a run in which that case is quarantined."""
+    shard = script("""cases=$(printf 'shop::%s\\n' buys flaky pays ships | escapement tests split)
+for name in $cases; do
+  failure=; if [ $name = shop::flaky ]; then failure='<failure message="timed out"/>'; fi
+  xml="$xml<testcase classname='shop' name='${name#shop::}' time='1'>$failure</testcase>"
+done
+echo "<testsuite>$xml</testsuite>" > report.xml""", junit="report.xml")
+    suite = create_task(api, "suite", steps=[{"name": "test", "split": 2, **shard}])
+    failed = run_task(api, suite, "failed")
+    api.ask("POST", f"{suite}/tests/exemptions", {"run": failed["id"], "reason": "the database was down"})
+    api.ask("POST", f"{suite}/tests/exemptions", {"case": "shop::flaky", "until": FAR_FUTURE, "reason": "it times out"})
+    run_task(api, suite)
+
+
+def fill_starts(api: Api) -> None:
+    """Stores an enforced calendar, an override, a hand-back, a bulk operation, a hold with a waiting job, and memory limits."""
+    api.ask("PUT", "/api/calendars/freeze", {"enforce": True, "windows": ["2020-01-01T00:00/2099-01-01T00:00"]})
+    run_task(api, create_task(api, "frozen", action=NOOP, calendars=["freeze"]), override_calendar="hotfix")
+
+    held = create_task(api, HELD, action={"type": "queue", "queue": HELD}, overlap="allow")
+    api.ask("POST", f"{held}/run")
+    [job] = api.ask("POST", f"/api/workers/{HELD}/lease", {"worker": "old", "wait": "30s"})["items"]
+    api.ask("POST", f"/api/executions/{job['id']}/complete", {"lease_token": job["lease_token"], "outcome": "not_started", "error": "no handler"})
+    # A delay is at most 366 days, so a job that kept waiting for it would not be at rest.
+    api.ask("POST", f"{held}/run", {"key": "later", "delay": "300d", "priority": 1})
+    operation = api.ask("POST", f"/api/bulk-operations?action=cancel&task_id={job['task_id']}")
+    wait_for(api, f"/api/bulk-operations/{operation['id']}", lambda one: one["finished_at"])
+
+    api.ask("POST", f"{held}/pause", {"hold": True, "until": FAR_FUTURE, "reason": "migration"})
+    api.ask("POST", f"{held}/run", HELD_START)
+    api.ask("PUT", "/api/cluster/memory", {"enforced": True, "cluster_bytes": 2**30, "tenant_bytes": 2**29})
+
+
+def format_24_answers(api: Api, tasks: dict[str, dict], executions: list[dict]) -> dict[str, object]:
+    """The responses about the data of format 24, by path."""
+    paths = ["/api/bulk-operations"]
+    paths += [f"/api/bulk-operations/{one['id']}/outcomes" for one in api.ask("GET", "/api/bulk-operations")["items"]]
+    paths += [f"/api/scheduled-tasks/{task['id']}/tests/exemptions" for task in tasks.values() if task["name"] == "suite"]
+    for one in executions:
+        # This includes the executions of `fill`, which are no longer among the oldest.
+        if one["task_name"] != "busy":
+            paths += [f"/api/executions/{one['id']}{part}" for part in ("", "/logs")]
+        if one["task_name"] == "suite":
+            paths += [f"/api/executions/{one['id']}/{part}" for part in ("tests", "tests/summary", "artifacts")]
+        if one["is_workflow"]:
+            run = f"/api/runs/{one['id']}"
+            paths.append(run)
+            for step in api.ask("GET", run)["steps"]:
+                if step["matrix"]:
+                    paths.append(f"{run}/steps/{step['name']}/items")
+                elif step["execution_id"]:
+                    paths.append(f"/api/executions/{step['execution_id']}")
+    responses = {path: api.ask("GET", path) for path in paths}
+
+    # The usage falls as requests expire.
+    memory = api.ask("GET", "/api/cluster/memory")
+    responses["/api/cluster/memory"] = {field: memory[field] for field in ("enforced", "configured_cluster_bytes", "configured_tenant_bytes")}
+    return responses
+
+
+def broken_starts(api: Api) -> Iterator[str]:
+    """Starts tasks of format 24, because no response shows a watermark or a waiting job's headers. Yields what fails."""
+    paths = {task["name"]: f"/api/scheduled-tasks/{task['id']}" for task in api.all("/api/scheduled-tasks/")}
+    if (result := run_task(api, paths["load"])["result"]) != {"last_id": 14}:
+        yield f"the load does not continue at its watermark: {result}"
+    run_task(api, paths["suite"])
+    if (refusal := api.ask("POST", f"{paths['frozen']}/run", wanted=range(200, 600))).get("code") != "calendar_closed":
+        yield f"the enforced calendar does not refuse a start: {refusal}"
+
+    if not api.ask("POST", f"{paths[HELD]}/run", HELD_START).get("joined"):
+        yield "a start does not join the job that waits with its key"
+    api.ask("POST", f"{paths[HELD]}/resume")
+    jobs = api.ask("POST", f"/api/workers/{HELD}/lease", {"worker": "new", "wait": "30s"})["items"]
+    if (headers := [job.get("headers") for job in jobs]) != [HELD_START["headers"]]:
+        yield f"the held job is not leased with its headers: {headers}"
 
 
 def ping_path(api: Api, task: str) -> str:
@@ -314,6 +452,11 @@ def answers(api):
         if task["name"] == "release":
             run = next(one["id"] for one in executions if one["task_id"] == task["id"] and one["is_workflow"])
             told["run"] = {part: api.ask("GET", f"/api/executions/{run}/{part}") for part in ("tests", "artifacts")}
+    if any(task["name"] == HELD for task in told["task"].values()):
+        told["format 24"] = format_24_answers(api, told["task"], executions)
+        # A closed calendar is searched for its opening only about a year ahead, so these times move with the date.
+        told["calendars"]["freeze"].get("state", {}).pop("until", None)
+        next(task for task in told["task"].values() if task["name"] == "frozen").get("hold", {}).pop("until", None)
     for quota in told["quotas"].values():
         # It grows with every read of the audit log.
         quota["used"].pop("stored_bytes", None)
@@ -343,6 +486,11 @@ def record(binary, release, hooks):
             api = start(nodes)
             credentials = fill_credentials(api)
             fill_workflows(api)
+            # Before `fill`, so that the cluster's snapshots hold this data too.
+            fill_scripts(api)
+            fill_test_suite(api)
+            fill_starts(api)
+            hooks.clear()
             fill(api, 40 if kind == "one-node" else 500)
             deadline = time.monotonic() + 60
             while "/hook" not in hooks:
@@ -379,6 +527,8 @@ def check(binary, hooks):
             if (nodes.place / "credentials.json").exists():
                 stored = json.loads((nodes.place / "credentials.json").read_text())
                 found += [f"{what}: {problem}" for problem in broken_credentials(api, stored, hooks)]
+            if "format 24" in was:
+                found += [f"{what}: {problem}" for problem in broken_starts(api)]
             verified = subprocess.run(
                 [nodes.binary, "--address", f"http://127.0.0.1:{api.port}", "--token", api.token, "audit", "verify"],
                 capture_output=True, text=True)
