@@ -28,7 +28,7 @@ pub use self::quarantine::Expectations;
 pub(crate) use self::quarantine::Observed;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
 pub use self::retries::{FAILED_SETUP, Retry, failed_in_setup};
-pub(crate) use self::shell::{may_skip_commands, recorder};
+pub(crate) use self::shell::{fail_fast_option, may_skip_commands, recorder};
 pub(crate) use self::verdict::{Engine, RetryItems, listed};
 use crate::mask::Mask;
 use crate::test_plan::part::{Coverage, Part};
@@ -128,8 +128,10 @@ impl ReportReader {
         if let Some(part) = self.part {
             let cases = results.cases.clone();
             let has_items = items.given.is_some();
-            evidence.coverage =
-                on_thread(move || part.coverage(&cases, has_items)).await.unwrap_or_else(|_| Coverage {
+            let deselected = evidence.observed.deselected;
+            evidence.coverage = on_thread(move || part.coverage(&cases, has_items, deselected))
+                .await
+                .unwrap_or_else(|_| Coverage {
                     problem: Some("internal error while comparing the reports with the shard's part".into()),
                     ..Coverage::default()
                 });

@@ -478,7 +478,7 @@ impl Attempt {
             transcript.system("the output pipes stayed open after the program exited");
         }
         transcript.finish();
-        written.note_skipped_commands(&order.action, transcript);
+        written.note_skipped_work(&order.action, transcript);
         program.explain_exit(last.as_ref(), transcript);
         let items = written.retry_items(order);
         let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };

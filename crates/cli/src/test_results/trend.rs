@@ -120,9 +120,16 @@ fn runs_table(runs: &[TestRun], zone: Zone) -> Table {
 }
 
 fn marks(case: &TestCaseTrend, runs: &[TestRun]) -> String {
+    let is_excluded = |run: usize| runs.get(run).is_some_and(|it| it.exclusion.is_some());
     let mark = |run: usize, status: Option<&str>| match status {
-        _ if case.retried.contains(&run) => 'r',
-        Some("failed" | "flaky") if runs.get(run).is_some_and(|it| it.exclusion.is_some()) => 'x',
+        _ if case.retried.contains(&run) => {
+            if is_excluded(run) {
+                'x'
+            } else {
+                'r'
+            }
+        }
+        Some("failed" | "flaky") if is_excluded(run) => 'x',
         Some("passed") => '.',
         Some("failed") => 'F',
         Some("flaky") => '~',

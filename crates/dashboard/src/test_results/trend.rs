@@ -108,10 +108,10 @@ impl GridRow {
         let cell = |(column, status): (usize, &Option<CaseStatus>)| {
             let is_retried = case.retried.contains(&column);
             let (class, word) = match status {
-                _ if is_retried => ("m-flaky", "failed, and passed on a manual retry"),
-                Some(status) if status.has_failed() && runs[column].exclusion.is_some() => {
+                Some(status) if (is_retried || status.has_failed()) && runs[column].exclusion.is_some() => {
                     ("m-skip", "failed in an excluded run")
                 }
+                _ if is_retried => ("m-flaky", "failed, and passed on a manual retry"),
                 Some(CaseStatus::Passed) => return None,
                 Some(CaseStatus::Failed) => ("m-fail", "failed"),
                 Some(CaseStatus::Flaky) => ("m-flaky", "passed on retry"),

@@ -52,6 +52,10 @@ static FAILED_SUMMARY: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r"^(?:=* ?(?:[0-9]+ [a-z]+, )*[0-9]+ (?:failed|error).* in [0-9.]+s|FAILED \((?:failures|errors)=|Tests: +[0-9]+ failed|  [0-9]+ failing$)").ok()
 });
 
+/// The last line of a run of pytest that has filtered out cases.
+static DESELECTED_SUMMARY: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"^=* ?(?:[0-9]+ [a-z]+, )*([0-9]+) deselected.* in [0-9.]+s").ok());
+
 /// What the cluster knows about an attempt's cases before it runs. All names are full names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -94,6 +98,8 @@ pub(crate) struct Observed {
     pub(crate) incomplete_reason: Option<String>,
     /// The exit codes of the programs that have failed under `xargs`.
     pub(crate) xargs_codes: Vec<i32>,
+    /// The number of cases that pytest has filtered out, which its report omits.
+    pub(super) deselected: usize,
     failed_summaries: usize,
 }
 
@@ -103,6 +109,11 @@ impl Observed {
             self.incomplete_reason = Some(format!("the runner printed `{}`", line.trim_matches(['!', ' '])));
         }
         self.failed_summaries += usize::from(FAILED_SUMMARY.as_ref().is_some_and(|it| it.is_match(line)));
+        if line.contains(" deselected")
+            && let Some(summary) = DESELECTED_SUMMARY.as_ref().and_then(|it| it.captures(line))
+        {
+            self.deselected = self.deselected.saturating_add(summary[1].parse().unwrap_or(0));
+        }
     }
 
     /// Whether a program has failed only because its runner found no test.
@@ -117,7 +128,7 @@ impl Observed {
 
 /// Why the failed cases do not explain how the program has ended.
 fn unexplained_end(failures: usize, end: &AttemptEnd, evidence: &Evidence) -> Option<String> {
-    let Observed { incomplete_reason, xargs_codes, failed_summaries } = &evidence.observed;
+    let Observed { incomplete_reason, xargs_codes, failed_summaries, .. } = &evidence.observed;
     if let AttemptEnd::Failed(ended) = end {
         if ended.class != FailureClass::ExitCode(XARGS_CODE) {
             if !means_failed_tests(ended.class, failures, evidence) {
@@ -179,7 +190,14 @@ pub(super) fn objection(
     };
     let mut missing = unreported(&expectations.expected);
     let mut remedy = "start a new run, which is compared with this one";
-    if missing.is_empty() {
+
+    // pytest would have announced an early stop before its summary.
+    let has_finished = evidence.is_pytest && evidence.observed.failed_summaries > 0;
+    if has_finished {
+        // The id of a parameter set can differ in every run.
+        let functions: BTreeSet<&str> = reported.iter().filter_map(|name| function_of(name)).collect();
+        missing.retain(|name| function_of(name).is_none_or(|function| !functions.contains(function)));
+    } else if missing.is_empty() {
         remedy = "skip the quarantined case for one run: they are expected until a run succeeds";
         // A case that is absent for the second time was removed, if the runner has evidently got past it. A parallel
         // runner that stops still finishes a few cases.
@@ -197,7 +215,7 @@ pub(super) fn objection(
         ));
     }
 
-    if evidence.ran_after_failure > 0 || cases.len() < earlier.len() {
+    if has_finished || evidence.ran_after_failure > 0 || cases.len() < earlier.len() {
         None
     } else if evidence.has_unlisted {
         Some("the report ends with a failure, and declares more test cases than it lists".into())
@@ -206,6 +224,11 @@ pub(super) fn objection(
             "the report ends with a failure, and no recorded run shows which test cases to expect".into()
         })
     }
+}
+
+/// The name of a parametrized case of pytest, without its parameters.
+fn function_of(name: &str) -> Option<&str> {
+    name.split_once('[').map(|(function, _)| function)
 }
 
 fn means_failed_tests(class: FailureClass, failures: usize, evidence: &Evidence) -> bool {

@@ -26,6 +26,20 @@ const RUNNERS: [&str; 11] = [
     "gotestsum",
     "run_tests.py",
 ];
+/// Options that stop a runner silently at its first failure. The short ones mean something else after another word.
+const FAIL_FAST_OPTIONS: [(&str, &str); 11] = [
+    ("", "--bail"),
+    ("", "--bail=1"),
+    ("", "--failfast"),
+    ("", "-failfast"),
+    ("", "--fail-fast"),
+    ("", "--stop-on-failure"),
+    ("", "-Dsurefire.skipAfterFailureCount=1"),
+    ("mocha", "-b"),
+    ("jest", "-b"),
+    ("xmlrunner", "-f"),
+    ("unittest", "-f"),
+];
 
 /// Bash commands in one line that record hidden exit codes in the file `$_escapement_report`.
 pub(crate) fn recorder(script: &str) -> String {
@@ -101,13 +115,38 @@ fn commands(script: &str) -> Vec<Command> {
     commands
 }
 
-/// Whether a runner's failure may have kept a command of the action's shell from running.
-pub(crate) fn may_skip_commands(action: &Action, failed_line: Option<u32>) -> bool {
-    let words = match action {
+fn command_line(action: &Action) -> Vec<String> {
+    match action {
         Action::Process(it) => [std::slice::from_ref(&it.program), &it.args[..]].concat(),
         Action::Container(it, _) => [&it.entrypoint[..], &it.command[..]].concat(),
-        _ => return false,
-    };
+        _ => Vec::new(),
+    }
+}
+
+/// The option with which the action's runner stops at its first failure without saying so.
+pub(crate) fn fail_fast_option(action: &Action) -> Option<&'static str> {
+    let script = action.script().map_or("", |script| &script.text);
+    fail_fast_option_in(&format!("{}\n{script}", command_line(action).join(" ")))
+}
+
+pub(super) fn fail_fast_option_in(script: &str) -> Option<&'static str> {
+    for command in commands(script) {
+        for (runner, option) in FAIL_FAST_OPTIONS {
+            let mut words = command
+                .text
+                .split_whitespace()
+                .skip_while(|word| !runner.is_empty() && file_name(word) != runner);
+            if words.any(|word| word == option) {
+                return Some(option);
+            }
+        }
+    }
+    None
+}
+
+/// Whether a runner's failure may have kept a command of the action's shell from running.
+pub(crate) fn may_skip_commands(action: &Action, failed_line: Option<u32>) -> bool {
+    let words = command_line(action);
     let has_option =
         |word: &str, letter: char| word.starts_with('-') && !word.starts_with("--") && word.contains(letter);
     let is_default = action.script().is_some_and(|script| script.interpreter == InterpreterSource::Default);

@@ -74,6 +74,7 @@ pub(super) fn apply(
     let quarantine: BTreeSet<&str> = expectations.quarantined.iter().map(String::as_str).collect();
     let mut failed = Vec::new();
     let mut quarantined = Vec::new();
+    let mut caveat = "";
     for case in results.cases.iter().filter(|case| case.status == CaseStatus::Failed) {
         if !quarantine.contains(case.full_name()) {
             failed.push(case.clone());
@@ -81,6 +82,7 @@ pub(super) fn apply(
             || is_stand_in(&case.name, case.message.as_deref())
         {
             note(format!("junit: quarantine does not excuse a crash or a failed hook: {}", case.full_name()));
+            caveat = "; quarantine does not excuse a crash, or a failed hook or fixture";
             failed.push(case.clone());
         } else {
             quarantined.push(case.clone());
@@ -109,7 +111,12 @@ pub(super) fn apply(
         _ if !failed.is_empty() => {
             // A retry that ran only the given cases says nothing about the size of the suite.
             let repeated = if is_narrowed(results, items.given) { "repeated " } else { "" };
-            format!("{} of {} {repeated}test cases failed: {}", failed.len(), counts.total(), shown(&failed))
+            format!(
+                "{} of {} {repeated}test cases failed: {}{caveat}",
+                failed.len(),
+                counts.total(),
+                shown(&failed)
+            )
         }
         Some(problem) => problem.clone(),
         None if !has_own_skips && is_empty_retry(results, items.given) => {

@@ -44,9 +44,18 @@ impl Written {
         }
     }
 
-    /// A quarantine excuses a failed test, but not the commands that its failure has kept from running.
-    pub(super) fn note_skipped_commands(&self, action: &Action, transcript: &Transcript) {
-        if action.junit().is_some() && crate::junit::may_skip_commands(action, self.failed_line) {
+    /// A quarantine excuses a failed test, but not the tests and commands that its failure has kept from running.
+    pub(super) fn note_skipped_work(&self, action: &Action, transcript: &Transcript) {
+        if action.junit().is_none() {
+            return;
+        }
+
+        if let Some(option) = crate::junit::fail_fast_option(action) {
+            transcript.note_incomplete(&format!(
+                "`{option}` stops the runner at its first failure; remove that option"
+            ));
+        }
+        if crate::junit::may_skip_commands(action, self.failed_line) {
             transcript.note_incomplete(
                 "the commands after the runner did not run; move them to a later step, and give the runner the last \
                  line of a `script`",

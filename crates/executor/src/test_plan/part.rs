@@ -62,8 +62,9 @@ impl Part {
         self.owners.of(full_name).is_some_and(|name| self.names[name].is_own)
     }
 
-    /// An attempt that `has_items` need not repeat what earlier ones have reported.
-    pub(crate) fn coverage(self, cases: &[CaseResult], has_items: bool) -> Coverage {
+    /// An attempt that `has_items` need not repeat what earlier ones have reported. Each of the `deselected` cases may
+    /// have been the last one of its name.
+    pub(crate) fn coverage(self, cases: &[CaseResult], has_items: bool, deselected: usize) -> Coverage {
         let mut is_reported = vec![false; self.names.len()];
         for case in cases {
             if let Some(name) = self.owners.of(case.full_name()) {
@@ -100,7 +101,7 @@ impl Part {
                 "this shard ran the tests of other shards: {}; give the runner only the names that `tests split` prints",
                 listed(&foreign)
             ))
-        } else if is_comparable && !missing.is_empty() {
+        } else if is_comparable && missing.len() > deselected {
             Some(format!(
                 "this shard reported no test case of {}, unlike earlier runs; pass the whole part to one start of the \
                  runner, and do not list names that have no cases left",

@@ -82,20 +82,22 @@ fn a_shard_reports_its_recorded_names_and_not_those_of_the_others() {
     };
     // The second shard gets b, d and f.
     let all = "a\nb\nc\nd\ne\nf";
-    for (list, reported, has_items, expected) in [
-        (all, "bd", false, None),
-        (all, "abd", false, None),
-        (all, "b", true, None),
-        (all, "b", false, Some("no test case of d,")),
-        (all, "abcdef", false, Some("other shards: a, c, e;")),
-        ("a", "z", false, Some("xargs -r")),
+    for (list, reported, has_items, deselected, expected) in [
+        (all, "bd", false, 0, None),
+        (all, "abd", false, 0, None),
+        (all, "b", true, 0, None),
+        (all, "b", false, 0, Some("no test case of d,")),
+        (all, "b", false, 1, None),
+        (all, "", false, 1, Some("no test case of b, d,")),
+        (all, "abcdef", false, 0, Some("other shards: a, c, e;")),
+        ("a", "z", false, 0, Some("xargs -r")),
     ] {
         let mut plan = TestPlan::default();
         plan.expectations.expected = ["a::t", "b::t", "d::t"].map(String::from).into();
         plan.expectations.earlier = cases("d");
         let part = divide(list, &mut plan, 2, 2).unwrap().assigned.unwrap();
 
-        let problem = part.coverage(&cases(reported), has_items).problem;
+        let problem = part.coverage(&cases(reported), has_items, deselected).problem;
         assert_eq!(problem.is_some(), expected.is_some(), "{reported}: {problem:?}");
         assert!(problem.unwrap_or_default().contains(expected.unwrap_or_default()), "{reported}");
     }

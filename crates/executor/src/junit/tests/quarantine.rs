@@ -142,3 +142,37 @@ fn a_shard_may_find_no_test_if_the_suite_has_some() {
     evidence.coverage.problem = Some("a file is missing".into());
     assert!(!succeeds(&[], 5, &evidence));
 }
+
+#[test]
+fn an_option_that_stops_the_runner_silently_is_found() {
+    for (script, expected) in [
+        ("ls | xargs node_modules/.bin/mocha --bail --reporter xunit", Some("--bail")),
+        ("python -m xmlrunner discover \\\n  -f", Some("-f")),
+        ("rm -f report.xml\npython -m xmlrunner -b  # not --failfast", None),
+        ("cut -f 1 names | xargs python -m xmlrunner", None),
+    ] {
+        assert_eq!(crate::junit::shell::fail_fast_option_in(script), expected, "{script}");
+    }
+}
+
+#[test]
+fn the_summary_of_pytest_tells_removed_cases_and_new_parameters_from_a_stop() {
+    let mut evidence = Evidence { is_pytest: true, failed_reports: 1, ..Evidence::default() };
+    let objects = |evidence: &Evidence, expected, formerly| {
+        let cases = read(report(&["c::p[2]", "!c::q"])).cases;
+        crate::junit::quarantine::objection(
+            &cases,
+            &[],
+            &exited(1),
+            &expecting(&[expected], &[formerly]),
+            evidence,
+        )
+        .is_some()
+    };
+    assert!(objects(&evidence, "c::p[1]", "c::q") && objects(&evidence, "c::q", "c::z"));
+
+    evidence.observed.read_line("=== 1 failed, 1 passed, 3 deselected in 0.12s ===");
+    assert_eq!(evidence.observed.deselected, 3);
+    assert!(!objects(&evidence, "c::p[1]", "c::z"));
+    assert!(objects(&evidence, "c::z", "c::q"));
+}
