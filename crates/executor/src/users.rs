@@ -52,7 +52,7 @@ impl ProcessUsers {
         let is_listed = self.by_tenant.contains_key(tenant) || self.others.is_none();
         let key = if is_listed { "process_users" } else { "process_user" };
         Err(format!(
-            "programs of tenant `{tenant}` do not run as `{user}`: execution.{key} of this node allows {names}"
+            "programs of tenant `{tenant}` do not run as `{user}`: execution.{key} of this node or agent allows {names}"
         ))
     }
 
@@ -180,10 +180,15 @@ mod tests {
             Some(&["jobs", "root"]),
             None,
             Some("globex"),
-            Err("execution.process_users of this node allows `jobs`, `root`"),
+            Err("execution.process_users of this node or agent allows `jobs`, `root`"),
         );
         check(Some(&["jobs"]), Some("nobody"), Some("nobody"), Err("do not run as `nobody`"));
-        check(None, Some("jobs"), Some("root"), Err("execution.process_user of this node allows `jobs`"));
+        check(
+            None,
+            Some("jobs"),
+            Some("root"),
+            Err("execution.process_user of this node or agent allows `jobs`"),
+        );
         check(None, None, Some("globex"), Err("allows no user"));
     }
 

@@ -26,8 +26,8 @@ const ROOTS: [(&str, &[&str]); 4] = [
     ("vars", &["var", "variables"]),
 ];
 
-/// Names and functions in the templates of Airflow and Kestra, each with our reference.
-const FOREIGN: [(&str, &str); 8] = [
+/// Names and functions in the templates of Airflow, Kestra and Ansible, each with our reference.
+const FOREIGN: [(&str, &str); 10] = [
     ("ds", "run.date"),
     ("prev_ds", "run.previous_date"),
     ("logical_date", "run.scheduled_at"),
@@ -36,6 +36,8 @@ const FOREIGN: [(&str, &str); 8] = [
     ("run_id", "run.id"),
     ("execution.id", "run.id"),
     ("trigger.date", "run.scheduled_at"),
+    ("inventory_hostname", "matrix.host"),
+    ("ansible_hostname", "matrix.host"),
 ];
 
 /// The first words of lines that only group commands or set the shell up.

@@ -2,7 +2,7 @@
 //! misspellings.
 
 /// Names to suggest, the best first, and the words that stand for them: in lower case, without `_` and `-`.
-const SYNONYMS: [(&[&str], &[&str]); 35] = [
+const SYNONYMS: [(&[&str], &[&str]); 38] = [
     (
         &["script"],
         &["run", "command", "commands", "cmd", "exec", "bashcommand", "code", "sh", "bash", "shell"],
@@ -29,7 +29,10 @@ const SYNONYMS: [(&[&str], &[&str]); 35] = [
     (&["tasks"], &["jobs", "dags", "flows", "workflows"]),
     (&["directory"], &["dir", "cwd", "workdir", "workingdir", "workingdirectory"]),
     (&["timeout"], &["timeoutminutes", "timeoutsec", "timeoutseconds", "executiontimeout"]),
-    (&["hosts"], &["runson", "nodefilters", "nodes", "workergroup", "workerselector"]),
+    (&["hosts"], &["runson", "nodefilters", "nodes", "workergroup", "workerselector", "delegateto"]),
+    (&["batch", "hosts"], &["serial", "threadcount"]),
+    (&["stop_after_failures", "hosts"], &["maxfailpercentage", "anyerrorsfatal"]),
+    (&["user"], &["become", "becomeuser", "remoteuser", "runas"]),
     (&["image"], &["container", "containerimage", "docker"]),
     (&["labels"], &["tags"]),
     (&["if"], &["condition", "precondition", "preconditions", "runif"]),

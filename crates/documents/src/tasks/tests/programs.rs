@@ -40,7 +40,12 @@ fn a_task_chooses_among_the_users_of_its_tenant() {
     };
     assert!(errors("acme", json!("jobs")).is_empty() && errors("acme", Value::Null).is_empty());
     for (tenant, user, pointer, detail) in [
-        ("acme", json!("root"), "/action/user", "execution.process_users of this node allows `jobs`"),
+        (
+            "acme",
+            json!("root"),
+            "/action/user",
+            "execution.process_users of this node or agent allows `jobs`",
+        ),
         ("acme", json!("two words"), "/action/user", "that name a user"),
         ("globex", json!("jobs"), "/action/user", "allows no user"),
     ] {
