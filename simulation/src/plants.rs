@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 92] = [
+    pub const ALL: [(&str, Self); 93] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -85,6 +85,7 @@ impl Plant {
         ("served-clone", Self::Program(Bug::ServedClone)),
         ("resent-attempt", Self::Program(Bug::ResentAttempt)),
         ("skipped-restart", Self::Defect(Defect::SkippedRestart)),
+        ("hostless-success", Self::Defect(Defect::HostlessSuccess)),
         ("shortened-drain", Self::Defect(Defect::ShortenedDrain)),
         ("forgotten-cause", Self::Defect(Defect::ForgottenCause)),
         ("ignored-new-case", Self::Defect(Defect::IgnoredNewCase)),

@@ -583,6 +583,12 @@ fn a_job_that_is_skipped_for_a_restart_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn a_run_that_succeeds_on_no_host_is_found() {
+    check_found(Plant::Defect(Defect::HostlessSuccess), Profile::Agents, 3, &["some-host"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_drain_that_ends_early_is_found() {
     check_found(Plant::Defect(Defect::ShortenedDrain), Profile::Agents, 3, &["timed-drain"]);
 }

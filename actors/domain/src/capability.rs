@@ -174,6 +174,8 @@ capabilities! {
     TestRunDetails = 24,
     /// Quarantines of test cases, and exclusions of runs from flakiness.
     TestExemptions = 24,
+    /// A run is cancelled if `if_offline: skip` has skipped all of its work.
+    HostlessRuns = 24,
 }
 
 impl Capability {

@@ -195,6 +195,8 @@ pub enum Defect {
     IgnoredNewCase,
     /// Every successful job ends the incident of a partial outage.
     UnheldRecovery,
+    /// A run succeeds although all of its hosts were skipped.
+    HostlessSuccess,
 }
 
 impl Defect {

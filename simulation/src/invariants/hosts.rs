@@ -3,7 +3,7 @@
 //! *bound-kept*: a bound attempt is lost only if its host no longer runs it. *host-once*: every host of a run has exactly one
 //! outcome in each round, unless it succeeded in an earlier one, and runs its own execution. *batches*: a host begins
 //! only when all earlier batches have ended. *failure-limit*: no host starts once the limit is reached, and none is
-//! stopped for it before.
+//! stopped for it before. *some-host*: a run does not succeed if all hosts of its round were unavailable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +33,7 @@ struct Run {
     /// The open executions, each with its host and batch.
     open: BTreeMap<ExecutionId, (Arc<str>, usize)>,
     failures: u32,
+    unavailable: usize,
 }
 
 #[derive(Default)]
@@ -132,6 +133,7 @@ impl HostModel<'_> {
             _ => {}
         }
         let Some(hosts) = event.task().and_then(|task| self.tasks.get(&task)).cloned() else { return };
+        self.check_some_host(event);
         match event {
             Event::Workflow(WorkflowEvent::MatrixExpanded { run, matrix, .. }, _) => {
                 self.expand(&hosts, *run, matrix)
@@ -243,6 +245,29 @@ impl HostModel<'_> {
             "bound-kept",
             || format!("{execution} lost its bound attempt {token} at {at} ms, but its host saw {seen:?}"),
         );
+    }
+
+    fn check_some_host(&mut self, event: &Event) {
+        let id = match event {
+            Event::TaskSkipped {
+                occurrence: Occurrence::Step { run, .. },
+                reason: SkipReason::HostUnavailable { .. },
+                ..
+            } => Some(run),
+            Event::TaskCancelled { execution, cause: CancelCause::HostUnavailable { .. }, .. } => {
+                self.run_of.get(execution)
+            }
+            Event::TaskCompleted { execution, .. } => {
+                let is_hostless =
+                    self.runs.get(execution).is_some_and(|run| run.unavailable >= run.total.max(1));
+                return self
+                    .require(!is_hostless, "some-host", || format!("run {execution} succeeds on no host"));
+            }
+            _ => None,
+        };
+        if let Some(run) = id.and_then(|id| self.runs.get_mut(id)) {
+            run.unavailable += 1;
+        }
     }
 
     fn check_stop(&mut self, hosts: &Hosts, id: ExecutionId, event: &Event) {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
-use escapement_domain::event::GiveUpCause;
+use escapement_domain::event::{GiveUpCause, SkipReason};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::progress;
-use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::template::first_line;
 use escapement_domain::workflow::Workspace;
@@ -86,6 +86,17 @@ pub fn allows_failure(plan: Option<&Plan>, row: &ExecutionRow) -> bool {
     let Occurrence::Step { step, .. } = row.occurrence else { return false };
     plan.and_then(|plan| plan.steps.get(usize::from(step))).is_some_and(|it| it.step.extension.allows_failure)
         && !lacked_inputs(row)
+}
+
+/// Whether `if_offline: skip` has kept it from running.
+pub(crate) fn lacked_host(row: &ExecutionRow) -> bool {
+    matches!(
+        row.reason,
+        Some(
+            Reason::Skipped(SkipReason::HostUnavailable { .. })
+                | Reason::Cancelled(CancelCause::HostUnavailable { .. })
+        )
+    )
 }
 
 /// Whether a step could not start for lack of a valid value, its workspace or an approval.

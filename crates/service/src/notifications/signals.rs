@@ -211,10 +211,15 @@ impl<'a> Translator<'a> {
     fn read_absence(&mut self, record: &Record, task: TaskId) {
         let tenant = record.header.tenant;
         let reason = self.service.deps.machine.read(|replica| {
-            let needs = replica.task(tenant, task)?.rules.requirement.host()?;
-            let hosts = match needs.bound_to() {
-                Some(name) => vec![name.clone()],
-                None => replica.hosts_matching(tenant, needs.selector.as_ref()?),
+            let task = replica.task(tenant, task)?;
+            let hosts = match task.rules.requirement.host() {
+                Some(needs) if let Some(name) = needs.bound_to() => vec![name.clone()],
+                Some(needs) => replica.hosts_matching(tenant, needs.selector.as_ref()?),
+                // A run itself needs no host.
+                None => {
+                    let hosts = task.definition.open_definition().ok()?.hosts;
+                    hosts.map(|hosts| replica.hosts_matching(tenant, &hosts.selector)).unwrap_or_default()
+                }
             };
             let is_drained =
                 |name| replica.agents().get(&agent_id(tenant, name)).is_some_and(|agent| agent.is_drained);

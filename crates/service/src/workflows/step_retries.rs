@@ -26,7 +26,7 @@ use crate::access::steps::StepUse;
 use crate::access::task_rights::OwnedTask;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-use crate::executions::causes::lacked_inputs;
+use crate::executions::causes::{lacked_host, lacked_inputs};
 use crate::executions::service::reopening;
 use crate::read_models::ExecutionRow;
 
@@ -276,7 +276,7 @@ impl<'a> WorkflowService<'a> {
             return Err(history_is_gone(step));
         }
 
-        let mut ended = ended_steps(&plan, &steps, &hosts, from, is_rollout || run.calling_run().is_some());
+        let mut ended = ended_steps(run, &plan, &steps, &hosts, from);
         if is_rollout {
             ended.retain(|kept| !plan.steps[usize::from(kept.step)].is_by_host());
             let (run, plan, steps) = (run.clone(), plan.clone(), steps.clone());
@@ -412,12 +412,16 @@ fn recalled_status(planned: &PlannedStep, step: &WorkflowStep, has_hosts: bool) 
 /// What a retry needs to know of each step. The state machine decides what it keeps; this anticipates that, so
 /// that the command has only the results that a repeated step reads.
 fn ended_steps(
+    run: &ExecutionRow,
     plan: &Plan,
     steps: &[WorkflowStep],
     hosts: &HostsByStep,
     from: Option<RetryFrom>,
-    keeps_all_results: bool,
 ) -> Vec<KeptStep> {
+    let keeps_all_results = plan.rollout().is_some() || run.calling_run().is_some();
+    // Keeping the skips of a run that found no host would make its retry succeed without any work.
+    let awaits_hosts = from.is_none() && plan.rollout().is_none() && lacked_host(run);
+
     let mut repeated = BTreeSet::new();
     let mut read = plan.read_by_next_run();
     let mut ended = Vec::new();
@@ -427,8 +431,12 @@ fn ended_steps(
         let starts_over = from
             .is_some_and(|from| from.step == step.position || from.step == 0 && plan.has_workspace())
             || planned.needs.iter().any(|need| repeated.contains(need));
-        let status =
-            recalled_status(planned, step, hosts.contains_key(&step.position)).filter(|_| !starts_over);
+        let status = if awaits_hosts && step.rows().any(|row| lacked_host(row)) {
+            Some(Status::Cancelled)
+        } else {
+            recalled_status(planned, step, hosts.contains_key(&step.position))
+        };
+        let status = status.filter(|_| !starts_over);
         let is_kept = status.is_some_and(|status| from.is_some() || planned.step.is_settled_by(status));
         if !is_kept {
             repeated.insert(position);

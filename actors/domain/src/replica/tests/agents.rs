@@ -283,6 +283,18 @@ fn offline_hosts_are_awaited_skipped_or_failed() {
 }
 
 #[test]
+fn a_run_whose_hosts_are_all_skipped_is_no_success() {
+    for (format, status) in [(23, Status::Succeeded), (24, Status::Cancelled)] {
+        let definition = on(Hosts { if_offline: IfOffline::Skip, ..each() });
+        let mut world = in_format(format, || World::with_agents("a b", &definition));
+        world.connect("a", false);
+        world.connect("b", false);
+        world.run_patch();
+        assert_eq!(status_of_last(&world, TASK), Some(status));
+    }
+}
+
+#[test]
 fn a_cancelled_run_accounts_for_the_hosts_that_never_started() {
     let mut world = World::with_agents("a b", &on(Hosts { batch: vec![BatchSize::Hosts(1)], ..each() }));
     let execution = world.run_patch();

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use actix_web::http::Method;
+use escapement_domain::agent::AgentRequest;
 use escapement_security::Role;
 use serde_json::{Value, json};
 
-use super::{fail, held_by, join, page, succeed};
+use super::{agent, fail, held_by, join, page, report, succeed};
 use crate::tests::dashboard::submit;
 use crate::tests::{Api, ApiRequest, interval, text, with};
 
@@ -166,9 +167,34 @@ async fn the_grid_of_a_large_run_groups_its_hosts_until_a_page_is_chosen() {
     }
 }
 
+fn set_online(api: &Api, hosts: &[&str], is_online: bool) {
+    report(api, AgentRequest::SetOnline(hosts.iter().map(|host| (agent(api, host), is_online)).collect()));
+}
+
+async fn post(api: &Api, path: &str) -> Value {
+    api.send_as_admin(ApiRequest::of(Method::POST, path)).await.expect(202)
+}
+
 #[actix_web::test]
-async fn narrowed_runs_resolve_an_incident_only_when_all_failed_hosts_have_succeeded() {
-    let (api, task) = fleet(json!({ "run": "each" }), program()).await;
+async fn a_run_that_found_no_host_is_cancelled_and_its_retry_does_the_work() {
+    let steps = json!({ "a": { "action": program() }, "b": { "needs": ["a"], "action": program() } });
+    for (run, action, hosts) in
+        [("each", program(), 3), ("one", json!({ "type": "workflow", "steps": steps }), 1)]
+    {
+        let (api, task) = fleet(json!({ "run": run, "if_offline": "skip" }), action).await;
+        set_online(&api, &HOSTS, false);
+        let id = text(&post(&api, &format!("/api/scheduled-tasks/{task}/run")).await, "id");
+        assert_eq!(api.get(&format!("/api/executions/{id}")).await.expect(200)["status"], "cancelled");
+
+        set_online(&api, &HOSTS, true);
+        post(&api, &format!("/api/runs/{id}/retry")).await;
+        assert_eq!(busy(&api).len(), hosts);
+    }
+}
+
+#[actix_web::test]
+async fn partial_runs_resolve_an_incident_only_when_all_failed_hosts_have_succeeded() {
+    let (api, task) = fleet(json!({ "run": "each", "if_offline": "skip" }), program()).await;
     let path = "/api/notifications/ops";
     let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
     api.send_as_admin(ApiRequest::of(Method::PUT, path).json(&channel)).await.expect(201);
@@ -178,6 +204,15 @@ async fn narrowed_runs_resolve_an_incident_only_when_all_failed_hosts_have_succe
         for host in on {
             if *host == failing { fail(&api, host) } else { succeed(&api, host) }
         }
+    };
+    let run_without = async |absent: &str| {
+        api.node.advance(1_000);
+        set_online(&api, &[absent], false);
+        post(&api, &format!("/api/scheduled-tasks/{task}/run")).await;
+        for host in busy(&api) {
+            succeed(&api, host);
+        }
+        set_online(&api, &[absent], true);
     };
     let await_count = async |count: Value| {
         while api.get(path).await.expect(200)["incidents"][0]["count"] != count {
@@ -195,6 +230,13 @@ async fn narrowed_runs_resolve_an_incident_only_when_all_failed_hosts_have_succe
         run(&["web-2"], "web-2").await;
         await_count(json!(3)).await;
         run(&["web-2"], "").await;
+        await_count(Value::Null).await;
+
+        run(&HOSTS[..3], "web-2").await;
+        run_without("web-2").await;
+        run(&["web-2"], "web-2").await;
+        await_count(json!(2)).await;
+        run_without("web-3").await;
         await_count(Value::Null).await;
     };
     tokio::select! {

@@ -2,20 +2,29 @@
 //!
 //! An incident names no hosts, so they come from the task's history.
 
+use std::collections::BTreeSet;
+
 use escapement_domain::execution::state::Status;
 use escapement_domain::incident::{Kind, Signal, Subject};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 
 use super::Translator;
+use crate::executions::causes::lacked_host;
 use crate::notifications::observation::TEST_RESULTS_TIMEOUT;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
 
 /// The failed runs, and the successful ones, that are compared.
 const RUNS_MAX: usize = 100;
+/// The latest successes whose steps are read, to find the hosts that they have skipped.
+const SKIPPING_RUNS_MAX: usize = 10;
+
+fn host_of(row: &ExecutionRow) -> Option<&str> {
+    row.options().rollout_host.as_deref().or(row.host())
+}
 
 impl Translator<'_> {
-    /// Whether a success was narrowed, and so leaves a part of the problem.
+    /// Whether a success was narrowed or has skipped hosts, and so leaves a part of the problem.
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
         let (Kind::Failure | Kind::Missed, Some(id)) = (&subject.kind, success.event.execution()) else {
             return false;
@@ -29,9 +38,26 @@ impl Translator<'_> {
         {
             return true;
         }
-        run.options().hosts.is_some()
-            && (subject.kind == Kind::Missed
-                || self.have_all_recovered(subject, success.header.at).await != Some(true))
+        if run.options().hosts.is_some() {
+            return subject.kind == Kind::Missed
+                || self.have_all_recovered(subject, success.header.at).await != Some(true);
+        }
+
+        // In doubt the incident ends, because a large fleet may never be complete.
+        subject.kind == Kind::Failure
+            && self.skipped_hosts(&run).await.is_some_and(|hosts| !hosts.is_empty())
+            && self.have_all_recovered(subject, success.header.at).await == Some(false)
+    }
+
+    /// The hosts that were unavailable for a run.
+    async fn skipped_hosts(&self, run: &ExecutionRow) -> Option<BTreeSet<String>> {
+        let mut hosts = BTreeSet::new();
+        if run.workflow.is_some() {
+            for row in self.service.workflow_service().read_step_rows(run.tenant, run.id).await.ok()? {
+                hosts.extend(host_of(&row).filter(|_| lacked_host(&row)).map(str::to_owned));
+            }
+        }
+        Some(hosts)
     }
 
     /// Whether every host that failed during the incident has succeeded since. `None` if the history cannot tell.
@@ -66,15 +92,27 @@ impl Translator<'_> {
 
         let has_ended_since =
             |row: &ExecutionRow, from| row.finished_at.is_some_and(|at| from <= at && at <= now);
+        let mut skipped = Vec::new();
+        for run in successes.items.iter().take(SKIPPING_RUNS_MAX) {
+            skipped.push(if has_ended_since(run, since) { self.skipped_hosts(run).await } else { None });
+        }
+
         for run in &failures.items {
             if !has_ended_since(run, since) {
                 continue;
             }
             let failed_at = run.finished_at?;
             let has_recovered = |host: &str| {
-                successes.items.iter().any(|later| {
+                successes.items.iter().enumerate().any(|(position, later)| {
+                    let skipped = skipped.get(position).and_then(Option::as_ref);
+                    let is_selected = later
+                        .options()
+                        .hosts
+                        .as_ref()
+                        .map_or(skipped.is_some(), |hosts| hosts.contains(host));
                     has_ended_since(later, failed_at)
-                        && later.options().hosts.as_ref().is_some_and(|hosts| hosts.contains(host))
+                        && is_selected
+                        && skipped.is_none_or(|it| !it.contains(host))
                 })
             };
             if run.options().hosts.as_ref().is_some_and(|hosts| hosts.iter().all(|host| has_recovered(host)))
@@ -88,7 +126,7 @@ impl Translator<'_> {
                 rows.push(run.clone());
             }
             for row in &rows {
-                if !has_recovered(row.options().rollout_host.as_deref().or(row.host())?) {
+                if !has_recovered(host_of(row)?) {
                     return Some(false);
                 }
             }

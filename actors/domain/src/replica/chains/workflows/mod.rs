@@ -14,6 +14,7 @@ mod deadlock;
 mod host_overlap;
 mod lead;
 mod moves;
+mod reach;
 mod retry;
 mod rollout;
 mod run;
@@ -27,12 +28,14 @@ use std::sync::{Arc, Weak};
 
 use by_host::HostStep;
 pub(in crate::replica) use moves::ended_without_worker;
+use reach::Reach;
 use run::Move;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
 use crate::capability::Capability;
-use crate::event::{Event, GiveUpCause};
+use crate::codec::Since;
+use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
@@ -210,6 +213,8 @@ impl Replica {
             if status.is_failure() && Capability::RunNumbers.is_in(format) {
                 run.note_failure(step, open, &calls::error_in(event));
             }
+            // Only the lack of a host skips a step that was queued.
+            run.note_reach(step, (status == Status::Skipped).then_some(&SkipReason::HostUnavailable { since: Since }));
             run.ended(step, item, open.id, status, result_in(event));
             if let Some(item) = item {
                 if lacked_inputs && matches!(event, Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. }) {
@@ -265,7 +270,13 @@ impl Replica {
                     self.workflows.insert(*execution, run);
                 }
                 let is_called = open.caller().is_some();
-                self.workflows.change(*execution, |run| (run.round, run.is_called) = (*attempt, is_called));
+                let reach =
+                    if self.supports(Capability::HostlessRuns) { Reach::Nothing } else { Reach::Worked };
+                self.workflows.change(*execution, |run| {
+                    run.round = *attempt;
+                    run.is_called = is_called;
+                    run.reach = reach;
+                });
                 self.assign_lead(*execution);
             }
             Event::Workflow(event, _) => self.evolve_workflow(record, event),
@@ -289,6 +300,7 @@ impl Replica {
                 self.workflows.change(*run, |run| {
                     run.is_workspace_unused |=
                         *step == 0 && run.plan.has_workspace() && reason.is_condition();
+                    run.note_reach((*step).into(), Some(reason));
                     run.ended((*step).into(), None, *execution, Status::Skipped, None);
                 });
             }

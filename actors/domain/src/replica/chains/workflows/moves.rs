@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::absent_hosts::failed_for_absence;
+use super::reach::Reach;
 use super::run::{Move, WorkflowRun};
 use crate::agent::{Hosts, IfOffline};
 use crate::codec::Since;
@@ -482,7 +483,10 @@ impl Decider<'_, '_> {
 
         let cause = if !named(|status| status == Status::Cancelled).is_empty() {
             CancelCause::StepCancelled { since: Since }
-        } else if self.run.lacks_workspace() || self.run.has_skipped_all_hosts() {
+        } else if self.run.lacks_workspace()
+            || self.run.has_skipped_all_hosts()
+            || self.run.reach == Reach::NoHost
+        {
             // `if_offline: skip` has skipped all work.
             CancelCause::HostUnavailable { since: Since }
         } else {

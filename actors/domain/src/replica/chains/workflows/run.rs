@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::by_host::{HostProgress, HostStep};
 use super::calls::CallMove;
+use super::reach::Reach;
 use super::rollout::Rollout;
 use crate::codec::Since;
 use crate::command::Reopening;
@@ -71,6 +72,8 @@ pub struct WorkflowRun {
     /// If it is a rollout: its hosts, once they are chosen.
     #[serde(with = "Since::<24>")]
     pub(super) hosts: Option<Box<HostProgress>>,
+    #[serde(with = "Since::<24>")]
+    pub(super) reach: Reach,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -174,6 +177,7 @@ impl WorkflowRun {
             workspace_host: None,
             is_workspace_unused: false,
             hosts: None,
+            reach: Reach::default(),
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -375,6 +379,7 @@ impl WorkflowRun {
 
     /// Handles a host that never got an execution.
     pub(super) fn host_skipped(&mut self, step: usize, item: u32, reason: &SkipReason) {
+        self.note_reach(step, Some(reason));
         self.advance_host(item, step, HostStep::Ended(Status::Skipped), Some(reason));
         let Some(state) = self.steps.get_mut(step) else { return };
         state.continue_from(item + 1);
