@@ -138,7 +138,12 @@ fn add_scripts(definitions: &mut Value) {
                 continue;
             }
             owner["properties"][field] = schema.clone();
-            rules.push(requires(field, "script"));
+            let mut rule = requires(field, "script");
+            // Steps inherit it from their task.
+            if field == "directory" && owner["properties"].get("steps").is_some() {
+                rule["then"] = json!({ "anyOf": [has("script"), has("steps")] });
+            }
+            rules.push(rule);
             if process.get(field).is_none() {
                 rules.push(requires(field, "image"));
             } else if container.get(field).is_none() {

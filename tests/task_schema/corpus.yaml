@@ -29,6 +29,9 @@ kubernetes: {namespace: jobs}
 # valid: an empty workspace
 {name: a, workspace: true, script: make, directory: src}
 
+# valid: a directory for all steps, a policy's name, and dates as bounds
+{name: a, directory: /srv, misfire: skip, start_at: 2027-01-01, end_at: 2027-12-31, steps: [{name: b, script: make}]}
+
 # valid: a checkout
 name: a
 workspace: {git: "https://git.example/a.git", ref: main, token: "{{secrets.git}}", depth: 0}
@@ -203,6 +206,8 @@ grants:
 {name: a, script: make, steps: {b: {script: make}}}
 # invalid: a script and an approval
 {name: a, steps: {b: {script: make, approval: {}}}}
+# invalid: an unknown policy's name
+{name: a, script: make, misfire: never}
 # invalid: finally without steps
 {name: a, script: make, finally: {b: {script: make}}}
 # invalid: a list as script

@@ -24,7 +24,7 @@ ID                                    NAME     STATE   TRIGGER                  
 01900000-0000-7000-8000-000000000001  nightly  active  cron 0 2 * * 1-5 Europe/Berlin  2026-03-02 02:00:00        -
 ";
     assert_eq!(table(&[task()], &Names::default(), false, Zone(Tz::Europe__Berlin)), expected);
-    assert!(table(&[], &Names::default(), false, UTC).contains("escapement task create"));
+    assert!(table(&[], &Names::default(), false, UTC).contains("escapement apply"));
 }
 
 #[test]
