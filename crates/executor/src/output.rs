@@ -92,7 +92,7 @@ impl Transcript {
         self.0.is_interrupted.store(true, Ordering::Relaxed);
     }
 
-    /// Starts to search the output for a line in which a test runner says that its report is incomplete.
+    /// Starts to search the output for the lines in which a test runner says what its report leaves out.
     pub(crate) fn watch_runner(&self) {
         self.0.watches_runner.store(true, Ordering::Relaxed);
     }

@@ -102,7 +102,7 @@ pub(super) async fn prepare(
             Err(error) => TestPlan::fallback(&error, transcript),
         };
     }
-    if !plan.expectations.quarantined.is_empty() {
+    if is_shard || !plan.expectations.quarantined.is_empty() {
         transcript.watch_runner();
     }
 

@@ -157,7 +157,8 @@ fn an_option_that_stops_the_runner_silently_is_found() {
 
 #[test]
 fn the_summary_of_pytest_tells_removed_cases_and_new_parameters_from_a_stop() {
-    let mut evidence = Evidence { is_pytest: true, failed_reports: 1, ..Evidence::default() };
+    let mut evidence =
+        Evidence { is_pytest: true, failed_reports: 1, last_failure: "c::q".into(), ..Evidence::default() };
     let objects = |evidence: &Evidence, expected, formerly| {
         let cases = read(report(&["c::p[2]", "!c::q"])).cases;
         crate::junit::quarantine::objection(
