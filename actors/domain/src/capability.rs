@@ -176,6 +176,8 @@ capabilities! {
     TestExemptions = 24,
     /// A run is cancelled if `if_offline: skip` has skipped all of its work.
     HostlessRuns = 24,
+    /// An attempt on a host is overdue only when its supervisor has had the time to end it.
+    TimeoutMargins = 24,
 }
 
 impl Capability {

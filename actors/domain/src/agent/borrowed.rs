@@ -50,6 +50,9 @@ pub struct Borrowed {
     /// From a restart until the cluster responds: the first occurrence that was pending, and the time of the restart.
     #[serde(with = "Since::<23>")]
     unconfirmed: Option<(Timestamp, Timestamp)>,
+    /// Instants between pending occurrences that the cluster has handled, because the loan had run out.
+    #[serde(with = "Since::<24>")]
+    gaps: BTreeSet<Timestamp>,
 }
 
 /// The start of a lent occurrence.
@@ -81,6 +84,7 @@ impl Borrowed {
             attempts: BTreeSet::new(),
             early: BTreeMap::new(),
             unconfirmed: None,
+            gaps: BTreeSet::new(),
         }
     }
 
@@ -126,6 +130,8 @@ impl Borrowed {
         }
         if let Some(terms) = terms {
             self.pending.extend(terms.occurrences.into_iter().filter(|it| it.at > self.until));
+            let is_gap = |at: &Timestamp| *at <= until && self.pending.iter().all(|it| it.at != *at);
+            self.gaps.extend(self.following.filter(is_gap));
             self.until = self.until.max(until);
             self.following = terms.following;
             self.misfire = terms.misfire;
@@ -138,6 +144,7 @@ impl Borrowed {
         self.outcomes.retain(|(outcome, _)| is_open(outcome.at));
         self.pending
             .retain(|it| is_open(it.at) && recalled_at.is_none_or(|recalled_at| it.at <= recalled_at));
+        self.gaps.retain(|gap| self.pending.front().is_some_and(|first| first.at < *gap));
         is_changed
     }
 
@@ -245,7 +252,8 @@ impl Borrowed {
     #[must_use]
     pub fn decide(&self, now: Timestamp, is_running: bool) -> Option<LentDecision> {
         let at = self.pending.front().filter(|_| self.next_due().is_some_and(|due| due <= now))?.at;
-        let following = self.pending.get(1).map(|it| it.at).or(self.following);
+        let next_lent = self.pending.get(1).map(|it| it.at).or(self.following);
+        let following = self.gaps.range(at..).next().copied().into_iter().chain(next_lent).min();
         let late = now.since(at.plus(self.jitter));
         Some(if let Some((decision, _)) = self.early.get(&at) {
             *decision
@@ -291,6 +299,7 @@ impl Borrowed {
 mod tests {
     use super::*;
     use crate::agent::protocol::LoanTerms;
+    use crate::task::definition::MisfirePolicy;
 
     const TASK: TaskId = TaskId(1);
     const HOUR: i64 = 3_600_000;
@@ -333,6 +342,25 @@ mod tests {
             Some(decision)
         };
         std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn an_occurrence_before_a_gap_in_the_loan_is_not_the_latest() {
+        let lend = |first: i64| {
+            let mut assignment = LoanAssignment { until: hour(first), ..assignment(7) };
+            let terms = assignment.terms.as_mut().expect("terms");
+            terms.occurrences = vec![LentOccurrence { at: hour(first), token: 7 }];
+            terms.following = Some(hour(first + 1));
+            terms.misfire.policy = MisfirePolicy::RunLatest;
+            terms.misfire.window = Span::hours(24);
+            assignment
+        };
+        for (now, decision) in [(HOUR + HOUR / 2, LentDecision::Started), (2 * HOUR, LentDecision::Missed)] {
+            let mut borrowed = Borrowed::empty(TASK, Timestamp::MIN);
+            borrowed.follow(lend(1));
+            borrowed.follow(lend(3));
+            assert_eq!(decide_due(&mut borrowed, Timestamp(now), false), [decision]);
+        }
     }
 
     #[test]

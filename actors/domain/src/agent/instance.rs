@@ -22,6 +22,8 @@ use crate::timestamp::{Span, Timestamp};
 crate::released::format_constant!(FORMAT = AgentInstances);
 /// How long an instance has to accept an attempt or to repeat a probe.
 pub const RESPONSE_TIMEOUT: Span = Span::seconds(10);
+/// How much longer than `timeout` and `kill_grace` a supervisor gets to end its attempt by itself.
+pub const TIMEOUT_MARGIN: Span = Span::seconds(20);
 /// How long a host has to kill an overdue attempt.
 pub const KILL_TIMEOUT: Span = Span::seconds(10);
 /// The tasks for which a refused instance reports its lent starts.

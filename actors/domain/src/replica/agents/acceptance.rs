@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::agent::instance::{
     Acceptance, InstanceFact, InstanceReport, InstanceRequest, Instances, KILL_TIMEOUT, Standing,
+    TIMEOUT_MARGIN,
 };
 use crate::agent::protocol::AttemptId;
 use crate::agent::{AgentEvent, AgentId, instance, reboot};
@@ -179,9 +180,7 @@ impl ApplyContext<'_> {
     fn enforce_timeout(&mut self, agent: &AgentId, id: AttemptId, is_asked: bool) {
         match self.held_by(agent, id) {
             Some((open, _)) if open.rules.requirement.reboots() => self.end_overdue_reboot(agent, &open),
-            Some((open, Some(Acceptance::Accepted { at, .. })))
-                if self.at.since(at) >= open.rules.timeout =>
-            {
+            Some((open, Some(Acceptance::Accepted { at, .. }))) if self.is_past_timeout(&open, at) => {
                 self.record_acceptance(&open, agent, id.1, true);
             }
             Some((open, Some(Acceptance::Overdue(at)))) if is_asked && self.at.since(at) >= KILL_TIMEOUT => {
@@ -199,6 +198,17 @@ impl ApplyContext<'_> {
             }
             Some(_) | None => {}
         }
+    }
+
+    /// The proposer waits for the margin too, but its clock may be ahead.
+    fn is_past_timeout(&self, open: &Execution, accepted_at: Timestamp) -> bool {
+        let timeout_at = accepted_at.plus(open.rules.timeout);
+        if !self.replica.supports(Capability::TimeoutMargins) {
+            return self.at >= timeout_at;
+        }
+
+        let due = timeout_at.plus(TIMEOUT_MARGIN);
+        self.at >= due && self.at >= due.plus(open.kill_grace())
     }
 
     /// The host is not asked first, because it may never return.

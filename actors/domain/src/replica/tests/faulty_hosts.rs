@@ -215,7 +215,7 @@ fn an_overdue_attempt_is_retried_only_if_its_host_has_killed_it() {
         world.run_patch();
         world.accept_on("a", 1);
         let (agent, (execution, token)) = (world.host("a"), world.attempt_on("a"));
-        for (later_ms, overdue) in [(4_000, 0), (1_000, 1), (9_000, 1)] {
+        for (later_ms, overdue) in [(5_000, 0), (19_000, 0), (1_000, 1), (9_000, 1)] {
             world.now += later_ms;
             world.request_instance(InstanceRequest::Overdue(agent.clone(), vec![((execution, token), true)]));
             assert_eq!((world.recorded("AttemptOverdue"), world.recorded(end)), (overdue, 0));

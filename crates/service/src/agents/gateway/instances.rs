@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_domain::agent::instance::{
-    Acceptance, InstanceReport, InstanceRequest, KILL_TIMEOUT, Standing,
+    Acceptance, InstanceReport, InstanceRequest, KILL_TIMEOUT, Standing, TIMEOUT_MARGIN,
 };
 use escapement_domain::agent::protocol::{Admission, Assignment, AttemptId};
 use escapement_domain::agent::{AgentId, AgentRequest};
@@ -19,8 +19,6 @@ use super::sync::Listed;
 use crate::ServiceError;
 use crate::agents::AgentService;
 
-/// How much longer than `timeout` and `kill_grace` a supervisor gets to end its attempt by itself.
-const TIMEOUT_MARGIN: Span = Span::seconds(20);
 /// The shortest time for which a request is held while an attempt is near its timeout.
 const RECHECK_DELAY_MIN: Span = Span::seconds(2);
 
