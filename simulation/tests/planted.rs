@@ -4,6 +4,7 @@
 //! Each bug is searched for under the profile where it shows soonest. The search ends at the first seed that
 //! finds it.
 
+mod absent_hosts;
 mod leases;
 mod monitors;
 mod test_results;
@@ -573,24 +574,6 @@ fn an_excluded_combination_that_runs_is_found() {
 fn shards_that_succeed_with_different_lists_are_found() {
     check_found(Plant::Defect(Defect::UncomparedShards), Profile::Workflows, 1, &["shards-agree"]);
     check_found(Plant::Defect(Defect::ForgottenSplit), Profile::Workflows, 1, &["shards-agree"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_job_that_is_skipped_for_a_restart_is_found() {
-    check_found(Plant::Defect(Defect::SkippedRestart), Profile::Agents, 3, &["restart"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_run_that_succeeds_on_no_host_is_found() {
-    check_found(Plant::Defect(Defect::HostlessSuccess), Profile::Agents, 3, &["some-host"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_drain_that_ends_early_is_found() {
-    check_found(Plant::Defect(Defect::ShortenedDrain), Profile::Agents, 3, &["timed-drain"]);
 }
 
 #[test]
