@@ -403,8 +403,18 @@ fn describe_truncation(log_index: u64, ordinal: u32, ends: &[(String, u64)]) -> 
     }
 }
 
+struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // A process that is being spawned holds a copy of the descriptor, and so of the lock. If unlocking fails,
+        // the lock ends with the last copy.
+        let _ = self.0.unlock();
+    }
+}
+
 /// Takes the lock that a running node would hold; none if the copy came without the file.
-fn lock_directory(data: &Path) -> Result<Option<File>, AuditError> {
+fn lock_directory(data: &Path) -> Result<Option<DirectoryLock>, AuditError> {
     let path = data.join(LOCK);
     let file = match File::open(&path) {
         Ok(file) => file,
@@ -412,7 +422,7 @@ fn lock_directory(data: &Path) -> Result<Option<File>, AuditError> {
         Err(source) => return Err(OpenError::Failed { path, source }.into()),
     };
     match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(Some(DirectoryLock(file))),
         Err(TryLockError::WouldBlock) => Err(AuditError::Running { path: data.to_path_buf() }),
         Err(TryLockError::Error(source)) => Err(OpenError::Failed { path, source }.into()),
     }

@@ -480,7 +480,7 @@ fn a_stopped_nodes_directory_is_read_and_a_running_nodes_is_not() {
     let machine = with_workload(Arc::new(storage), Arc::new(DiskFiles::below(data)));
     let held = lock(data);
     assert!(matches!(Archive::open(data), Err(AuditError::Running { .. })));
-    drop(held);
+    held.unlock().expect("unlocked");
     let node = Archive::open(data).expect("not locked");
     assert_eq!(node.tenants().map(|(_, name)| name).collect::<Vec<_>>(), ["$cluster", "acme", "globex"]);
     let verified = verify(&node, None, &mut |_, _| {}).expect("intact");

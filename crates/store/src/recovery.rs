@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::quarantine;
 
@@ -14,6 +14,9 @@ use super::quarantine;
 pub(crate) const DERIVED: &str = "derived";
 /// The file in a quarantined storage whose modification time records when it was moved there.
 const QUARANTINED_MARKER: &str = "put-aside";
+/// How long a lock may outlive its storage: a process that is being spawned holds a copy of every descriptor.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Removes leftovers of an interrupted start. sled writes a snapshot of its page table whenever it opens; it
 /// would treat a truncated one as the newest, and refuse to open.
@@ -24,10 +27,16 @@ pub(crate) fn remove_unfinished(storage: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     };
-    if database.try_lock().is_err() {
-        // sled reports the lock conflict.
-        return Ok(());
+
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    while database.try_lock().is_err() {
+        if Instant::now() >= deadline {
+            // sled reports the lock conflict.
+            return Ok(());
+        }
+        std::thread::sleep(LOCK_RETRY_INTERVAL);
     }
+
     for entry in fs::read_dir(storage)? {
         let entry = entry?;
         let name = entry.file_name();
@@ -35,7 +44,9 @@ pub(crate) fn remove_unfinished(storage: &Path) -> io::Result<()> {
             fs::remove_file(entry.path())?;
         }
     }
-    Ok(())
+
+    // Closing the file would leave the lock with such a copy, and sled does not wait for it.
+    database.unlock()
 }
 
 /// Whether an error indicates corruption rather than a transient failure.

@@ -15,16 +15,8 @@ fn small() -> StorageOptions {
     StorageOptions { cache_bytes: 8 * 1024 * 1024, ..StorageOptions::default() }
 }
 
-/// Retries until the storage is unlocked: a concurrent test that spawns a process briefly holds a copy of
-/// every file descriptor.
 fn open(path: &Path) -> SledStorage {
-    for _ in 0..500 {
-        match SledStorage::open(path, &small()) {
-            Err(OpenError::Held { .. }) => std::thread::sleep(std::time::Duration::from_millis(10)),
-            opened => return opened.expect("opens"),
-        }
-    }
-    panic!("{} stays held", path.display());
+    SledStorage::open(path, &small()).expect("opens")
 }
 
 fn put(tree: Tree, key: &[u8], value: &[u8]) -> Write {
@@ -163,6 +155,22 @@ fn a_locked_storage_cannot_be_opened_twice() {
     let _first = open(directory.path());
     let error = SledStorage::open(directory.path(), &small()).expect_err("held");
     assert!(matches!(error, OpenError::Held { .. }), "{error:?}");
+}
+
+#[test]
+fn a_lock_that_briefly_outlives_its_storage_does_not_prevent_opening() {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    drop(open(directory.path()));
+    let inherited = fs::File::open(directory.path().join("db")).expect("sled's file");
+    inherited.lock().expect("free");
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            inherited.unlock().expect("unlocked");
+        });
+        open(directory.path());
+    });
 }
 
 /// Simulates retention, which keeps some rows of every file. The second storage begins as one of 0.3.0.
