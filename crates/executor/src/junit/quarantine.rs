@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::group_of;
 use super::results::{CaseResult, CaseStatus};
+use super::shell::fail_fast_option_in;
 use super::verdict::listed;
 use crate::test_plan::part::Coverage;
 
@@ -55,6 +56,14 @@ static FAILED_SUMMARY: LazyLock<Option<Regex>> = LazyLock::new(|| {
 /// The last line of a run of pytest that has filtered out cases.
 static DESELECTED_SUMMARY: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r"^=* ?(?:[0-9]+ [a-z]+, )*([0-9]+) deselected.* in [0-9.]+s").ok());
+
+/// Jest's count of files after a failure: those that it skipped, that it ran, and all.
+static JEST_FILES_SUMMARY: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(
+        r"^Test Suites: [0-9]+ failed, (?:([0-9]+) skipped, )?(?:[0-9]+ passed, )?([0-9]+) of ([0-9]+) total",
+    )
+    .ok()
+});
 
 /// What the cluster knows about an attempt's cases before it runs. All names are full names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +114,7 @@ pub(crate) struct Observed {
 
 impl Observed {
     pub(crate) fn read_line(&mut self, line: &str) {
-        if self.incomplete_reason.is_none() && INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark)) {
+        if self.incomplete_reason.is_none() && shows_incomplete_run(line) {
             self.incomplete_reason = Some(format!("the runner printed `{}`", line.trim_matches(['!', ' '])));
         }
         self.failed_summaries += usize::from(FAILED_SUMMARY.as_ref().is_some_and(|it| it.is_match(line)));
@@ -124,6 +133,18 @@ impl Observed {
             class => class == FailureClass::ExitCode(NO_TESTS_CODE),
         }
     }
+}
+
+fn shows_incomplete_run(line: &str) -> bool {
+    if let Some(summary) = JEST_FILES_SUMMARY.as_ref().and_then(|it| it.captures(line)) {
+        let count = |group| summary.get(group).and_then(|it| it.as_str().parse::<u64>().ok()).unwrap_or(0);
+        return count(1).saturating_add(count(2)) < count(3);
+    }
+
+    // npm, pnpm and Yarn print the command of a package's script. pytest indents the source line after its `>`.
+    let command = line.strip_prefix("> ").or_else(|| line.strip_prefix("$ "));
+    command.is_some_and(|command| !command.starts_with(' ') && fail_fast_option_in(command).is_some())
+        || INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark))
 }
 
 /// Why the failed cases do not explain how the program has ended.

@@ -156,6 +156,23 @@ fn an_option_that_stops_the_runner_silently_is_found() {
 }
 
 #[test]
+fn the_output_shows_a_stop_that_is_configured_outside_the_step() {
+    for (line, is_excused) in [
+        ("Test Suites: 1 failed, 1 of 4 total", false),
+        ("Test Suites: 1 failed, 1 skipped, 1 passed, 2 of 4 total", false),
+        ("Test Suites: 1 failed, 1 skipped, 2 passed, 3 of 4 total", true),
+        ("> mocha --bail test", false),
+        ("$ mocha -b test", false),
+        ("> mocha test", true),
+        (r#">       assert parse("--bail")"#, true),
+    ] {
+        let mut evidence = Evidence { failed_reports: 1, ..Evidence::default() };
+        evidence.observed.read_line(line);
+        assert_eq!(succeeds(&["!c::q"], 1, &evidence), is_excused, "{line}");
+    }
+}
+
+#[test]
 fn the_summary_of_pytest_tells_removed_cases_and_new_parameters_from_a_stop() {
     let mut evidence =
         Evidence { is_pytest: true, failed_reports: 1, last_failure: "c::q".into(), ..Evidence::default() };
