@@ -8,7 +8,6 @@ from django.db import transaction
 
 import escapement.django
 from escapement import App, Client, Context, Enqueue, FanIn, Job, PlainTask, StartedJob, Task, TaskWithOptions, models
-from escapement.django.models import OutboxRow
 from escapement.testing import TestCluster, TestContext
 
 INSTALLED_APPS = [escapement.django.__name__]
@@ -76,12 +75,11 @@ async def start() -> None:
     assert_type(await resize.run_many_async([job]), list[StartedJob[str]])
 
 
-def start_in_transaction() -> int:
+def start_in_transaction() -> None:
     with transaction.atomic():
         resize.run_on_commit("a.jpg", width=400)
         resize.with_options(key="a", using="orders").run_on_commit("a.jpg")
         resize.run_many_on_commit([Job({"photo": "a.jpg"}), {"photo": "b.jpg"}], using="orders")
-    return OutboxRow.objects.filter(state=OutboxRow.State.REFUSED).count()
 
 
 def simulate() -> tuple[str | None, datetime | None, int | None, dict[str, str], str | None]:
