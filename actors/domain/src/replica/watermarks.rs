@@ -26,6 +26,17 @@ use crate::task::parameters::{self, Parameter};
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
+/// A script's result has no types, so a cursor that happens to consist of digits arrives as a number.
+fn in_declared_type(value: &Json, parameter: &Parameter) -> Json {
+    let is_string = |schema: Json| matches!(schema.field("type"), Some(Json::Text(name)) if name == "string");
+    match value {
+        Json::Plain(text) if Json::parse(&parameter.schema).is_some_and(is_string) => {
+            Json::Text(text.clone())
+        }
+        _ => value.clone(),
+    }
+}
+
 impl ApplyContext<'_> {
     /// Completes the parameters of an execution that is about to start.
     pub(super) fn read_watermarks(&mut self, id: ExecutionId) {
@@ -43,7 +54,7 @@ impl ApplyContext<'_> {
             match parameter.previous_pointer().map(|pointer| watermarks.get(pointer)) {
                 Some(None) => {}
                 Some(Some(value)) if *value != Json::null() && !given.contains_key(name) => {
-                    given.insert(name.clone(), value.clone());
+                    given.insert(name.clone(), in_declared_type(value, parameter));
                 }
                 // A value that was too long stays missing, so that the attempt fails.
                 _ => parameter.default = None,

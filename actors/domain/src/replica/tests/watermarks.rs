@@ -8,9 +8,13 @@ const TASK: TaskId = TaskId(1);
 
 /// A task whose first run has returned 5.
 pub(super) fn loaded() -> World {
+    loaded_with("{}")
+}
+
+fn loaded_with(schema: &str) -> World {
     let mut definition = Definition { overlap: Overlap::QueueAll, ..definition() };
     let since = Parameter {
-        schema: "{}".into(),
+        schema: schema.into(),
         default: Some("0".into()),
         from: Some("/previous/result/last".into()),
     };
@@ -58,6 +62,13 @@ fn a_queued_run_reads_the_watermark_when_it_starts() {
     start(&mut world);
     finish(&mut world, 5, r#"{"last":6}"#);
     finish(&mut world, 6, "{}");
+}
+
+#[test]
+fn a_string_parameter_gets_a_numeric_watermark_as_text() {
+    let mut world = loaded_with(r#"{"type":"string"}"#);
+    start(&mut world);
+    assert_eq!(world.only_open().parameters(), Some(r#"{"since":"5"}"#));
 }
 
 #[test]
