@@ -25,6 +25,29 @@ fn an_execution_that_waits_behind_a_concurrency_limit_is_reported_as_late() {
 }
 
 #[test]
+fn an_item_that_begins_to_fail_during_an_incident_is_notified() {
+    let fixture = Fixture::start();
+    let receivers = &fixture.receivers;
+    fixture.put("sites", &json!({ "channel": receivers.webhook("/chat") }));
+    let broken = fixture.development.scratch_dir();
+    let step = json!({
+        "matrix": { "site": ["web-1", "web-2"] },
+        "script": format!("test ! -e {}/$MATRIX_SITE", broken.display()),
+    });
+    let task = fixture.api.create_id(&json!({ "name": "sites", "steps": { "check": step } }));
+
+    std::fs::write(broken.join("web-1"), "").expect("written");
+    fixture.fail(&task);
+    receivers.await_message("/chat", "TaskFailed", "sites");
+    fixture.fail(&task);
+
+    std::fs::write(broken.join("web-2"), "").expect("written");
+    fixture.fail(&task);
+    let message = receivers.await_message("/chat", "TaskErrorChanged", "sites");
+    assert!(message.to_string().contains("site=web-2"), "{message}");
+}
+
+#[test]
 fn security_events_are_notified_and_those_of_the_cluster_need_its_administrator() {
     let cluster = Cluster::start(1);
     let receivers = Receivers::start();

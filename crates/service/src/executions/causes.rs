@@ -1,6 +1,6 @@
 //! Why an execution or a run has failed: its failed steps, items and hosts, grouped by how they failed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,24 +59,25 @@ pub struct FailureCause {
 pub(super) struct Failure {
     step: String,
     place: String,
+    /// Its place without a host that was chosen for it, which may differ in every run.
+    item: String,
     pub(super) row: Arc<ExecutionRow>,
     is_allowed: bool,
 }
 
 impl Failure {
-    /// `outer` is the place of the step that called it.
-    fn within(step: &str, outer: &str, row: &Arc<ExecutionRow>, is_allowed: bool) -> Self {
-        let place = format!("{outer} {}", place_of(row).unwrap_or_default()).trim().to_owned();
-        Self { step: step.to_owned(), place, row: row.clone(), is_allowed }
-    }
-}
-
-/// The host or the matrix item of an execution.
-fn place_of(row: &ExecutionRow) -> Option<String> {
-    match (row.item_host(), row.matrix_text()) {
-        (Some(host), _) => Some(host.to_string()),
-        (None, Some(item)) => Some(item_label(item)),
-        (None, None) => row.host().map(str::to_owned),
+    /// `outer` has the place and the item of the step that called it.
+    fn within(step: &str, outer: (&str, &str), row: &Arc<ExecutionRow>, is_allowed: bool) -> Self {
+        let item = row.item_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label));
+        let joined =
+            |outer: &str, own: Option<&str>| format!("{outer} {}", own.unwrap_or_default()).trim().to_owned();
+        Self {
+            step: step.to_owned(),
+            place: joined(outer.0, item.as_deref().or(row.host())),
+            item: joined(outer.1, item.as_deref()),
+            row: row.clone(),
+            is_allowed,
+        }
     }
 }
 
@@ -186,7 +187,7 @@ impl<'a> ExecutionService<'a> {
         let rows: Vec<_> = failures.iter().take(OUTPUTS_MAX).map(|failure| failure.row.clone()).collect();
         let mut outputs = self.last_lines_of(caller, &rows).await.into_iter();
         let mut causes: Vec<FailureCause> = Vec::new();
-        for Failure { step, place, row, is_allowed } in failures {
+        for Failure { step, place, row, is_allowed, .. } in failures {
             let cause = FailureCause {
                 step,
                 error: error_of(&row),
@@ -208,19 +209,35 @@ impl<'a> ExecutionService<'a> {
         Ok(causes)
     }
 
+    /// The matrix items and hosts that have failed a run, each after its step.
+    #[boxed('a)]
+    pub(crate) async fn failed_items(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<BTreeSet<(String, String)>, ServiceError> {
+        let mut items = BTreeSet::new();
+        for failure in self.failures_in(caller, self.execution(caller, id).await?).await? {
+            if !failure.is_allowed && !failure.item.is_empty() {
+                items.insert((failure.step, failure.item));
+            }
+        }
+        Ok(items)
+    }
+
     /// The executions that failed on their own, each with its step. A call is followed if the caller may read its task.
     pub(super) async fn failures_in(
         self,
         caller: &Caller,
         row: Arc<ExecutionRow>,
     ) -> Result<Vec<Failure>, ServiceError> {
-        let first = Failure::within(row.step_name().unwrap_or_default(), "", &row, false);
+        let first = Failure::within(row.step_name().unwrap_or_default(), ("", ""), &row, false);
         let (mut pending, mut failures, mut calls) = (VecDeque::from([first]), Vec::new(), 0);
-        while let Some(Failure { step: path, place, row, is_allowed }) = pending.pop_front() {
+        while let Some(Failure { step: path, place, item, row, is_allowed }) = pending.pop_front() {
             let callee = row.callee().filter(|_| calls < CALLS_MAX && row.status.is_failure());
             if let Some(Ok(callee)) = callee.map(|callee| self.find_readable_execution(caller, callee)) {
                 calls += 1;
-                pending.push_back(Failure::within(&path, &place, &callee, is_allowed));
+                pending.push_back(Failure::within(&path, (&place, &item), &callee, is_allowed));
                 continue;
             }
             let mut steps = match row.workflow {
@@ -241,13 +258,13 @@ impl<'a> ExecutionService<'a> {
                 let names = [&*path, step.step_name().filter(|_| is_named).unwrap_or_default()].join("/");
                 pending.push_back(Failure::within(
                     names.trim_matches('/'),
-                    &place,
+                    (&place, &item),
                     step,
                     is_allowed || allows(step),
                 ));
             }
             if row.status.is_failure() && steps.iter().all(|step| allows(step)) {
-                failures.push(Failure { step: path, place, row, is_allowed });
+                failures.push(Failure { step: path, place, item, row, is_allowed });
             }
         }
         failures.sort_by_key(|failure| (failure.is_allowed, failure.row.finished_at));

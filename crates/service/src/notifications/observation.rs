@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{Detail, IncidentRequest, Kind, Log, Signal, Subject, Tracker};
 use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
@@ -131,13 +132,13 @@ impl<'a> Observer<'a> {
             translator.read(record).await;
         }
         let mut signals = translator.into_signals();
-        Box::pin(self.mark_new_test_failures(&tracker, &mut signals)).await;
+        Box::pin(self.mark_worse_failures(&tracker, &mut signals)).await;
         signals
     }
 
-    /// Marks a failure during an incident as worse if a test case has begun to fail. Its error may be the same as before.
-    /// If only known cases fail, the failure is just counted, although its error names other cases.
-    async fn mark_new_test_failures(&self, tracker: &Tracker, signals: &mut [(u64, Signal)]) {
+    /// Marks a failure during an incident as worse if a test case has begun to fail, or else a matrix item or a host. Its error
+    /// may be the same as before. If only known cases fail, the failure is just counted, although its error names other cases.
+    async fn mark_worse_failures(&self, tracker: &Tracker, signals: &mut [(u64, Signal)]) {
         let tests = self.service.test_result_service();
         let deadline = self.service.clock().monotonic() + TEST_RESULTS_TIMEOUT;
         for position in 0..signals.len() {
@@ -149,8 +150,11 @@ impl<'a> Observer<'a> {
             let (Kind::Failure, Some(task), Some(id)) = (subject.kind, subject.task, detail.execution) else {
                 continue;
             };
-            let task = self.service.task_service().find_task(self.caller.tenant(), task);
-            if task.is_none_or(|task| task.activity.tests.is_none()) {
+            let Some(task) = self.service.task_service().find_task(self.caller.tenant(), task) else {
+                continue;
+            };
+            let has_tests = task.activity.tests.is_some();
+            if !has_tests && !task.rules.is_workflow() {
                 continue;
             }
 
@@ -171,6 +175,11 @@ impl<'a> Observer<'a> {
                 }
             }
             let Some(previous) = previous else { continue };
+            if !has_tests {
+                *is_worse = is_reported && self.has_new_failed_item(previous.execution, id).await;
+                continue;
+            }
+
             let Ok(run) = self.service.execution_service().execution(&self.caller, id).await else {
                 continue;
             };
@@ -190,6 +199,18 @@ impl<'a> Observer<'a> {
                 && differs_only_in_cases(&previous.reason, &detail.reason);
             *announce = !is_known || !is_reported || tracker.policy().remind_every == Span::ZERO;
         }
+    }
+
+    /// The cause of a run's error has only its first item, and not the digits that tell `web-1` from `web-2`.
+    async fn has_new_failed_item(&self, previous: Option<ExecutionId>, run: ExecutionId) -> bool {
+        let executions = self.service.execution_service();
+        let Some(previous) = previous else { return false };
+        let failed = executions.failed_items(&self.caller, run).await.unwrap_or_default();
+        !failed.is_empty()
+            && executions
+                .failed_items(&self.caller, previous)
+                .await
+                .is_ok_and(|known| !failed.is_subset(&known))
     }
 
     /// Submits the signals of the events read so far. Returns whether the notification accepted them.
