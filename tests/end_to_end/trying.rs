@@ -275,6 +275,17 @@ steps:
 }
 
 #[test]
+fn the_items_of_a_matrix_keep_their_own_files_in_the_current_directory() {
+    let jobs = r#"
+name: report
+steps:
+- {name: scan, matrix: {repo: [a, b]}, script: echo $MATRIX_REPO > found; sleep 0.3, artifacts: [found]}
+- {name: merge, script: echo merged $(cat "$ESCAPEMENT_ARTIFACTS"/scan/*/found)}
+"#;
+    assert_has(&Project::new(jobs).run("").expect(0).out, &["merged a b"]);
+}
+
+#[test]
 fn steps_share_a_workspace_in_place_of_the_current_directory() {
     let steps = "[{name: one, script: mkdir src; echo shared-text > src/file}, {name: two, directory: src, script: cat file}]";
     let project = Project::new(&format!("{{name: job, workspace: true, steps: {steps}}}"));

@@ -266,11 +266,14 @@ impl<'a> Adaptation<'a> {
             remove(step, "hosts");
             self.drop_missing_pools(step);
             let has_workspace = has_workspace && step["workspace"] != "none";
-            self.adapt_action(&mut step["action"], &inherited, has_workspace);
-            // In one directory, shards would overwrite each other's reports.
-            if step["split"].is_number() && !has_workspace {
+            // In one directory, shards and items would overwrite each other's files.
+            let shares_directory =
+                step["action"]["type"] == "process" && step["action"]["directory"].is_null();
+            let has_items = step["matrix"].as_object().is_some_and(|axes| !axes.is_empty());
+            if (step["split"].is_number() || has_items && shares_directory) && !has_workspace {
                 step["max_parallel"] = 1.into();
             }
+            self.adapt_action(&mut step["action"], &inherited, has_workspace);
             // The only user decides.
             remove(&mut step["approval"], "role");
             remove(&mut step["approval"], "not_requester");
