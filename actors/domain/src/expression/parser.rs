@@ -256,7 +256,7 @@ impl<'a> Parser<'a> {
             Some(function) => format!("write `TEXT.{}(PART)`", function.symbol()),
             None if name.is_empty() => return self.unexpected("a function"),
             None if ["always", "success", "failure", "cancelled"].contains(&name.as_str()) => {
-                format!("`{name}` is not supported; a step's `when` chooses the outcomes after which it runs")
+                format!("`{name}` is not supported; use a step's `when`, as in `when: always`, or `finally`")
             }
             None => format!(
                 "`{name}` is not supported; the functions are `has`, `startsWith`, `endsWith` and `contains`"

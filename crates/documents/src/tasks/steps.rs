@@ -481,6 +481,13 @@ fn work(
 
     match others {
         (Some(action), None, None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
+        (None, Some(approval), None) if approval.node.shape() == Shape::Bool => {
+            errors.add(
+                &approval.pointer,
+                "expected an object; write `approval: {}`, or `approval: {role: NAME}`",
+            );
+            None
+        }
         (None, Some(approval), None) => {
             Some(StepWork::Approval(StepApproval::read(&approval, errors)?.into()))
         }

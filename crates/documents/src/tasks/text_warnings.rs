@@ -88,8 +88,20 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
             .as_ref()
             .and_then(|title| near_miss(title, true, true, false).map(|detail| format!("/title: {detail}"))),
     );
+    for (name, parameter) in &definition.parameters {
+        if parameter.default.as_deref().is_some_and(has_reference) {
+            let detail = "a reference in a default stays text; use it in `env`, or choose the value in the script, as in \
+                          `${PARAM_MONTH:-$ESCAPEMENT_RUN_MONTH}`";
+            found.push(format!("/parameters/{}/default: {detail}", escaped(name)));
+        }
+    }
     found.truncate(WARNINGS_MAX);
     found
+}
+
+fn has_reference(text: &str) -> bool {
+    let mut roots = text.split("{{").skip(1).filter_map(|rest| Some(rest.split_once('.')?.0.trim_start()));
+    roots.any(|root| ["run", "parameters", "secrets"].contains(&root))
 }
 
 /// The variables with the parameters and axes of the action at a JSON Pointer.
@@ -316,6 +328,9 @@ fn near_miss(text: &str, has_values: bool, has_run: bool, is_script: bool) -> Op
                 format!("`{{{{{written}}}}}` is not a reference, and stays text; did you mean `{{{{{ours}.{}}}}}`?", shown(rest))
             }
             "vars" => format!("`{{{{{written}}}}}` stays text; the command line fills it in only if the file declares `vars`"),
+            "prev" | "previous" => format!(
+                "`{{{{{written}}}}}` is not a reference, and stays text; give a parameter `from: /previous/result/NAME`"
+            ),
             "env" => format!("`{{{{{written}}}}}` is not a reference, and stays text; a program reads the variable itself"),
             "parameters" | "matrix" | "steps" if !has_values => {
                 format!("`{{{{{written}}}}}` stays text, because the task has neither `parameters` nor `steps`")

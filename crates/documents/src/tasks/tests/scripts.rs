@@ -165,6 +165,12 @@ fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
         ("ls", json!({ "env": { "PATH": "/opt/bin:$PATH" } }), "`$` stays text"),
         ("ls", json!({ "env": { "DAY": "{{ ds }}" } }), "`{{run.date}}`"),
         ("ls", json!({ "env": { "A": "{{ secret('a') }}" } }), "`{{secrets.NAME}}`"),
+        ("ls", json!({ "env": { "A": "{{ prev.result.id }}" } }), "`from: /previous/result/NAME`"),
+        (
+            "ls",
+            json!({ "parameters": { "month": { "type": "string", "default": "{{run.month}}" } } }),
+            "month/default",
+        ),
     ] {
         let found = warned(&script(text, fields));
         assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
