@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::quarantine;
 
@@ -14,8 +14,8 @@ use super::quarantine;
 pub(crate) const DERIVED: &str = "derived";
 /// The file in a quarantined storage whose modification time records when it was moved there.
 const QUARANTINED_MARKER: &str = "put-aside";
-/// How long a lock may outlive its storage: a process that is being spawned holds a copy of every descriptor.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// A lock can briefly outlive its storage: a process that is being spawned holds a copy of every descriptor.
+const LOCK_RETRIES_MAX: u32 = 200;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Removes leftovers of an interrupted start. sled writes a snapshot of its page table whenever it opens; it
@@ -28,12 +28,13 @@ pub(crate) fn remove_unfinished(storage: &Path) -> io::Result<()> {
         Err(error) => return Err(error),
     };
 
-    let deadline = Instant::now() + LOCK_TIMEOUT;
+    let mut retries = 0;
     while database.try_lock().is_err() {
-        if Instant::now() >= deadline {
+        if retries == LOCK_RETRIES_MAX {
             // sled reports the lock conflict.
             return Ok(());
         }
+        retries += 1;
         std::thread::sleep(LOCK_RETRY_INTERVAL);
     }
 
