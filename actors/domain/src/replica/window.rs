@@ -7,7 +7,7 @@
 //! Logged time may jump ahead and be corrected. A response is therefore dropped only after enough of those
 //! commands: the leader waits [`WINDOW_TICK`] between two of them, on a monotonic clock.
 //!
-//! From format 24, new responses are stored [compactly](super::responses). Earlier ones stay in their maps until they expire, because
+//! From format 24, new responses are stored compactly, in `responses`. Earlier ones stay in their maps until they expire, because
 //! converting an hour of them would stall the log.
 
 use std::collections::{BTreeMap, VecDeque};
