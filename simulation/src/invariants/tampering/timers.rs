@@ -1,6 +1,8 @@
 //! Alterations for the invariants whose workload is only in the profile `timers`.
 
-use escapement_domain::event::Event;
+use escapement_domain::event::{Event, RequeueCause};
+use escapement_domain::execution::state::Holder;
+use escapement_domain::record::Record;
 
 use super::Alteration;
 use super::edits::{alter, drop_all};
@@ -9,7 +11,7 @@ use crate::plants::Planted;
 use crate::profile::Profile;
 use crate::world;
 
-pub(super) const ALTERATIONS: [Alteration; 4] = [
+pub(super) const ALTERATIONS: [Alteration; 5] = [
     ("rate", "all attempts start at once", |evidence| {
         alter(evidence, |record| {
             record.header.at.0 = 0;
@@ -23,6 +25,17 @@ pub(super) const ALTERATIONS: [Alteration; 4] = [
         drop_all(evidence, |event| matches!(event, Event::TaskDeleted { .. }))
     }),
     ("expired", "a task is deleted before it has finished", |evidence| {
+        drop_all(evidence, |event| matches!(event, Event::TaskCompleted { .. }))
+    }),
+    ("leased", "jobs that were lost twice share their worker", |evidence| {
+        for record in std::mem::take(&mut evidence.records) {
+            if let Event::TaskStarted { task, execution, holder: Holder::Outside { .. }, .. } = record.event {
+                let cause = RequeueCause::WorkerLost { token: record.header.sequence };
+                let lost = Record { event: Event::TaskRequeued { task, execution, cause }, ..record.clone() };
+                evidence.records.extend([record.clone(), lost.clone(), record.clone(), lost]);
+            }
+            evidence.records.push(record);
+        }
         drop_all(evidence, |event| matches!(event, Event::TaskCompleted { .. }))
     }),
 ];
