@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_status, manual, run};
+use crate::harness::definitions::{await_status, event_log, manual, run};
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
+use crate::harness::wait::until;
 
 const RUNNER: &str = "echo '<testsuite><testcase classname=\"shop\" name=\"pays\"><failure/></testcase>\
     <testcase classname=\"bank\" name=\"pays\"/></testsuite>' > report.xml; exit 1";
@@ -31,6 +32,47 @@ fn nightly(description: &str) -> Value {
     let action =
         json!({ "type": "process", "program": "/bin/sh", "args": ["-c", RUNNER], "junit": "report.xml" });
     json!({ "name": "nightly", "description": description, "trigger": manual(), "action": action, "retry": { "max_attempts": 1 } })
+}
+
+#[test]
+fn a_quarantine_does_not_excuse_what_a_called_script_or_a_configuration_leaves_out() {
+    let development = Development::start();
+    let api = development.api();
+    let project = tempfile::tempdir().expect("a directory");
+    let write = |name: &str, text: &str| std::fs::write(project.path().join(name), text).expect("written");
+    let runner = "mocha() { echo '<testsuite><testcase name=\"pays\"><failure/></testcase></testsuite>' > report.xml; return 1; }";
+    write("runner.sh", runner);
+    write("test.sh", ". ./runner.sh\nmocha");
+
+    let mut definition = nightly("");
+    definition["action"]["args"] = json!(["test.sh"]);
+    definition["action"]["directory"] = json!(project.path());
+    let task = api.create_id(&definition);
+    await_status(&api, &run(&api, &task), "failed");
+    until("the run is recorded", || event_log(&api).iter().any(|it| it["type"] == "TestResultsRecorded"));
+    quarantine(&api, "pays");
+    await_status(&api, &run(&api, &task), "succeeded");
+
+    for (name, content, expected) in [
+        (".mocharc.yml", "bail: true", "`bail` in .mocharc.yml"),
+        ("test.sh", "set -e\n. ./runner.sh\nmocha\n./upload", "has skipped `./upload` in test.sh"),
+    ] {
+        write(name, content);
+        let error = text(&await_status(&api, &run(&api, &task), "failed"), "error");
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_retry_of_a_runner_that_says_it_has_stopped_gets_no_items() {
+    let development = Development::start();
+    let api = development.api();
+    let mut definition = nightly("");
+    definition["action"]["args"][1] = json!(format!("echo '!!! stopping after 1 failures !!!'; {RUNNER}"));
+    definition["retry"] = json!({ "max_attempts": 2, "initial_delay": "10ms" });
+
+    let execution = await_status(&api, &run(&api, &api.create_id(&definition)), "failed");
+    assert!(execution["retry_items"].as_array().is_none_or(Vec::is_empty), "{execution}");
 }
 
 #[test]

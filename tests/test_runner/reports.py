@@ -57,6 +57,7 @@ SHOP, CART, STOCK = "tests.test_shop", "com.example.CartTest", "com.example.Stoc
 NODE = "node --test --test-reporter=junit --test-reporter-destination=report.xml"
 RUN_TESTS = f"python {HERE.parents[1]}/packaging/test-runner/run_tests.py"
 RAMP, AFTER = '"before each" hook: ramp for "docks"', '"after all" hook for "stops"'
+MOCHA = "mocha --reporter xunit --reporter-option output=report.xml"
 XMLRUNNER = "python -m xmlrunner discover --output-file report.xml"
 UNITTEST_CASES = {
     "passed": ["test_port.Crane::test_lifts", "test_port.Gate::test_lanes", "test_tug.Tug::test_pulls"],
@@ -122,7 +123,7 @@ RUNS = [
         cases={"passed": ["waits"], "skipped": ["unfinished"]},
     ),
     Run(
-        "mocha", "mocha", "mocha --reporter xunit --reporter-option output=report.xml", "report.xml",
+        "mocha", "mocha", MOCHA, "report.xml",
         cases={"passed": ["ferry::docks", "ferry::sails", "bus::stops"], "flaky": [f"ferry::{RAMP}", f"bus::{AFTER}"]},
         # Neither reporter counts a hook.
         attempts=2, is_miscounted=True,
@@ -133,6 +134,9 @@ RUNS = [
                "flaky": [f"ferry > {RAMP}::ferry {RAMP}", f"bus > {AFTER}::bus {AFTER}"]},
         attempts=2, is_miscounted=True,
     ),
+    Run("bail", "bail", MOCHA, "report.xml", cases={"failed": ["ferry::docks"]}, in_quarantine="failed"),
+    Run("no-bail", "bail", f"{MOCHA} --no-bail", "report.xml",
+        cases={"passed": ["ferry::sails"], "failed": ["ferry::docks"]}, in_quarantine="succeeded"),
     Run("xmlrunner", "unittest", XMLRUNNER, "report.xml", UNITTEST_CASES, attempts=2),
     Run("xmlrunner-wrapped", "unittest", f"{RUN_TESTS} --junit report.xml {XMLRUNNER}", "report.xml", UNITTEST_CASES,
         attempts=2),

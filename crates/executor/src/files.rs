@@ -15,7 +15,7 @@ use futures::stream::BoxStream;
 use sha2::{Digest as _, Sha256};
 
 use crate::failure;
-use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems};
+use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems, Setup};
 use crate::mask::{Ending, Mask};
 use crate::output::Transcript;
 use crate::test_plan::part::Part;
@@ -98,6 +98,12 @@ impl AttemptFiles {
     /// Makes it a problem if no report arrives.
     pub(crate) fn expect_reports(&mut self, problem: String) {
         self.reports = Some(ReportReader::new(problem, self.mask.clone()));
+    }
+
+    pub(crate) fn note_setup(&self, setup: Setup) {
+        if let Some(transcript) = &self.transcript {
+            transcript.note_setup(setup);
+        }
     }
 
     pub(crate) fn keep_link(&mut self, path: &str, target: &str) {

@@ -8,6 +8,7 @@ mod names;
 mod quarantine;
 mod results;
 mod retries;
+mod setup;
 mod shell;
 mod suites;
 #[cfg(test)]
@@ -28,7 +29,8 @@ pub use self::quarantine::Expectations;
 pub(crate) use self::quarantine::Observed;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
 pub use self::retries::{FAILED_SETUP, Retry, failed_in_setup};
-pub(crate) use self::shell::{fail_fast_option, may_skip_commands, recorder};
+pub(crate) use self::setup::Setup;
+pub(crate) use self::shell::{commands_of, fail_fast_option_in, may_skip_commands, recorder};
 pub(crate) use self::verdict::{Engine, RetryItems, listed};
 use crate::mask::Mask;
 use crate::test_plan::part::{Coverage, Part};

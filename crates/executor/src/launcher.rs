@@ -27,6 +27,7 @@ mod links;
 mod memory;
 mod sandbox;
 mod server;
+mod setup_files;
 mod stable_path;
 mod starter;
 

@@ -15,7 +15,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::junit::Observed;
+use super::junit::{Observed, Setup};
 use super::mask::{Ending, Mask};
 
 /// Size of the read buffer.
@@ -100,6 +100,23 @@ impl Transcript {
     /// Keeps a quarantine from excusing the attempt.
     pub(crate) fn note_incomplete(&self, reason: &str) {
         self.0.observed.lock().incomplete_reason.get_or_insert_with(|| reason.into());
+    }
+
+    /// As [`Self::note_incomplete`], and makes a retry repeat all cases.
+    pub(crate) fn note_stop(&self, reason: &str) {
+        self.note_incomplete(reason);
+        self.0.observed.lock().has_stopped = true;
+    }
+
+    /// Records what the runner's configuration and the step's other scripts show.
+    pub(crate) fn note_setup(&self, setup: Setup) {
+        if let Some(command) = setup.skipped_command {
+            self.note_incomplete(&self.mask().text(format!(
+                "the runner's failure has skipped {command}; run that in a later step, or save the runner's exit code and \
+                 exit with it at the end"
+            )));
+        }
+        self.0.observed.lock().fail_fast = setup.fail_fast.map(|setting| self.mask().text(setting));
     }
 
     /// Records the failing exit codes that a script's own hides.

@@ -25,19 +25,24 @@ const XARGS_CODE: i32 = 123;
 const NO_TESTS_CODE: i32 = 5;
 /// Shells, `xargs` and `timeout` use the codes from here for a program that crashed, was stopped or did not start.
 const ABNORMAL_CODE_MIN: i32 = 124;
-/// What runners print about the tests or errors that their reports leave out.
-const INCOMPLETE_MARKS: [&str; 14] = [
+/// What runners print when they stop before their last test.
+const STOP_MARKS: [&str; 7] = [
     // pytest and pytest-xdist.
     "! stopping after ",
     "Interrupted: stopping after ",
     "! KeyboardInterrupt !",
     "! _pytest.outcomes.Exit",
-    " during collection !",
     "INTERNALERROR> ",
     // cargo-nextest.
     " not run due to ",
     // Playwright.
     "Testing stopped early after ",
+];
+/// What runners print about other errors that their reports leave out.
+const INCOMPLETE_MARKS: [&str; 7] = [
+    // pytest.
+    " during collection !",
+    // Playwright.
     " not a part of any test, see above",
     // Jest and Vitest.
     "Test suite failed to run",
@@ -100,11 +105,22 @@ pub(super) struct Evidence {
     pub(super) coverage: Coverage,
 }
 
+impl Evidence {
+    /// Whether a failure has kept the runner from starting the remaining cases.
+    pub(super) fn has_stopped_early(&self) -> bool {
+        self.observed.has_stopped || self.observed.fail_fast.is_some() && self.ran_after_failure == 0
+    }
+}
+
 /// What a program's output and script show about its test runner.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     /// Why the reports do not explain the program's end.
     pub(crate) incomplete_reason: Option<String>,
+    /// Whether the runner has said that it stopped early, or its command tells it to.
+    pub(crate) has_stopped: bool,
+    /// An option or setting elsewhere that may stop it at its first failure, with its place.
+    pub(crate) fail_fast: Option<String>,
     /// The exit codes of the programs that have failed under `xargs`.
     pub(crate) xargs_codes: Vec<i32>,
     /// The number of cases that pytest has filtered out, which its report omits.
@@ -114,7 +130,10 @@ pub(crate) struct Observed {
 
 impl Observed {
     pub(crate) fn read_line(&mut self, line: &str) {
-        if self.incomplete_reason.is_none() && shows_incomplete_run(line) {
+        self.has_stopped = self.has_stopped || shows_stop(line);
+        if self.incomplete_reason.is_none()
+            && (self.has_stopped || INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark)))
+        {
             self.incomplete_reason = Some(format!("the runner printed `{}`", line.trim_matches(['!', ' '])));
         }
         self.failed_summaries += usize::from(FAILED_SUMMARY.as_ref().is_some_and(|it| it.is_match(line)));
@@ -135,7 +154,7 @@ impl Observed {
     }
 }
 
-fn shows_incomplete_run(line: &str) -> bool {
+fn shows_stop(line: &str) -> bool {
     if let Some(summary) = JEST_FILES_SUMMARY.as_ref().and_then(|it| it.captures(line)) {
         let count = |group| summary.get(group).and_then(|it| it.as_str().parse::<u64>().ok()).unwrap_or(0);
         return count(1).saturating_add(count(2)) < count(3);
@@ -144,7 +163,7 @@ fn shows_incomplete_run(line: &str) -> bool {
     // npm, pnpm and Yarn print the command of a package's script. pytest indents the source line after its `>`.
     let command = line.strip_prefix("> ").or_else(|| line.strip_prefix("$ "));
     command.is_some_and(|command| !command.starts_with(' ') && fail_fast_option_in(command).is_some())
-        || INCOMPLETE_MARKS.iter().any(|mark| line.contains(mark))
+        || STOP_MARKS.iter().any(|mark| line.contains(mark))
 }
 
 /// Why the failed cases do not explain how the program has ended.
@@ -236,7 +255,14 @@ pub(super) fn objection(
         ));
     }
 
-    if has_finished || evidence.ran_after_failure > 0 || cases.len() < earlier.len() {
+    if has_finished || evidence.ran_after_failure > 0 {
+        None
+    } else if let Some(setting) = &evidence.observed.fail_fast {
+        Some(format!(
+            "the report ends with a failure, and {setting} may have stopped the runner there; remove that, or give \
+             Mocha `--no-bail`"
+        ))
+    } else if cases.len() < earlier.len() {
         None
     } else if evidence.has_unlisted {
         Some("the report ends with a failure, and declares more test cases than it lists".into())

@@ -5,7 +5,7 @@
 use escapement_domain::task::action::Action;
 use escapement_domain::task::script::InterpreterSource;
 
-const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
+pub(super) const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
 /// The first words of commands that do not run tests, or whose failure the script handles.
 const PREPARATIONS: [&str; 15] = [
     "cd", "rm", "mkdir", "cp", "export", "set", ".", "source", "[", "[[", "test", "if", "trap", "echo",
@@ -57,6 +57,10 @@ struct Command {
     text: String,
     last_line: usize,
     is_before_and: bool,
+    /// The number of `if` and `case` commands around it.
+    depth: usize,
+    /// Whether it follows `else` or `;;`, or is an `elif`.
+    starts_branch: bool,
 }
 
 impl Command {
@@ -70,12 +74,18 @@ impl Command {
             && (PREPARATIONS.contains(&first.unwrap_or_default()) || self.has_word(&QUERIES))
     }
 
+    fn only_prints(&self) -> bool {
+        let text = self.text.trim();
+        text == "exit 0"
+            || text.starts_with("echo ") && !text.contains(['>', '|', '`']) && !text.contains("$(")
+    }
+
     fn is_runner(&self) -> bool {
         !self.is_preparation() && (self.has_word(&RUNNERS) || self.text.contains("--junit"))
     }
 }
 
-fn file_name(path: &str) -> &str {
+pub(super) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
@@ -83,11 +93,34 @@ fn commands(script: &str) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut text = String::new();
     let mut quote = None;
+    let mut depth = 0_usize;
+    let mut has_branch_ended = false;
     for (index, line) in script.lines().enumerate() {
         let mut end = |text: &mut String, is_before_and| {
             let text = std::mem::take(text);
-            if !["", "fi", "esac", "}"].contains(&text.trim()) {
-                commands.push(Command { text, last_line: index + 1, is_before_and });
+            match text.trim() {
+                "" | "}" => {}
+                "fi" | "esac" => {
+                    depth = depth.saturating_sub(1);
+                    has_branch_ended = false;
+                }
+                ";;" => has_branch_ended = true,
+                trimmed => {
+                    let mut words = trimmed.split_whitespace();
+                    let starts_branch = std::mem::take(&mut has_branch_ended)
+                        || words.clone().next().is_some_and(|word| ["else", "elif"].contains(&word));
+                    let opens = words
+                        .find(|word| !["then", "else", "do", "{"].contains(word))
+                        .is_some_and(|word| ["if", "case"].contains(&word));
+                    commands.push(Command {
+                        text,
+                        last_line: index + 1,
+                        is_before_and,
+                        depth,
+                        starts_branch,
+                    });
+                    depth += usize::from(opens);
+                }
             }
         };
         let mut characters = line.chars();
@@ -99,7 +132,12 @@ fn commands(script: &str) -> Vec<Command> {
                 _ if quote.is_some() => text.push(character),
                 '\'' | '"' => quote = Some(character),
                 '#' if text.is_empty() || text.ends_with([' ', '\t']) => break,
-                ';' => end(&mut text, false),
+                ';' => {
+                    end(&mut text, false);
+                    if characters.as_str().starts_with(';') {
+                        end(&mut ";;".into(), false);
+                    }
+                }
                 '&' if characters.as_str().starts_with('&') => {
                     characters.next();
                     end(&mut text, true);
@@ -123,13 +161,18 @@ fn command_line(action: &Action) -> Vec<String> {
     }
 }
 
-/// The option with which the action's runner stops at its first failure without saying so.
-pub(crate) fn fail_fast_option(action: &Action) -> Option<&'static str> {
-    let script = action.script().map_or("", |script| &script.text);
-    fail_fast_option_in(&format!("{}\n{script}", command_line(action).join(" ")))
+pub(super) fn command_texts(script: &str) -> Vec<String> {
+    commands(script).into_iter().map(|command| command.text).collect()
 }
 
-pub(super) fn fail_fast_option_in(script: &str) -> Option<&'static str> {
+/// The action's command line and script, as one script.
+pub(crate) fn commands_of(action: &Action) -> String {
+    let script = action.script().map_or("", |script| &script.text);
+    format!("{}\n{script}", command_line(action).join(" "))
+}
+
+/// The option with which a script's runner stops at its first failure without saying so.
+pub(crate) fn fail_fast_option_in(script: &str) -> Option<&'static str> {
     for command in commands(script) {
         for (runner, option) in FAIL_FAST_OPTIONS {
             let mut words = command
@@ -144,11 +187,43 @@ pub(super) fn fail_fast_option_in(script: &str) -> Option<&'static str> {
     None
 }
 
+fn has_option(word: &str, letter: char) -> bool {
+    word.starts_with('-') && !word.starts_with("--") && word.contains(letter)
+}
+
+/// The first command of a called script that its runner's failure keeps from running.
+pub(super) fn command_after_runner(script: &str) -> Option<String> {
+    let mut options = script.lines().filter(|line| line.starts_with("#!") || line.starts_with("set "));
+    let stops = !script.contains("set +e")
+        && options.any(|line| line.split_whitespace().any(|word| word == "errexit" || has_option(word, 'e')));
+
+    let commands = commands(script);
+    commands.iter().enumerate().find_map(|(position, runner)| {
+        let ends_early = runner.is_before_and || stops && !runner.text.contains("||");
+        let later = &commands[position + 1..];
+        (runner.is_runner() && ends_early).then(|| next_work(runner.depth, later))?
+    })
+}
+
+/// The first of the `later` commands that follows one at `depth`, and does more than print.
+fn next_work(mut depth: usize, later: &[Command]) -> Option<String> {
+    let mut is_other_branch = false;
+    for command in later {
+        if command.depth < depth {
+            depth = command.depth;
+            is_other_branch = false;
+        }
+        is_other_branch |= command.depth == depth && command.starts_branch;
+        if !is_other_branch && !command.only_prints() {
+            return Some(command.text.trim().to_owned());
+        }
+    }
+    None
+}
+
 /// Whether a runner's failure may have kept a command of the action's shell from running.
 pub(crate) fn may_skip_commands(action: &Action, failed_line: Option<u32>) -> bool {
     let words = command_line(action);
-    let has_option =
-        |word: &str, letter: char| word.starts_with('-') && !word.starts_with("--") && word.contains(letter);
     let is_default = action.script().is_some_and(|script| script.interpreter == InterpreterSource::Default);
     if !is_default && !words.iter().any(|word| SHELLS.contains(&file_name(word))) {
         return false;

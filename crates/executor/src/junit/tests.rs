@@ -2,6 +2,7 @@
 
 mod identity;
 mod quarantine;
+mod setup;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_domain::execution::failure::FailureClass;

@@ -165,7 +165,7 @@ pub(super) fn apply(
 
     failed.append(&mut unrepeated);
     if !items.are_named_by_engine && results.problems.is_empty() && !failed.is_empty() {
-        ended.failed_items = Some(next_items(&failed, note));
+        ended.failed_items = Some(next_items(&failed, evidence, note));
     }
     AttemptEnd::Failed(ended)
 }
@@ -198,7 +198,11 @@ fn remove_own_skips(
 }
 
 /// The items for the retry of these cases. The empty list repeats all cases, and still requires a report.
-fn next_items(failed: &[CaseResult], note: &mut dyn FnMut(String)) -> String {
+fn next_items(failed: &[CaseResult], evidence: &Evidence, note: &mut dyn FnMut(String)) -> String {
+    if evidence.has_stopped_early() {
+        note("junit: a retry repeats all cases, because the runner stops at a failure".into());
+        return mark_as_cases("[]");
+    }
     // A failed hook does not name the cases that it kept from running.
     if failed.iter().any(|case| is_stand_in(&case.name, case.message.as_deref())) {
         note("junit: a retry repeats all cases, because a hook, file or suite failed".into());

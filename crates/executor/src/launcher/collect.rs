@@ -20,8 +20,10 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::Launch;
-use super::collectable::{Collectable, changed_at};
+use super::collectable::{Collectable, changed_at, path_of};
 use super::links::leads_to_kept;
+use super::setup_files::SetupFiles;
+use crate::junit::Setup;
 use crate::process::{ArtifactPattern, Positions};
 use crate::user::set_groups;
 
@@ -35,6 +37,8 @@ const LINK_SEARCH_DEPTH_MAX: usize = 128;
 pub(crate) struct Wanted {
     pub(crate) artifacts: Vec<String>,
     pub(crate) junit: Option<String>,
+    /// The commands that write the reports.
+    pub(crate) test_commands: Option<String>,
     pub(crate) bytes_max: u64,
     /// Whether the host allows a shell, with which a task could read any file itself.
     pub(crate) is_shell_allowed: bool,
@@ -47,6 +51,8 @@ pub(crate) enum Collected {
     File { path: String, bytes: u64, executable: bool, junit: bool },
     /// A symbolic link to another artifact.
     Link { path: String, target: String },
+    /// How the test runner is set up.
+    Setup(Setup),
     /// Something is not kept that the user may have expected.
     Notice(String),
     /// A file that matches cannot be kept.
@@ -94,11 +100,15 @@ impl WorkingDirectory {
     /// # Errors
     /// The node is gone, or a file failed after a part of it was sent. The node sees the stream end early.
     pub(super) fn send(self, launch: &Launch, wanted: &Wanted, node: &mut dyn Write) -> io::Result<()> {
-        match self
-            .directory
-            .and_then(|root| Ok((Collectable::of(launch, wanted, &root, self.started_at)?, root)))
-        {
-            Ok((rules, root)) => as_user(launch, || {
+        match self.directory.and_then(|root| {
+            Ok((Collectable::of(launch, wanted, &root, self.started_at)?, path_of(&root), root))
+        }) {
+            Ok((rules, path, root)) => as_user(launch, || {
+                if let (Some(commands), Ok(path)) = (&wanted.test_commands, &path) {
+                    let files = SetupFiles { launch, root: path, rules: &rules };
+                    send(node, &Collected::Setup(files.search(commands)))?;
+                }
+
                 let mut collector = Collector::new(&root, wanted, rules, node);
                 // Reports come first, so that they are kept even if other files exceed a limit.
                 let patterns = wanted.junit.iter().map(|text| (text, true));

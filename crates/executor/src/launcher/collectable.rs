@@ -8,7 +8,7 @@ use std::fs::Metadata;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{Launch, Wanted};
 use crate::file_rules::is_within;
@@ -25,6 +25,10 @@ pub(super) struct Collectable {
 
 pub(super) fn changed_at(found: &Metadata) -> (i64, i64) {
     (found.ctime(), found.ctime_nsec())
+}
+
+pub(super) fn path_of(directory: &OwnedFd) -> io::Result<PathBuf> {
+    std::fs::read_link(format!("/proc/self/fd/{}", directory.as_raw_fd()))
 }
 
 fn identity(path: &Path) -> Option<(u64, u64)> {
@@ -45,7 +49,7 @@ impl Collectable {
         if launch.chosen_directory.is_none() {
             return Ok(rules);
         }
-        let path = std::fs::read_link(format!("/proc/self/fd/{}", root.as_raw_fd()))?;
+        let path = path_of(root)?;
         if path.starts_with(&launch.directory) {
             return Ok(rules);
         }

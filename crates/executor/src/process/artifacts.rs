@@ -102,7 +102,7 @@ pub(super) async fn prepare(
             Err(error) => TestPlan::fallback(&error, transcript),
         };
     }
-    if is_shard || !plan.expectations.quarantined.is_empty() {
+    if is_shard || order.action.junit().is_some() {
         transcript.watch_runner();
     }
 
@@ -198,6 +198,7 @@ pub(super) async fn receive(
         before(deadline.as_mut(), guardian.read_line(&mut line)).await?;
         match serde_json::from_str(&line).map_err(|_| INTERRUPTED)? {
             Collected::End => return Ok(()),
+            Collected::Setup(setup) => files.note_setup(setup),
             Collected::Notice(notice) => files.note(notice),
             Collected::Error(error) => files.fail(&error),
             Collected::Link { path, target } => files.keep_link(&path, &target),

@@ -50,10 +50,9 @@ impl Written {
             return;
         }
 
-        if let Some(option) = crate::junit::fail_fast_option(action) {
-            transcript.note_incomplete(&format!(
-                "`{option}` stops the runner at its first failure; remove that option"
-            ));
+        if let Some(option) = crate::junit::fail_fast_option_in(&crate::junit::commands_of(action)) {
+            transcript
+                .note_stop(&format!("`{option}` stops the runner at its first failure; remove that option"));
         }
         if crate::junit::may_skip_commands(action, self.failed_line) {
             transcript.note_incomplete(

@@ -95,6 +95,7 @@ impl<'a> Program<'a> {
         (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {
             artifacts: artifacts.clone(),
             junit: junit.clone(),
+            test_commands: junit.as_ref().map(|_| crate::junit::commands_of(&self.order.action)),
             bytes_max,
             is_shell_allowed: self.rules.policy.allows_shell(),
         })

@@ -173,6 +173,34 @@ fn the_output_shows_a_stop_that_is_configured_outside_the_step() {
 }
 
 #[test]
+fn a_setting_that_stops_the_runner_matters_if_the_report_ends_with_the_failure() {
+    let mut evidence = Evidence::default();
+    assert!(succeeds(&["!c::q"], 1, &evidence));
+    evidence.observed.fail_fast = Some("`bail` in .mocharc.yml".into());
+    assert!(!succeeds(&["!c::q"], 1, &evidence));
+    evidence.ran_after_failure = 1;
+    assert!(succeeds(&["!c::q", "c::z"], 1, &evidence));
+}
+
+#[test]
+fn the_retry_of_a_runner_that_has_stopped_early_repeats_all_cases() {
+    for (line, setting, expected) in [
+        ("!!! stopping after 1 failures !!!", None, "[]"),
+        ("", Some("`bail` in .mocharc.yml"), "[]"),
+        ("FAIL Required test coverage of 90% not reached", None, r#"["c::a"]"#),
+    ] {
+        let mut evidence = Evidence::default();
+        evidence.observed.read_line(line);
+        evidence.observed.fail_fast = setting.map(String::from);
+        let results = read(report(&["!c::a"]));
+        let items = RetryItems::default();
+        let end = verdict::apply(&results, exited(1), items, &Expectations::default(), &evidence, &mut drop);
+        let AttemptEnd::Failed(failed) = end else { panic!("{line}") };
+        assert_eq!(failed.failed_items, Some(mark_as_cases(expected)), "{line}");
+    }
+}
+
+#[test]
 fn the_summary_of_pytest_tells_removed_cases_and_new_parameters_from_a_stop() {
     let mut evidence =
         Evidence { is_pytest: true, failed_reports: 1, last_failure: "c::q".into(), ..Evidence::default() };
