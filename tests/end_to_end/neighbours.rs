@@ -13,7 +13,7 @@ fn named(count: usize, value: &Value) -> Map<String, Value> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "needs an optimized build: `.ci/long neighbours`"]
 fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits() {
     let cluster = Cluster::start(1);
     let [quiet, busy] =

@@ -10,9 +10,12 @@ use serde_json::Value;
 
 use super::api::Api;
 
-/// The program under test. Cargo names it only to the tests of its own package; others find it in the same
-/// build.
+/// The program under test, unless `PROGRAM_UNDER_TEST` names another build. Cargo names it only to the tests of its
+/// own package; others find it in the same build.
 pub(crate) static PROGRAM: LazyLock<String> = LazyLock::new(|| {
+    if let Ok(path) = std::env::var("PROGRAM_UNDER_TEST") {
+        return path;
+    }
     if let Some(path) = option_env!("CARGO_BIN_EXE_escapement") {
         return path.to_owned();
     }
