@@ -42,3 +42,11 @@ mod release_0_3_0 {
     include!("released/0.3.0/rust_api.in");
     include!("released/0.3.0/rust_shapes.in");
 }
+
+/// Release 0.4.0.
+#[allow(warnings, clippy::all, reason = "generated code that uses deprecated items")]
+mod release_0_4_0 {
+    use super::{any, is, output, send_output};
+
+    include!("released/0.4.0/rust_api.in");
+}

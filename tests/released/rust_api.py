@@ -45,11 +45,13 @@ EXPORTS = {
 # Unstable traits, and traits that programs do not rely on.
 IGNORED_TRAITS = {"Drop", "Freeze", "RefUnwindSafe", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin", "UnwindSafe"}
 # Async functions whose futures are not `Send`, which rustdoc does not report.
-NOT_SEND = re.compile(r"backup::restore(_shard|_with)?$|demo::fill$|^Node(_\d+)?::start(_with_lease|_after)?$")
+NOT_SEND = re.compile(
+    r"backup::restore(_shard|_with)?$|demo::fill$|^Node(_\d+)?::start(_with_lease|_after)?$|::lease_jobs$"
+)
 # Lines that cannot compile: one conflicts with a blanket implementation, and one lacks an implied lifetime bound.
 OMITTED = re.compile(r"impl<This> CollectTree for |-> impl From<Option<&'a T>>")
-# It has a further field only if the simulator is part of the build, which the test cannot detect.
-VARYING = "escapement_raft::Options"
+# They have a further field only if the simulator, or the feature `otlp`, is part of the build.
+VARYING = {"escapement_raft::Options", "escapement_telemetry::Tracing"}
 KEYWORD = re.compile(r"^(as|do|for|if|in|match|ref|type|use|where)$")
 INFERRED = re.compile(r"(?<![\w'])_\b")
 
@@ -314,7 +316,7 @@ class Recording:
 
         path = next(path for path, short in self.names.items() if short == name)
         parameters, where = self.generics(inner)
-        if path != VARYING:
+        if path not in VARYING:
             self.emit(f"fn #{parameters}(x: &{self.this}){where} {{ exhaustive!({path}, {name}, {body}) }}", set())
 
     def fields(self, owner: Json, shape: Json, path: str, needs: set[str]) -> None:

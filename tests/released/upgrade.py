@@ -282,6 +282,7 @@ def upgrade(cluster: Cluster, binary: str, await_round: Callable[[str], None]) -
     """Each release leads the other, and each release's agent meets the other's nodes."""
     cluster.lead("3")
     await_round("the old release")
+    released_formats = cluster.formats()
 
     cluster.binary = binary
     for name in (AGENTS[0], "1", "2"):
@@ -290,7 +291,7 @@ def upgrade(cluster: Cluster, binary: str, await_round: Callable[[str], None]) -
     cluster.lead("1")
     await_round("a new leader and an old follower")
     formats = cluster.formats()
-    require(formats == [FORMATS["LAST_RELEASED"]], f"beside an old node, the formats {formats} were adopted")
+    require(formats == released_formats, f"beside an old node, the formats {formats} were adopted")
 
     cluster.replace("3")
     wait("the newest format is adopted", lambda: cluster.formats()[-1] == FORMATS["VERSION"])
