@@ -1,4 +1,4 @@
-//! One tenant's largest inputs, beside another tenant's schedule.
+//! One tenant's largest inputs, beside another tenant's schedule. `.ci/long neighbours` runs this with an optimized build.
 
 use serde_json::{Map, Value, json};
 
@@ -13,7 +13,7 @@ fn named(count: usize, value: &Value) -> Map<String, Value> {
 }
 
 #[test]
-#[ignore = "needs an optimized build: `.ci/long neighbours`"]
+#[ignore = "long"]
 fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits() {
     let cluster = Cluster::start(1);
     let [quiet, busy] =
