@@ -54,7 +54,8 @@ def endurance(reports: list[Report]) -> str:
     loads, checks = [], []
     for report in reports:
         if "disk_by_kind" in report:
-            disk = report["disk_by_kind"]["events"] + report["disk_by_kind"]["store"]
+            # A report omits a kind with less than a byte for each job.
+            disk = sum(report["disk_by_kind"].get(kind, 0) for kind in ("events", "store"))
             sizes = [number(size) for size in (report["memory_per_job"], disk, report["peak_mib"])]
             loads.append([report["run"], f"{report['jobs']:,}", *sizes, "; ".join(map(number, report["per_second"]))])
         elif "ledger" in report:
