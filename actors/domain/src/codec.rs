@@ -41,9 +41,9 @@ pub(crate) use self::since::require_version;
 pub use crate::released::in_codec::*;
 
 /// The newest version that this program reads and writes.
-pub const VERSION: u8 = 24;
+pub const VERSION: u8 = 25;
 /// The newest version of the last release. Clusters upgrade from it, so tests also cover its rules.
-pub const LAST_RELEASED: u8 = 23;
+pub const LAST_RELEASED: u8 = 24;
 /// The oldest version that this program reads: that of the first release.
 pub const OLDEST: u8 = 9;
 
