@@ -71,12 +71,15 @@ impl MillisHistogram {
         self.most = self.most.max(millis);
     }
 
-    /// Replaces one value with another.
-    pub(super) fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
+    /// Replaces one value with another. Returns whether the maximum may have been removed: the next greatest value is not
+    /// known, so the histogram keeps it.
+    pub(super) fn replace(&mut self, before: Option<u64>, after: Option<u64>) -> bool {
+        let loses_maximum = before == Some(self.most) && after.unwrap_or(0) < self.most;
         if before != after {
             before.into_iter().for_each(|millis| decrement(&mut self.buckets, bucket_of::<BITS>(millis)));
             after.into_iter().for_each(|millis| self.add(millis));
         }
+        loses_maximum
     }
 
     /// Merges another histogram.
@@ -126,8 +129,8 @@ impl ExecutionAggregates {
         self.start_delays.join(&other.start_delays);
     }
 
-    /// Records a new or changed execution.
-    pub(super) fn change(&mut self, before: Option<&ExecutionMetrics>, after: &ExecutionMetrics) {
+    /// Records a new or changed execution. Returns whether a maximum may now be too high.
+    pub(super) fn change(&mut self, before: Option<&ExecutionMetrics>, after: &ExecutionMetrics) -> bool {
         let is_saved = |summary: &ExecutionMetrics| {
             u64::from(summary.status == Status::Succeeded && summary.retries > 0)
         };
@@ -140,12 +143,16 @@ impl ExecutionAggregates {
         *self.counts.entry(after.status).or_default() += 1;
         self.retries += u64::from(after.retries);
         self.saved += is_saved(after);
-        self.durations.replace(before.and_then(|before| before.took), after.took);
-        self.lateness.replace(before.and_then(|before| before.late), after.late);
-        self.start_delays.replace(before.and_then(|before| before.delay), after.delay);
         if before.is_none_or(|before| before.usage.is_none()) {
             self.add_usage(after.usage);
         }
+
+        let lost_maxima = [
+            self.durations.replace(before.and_then(|before| before.took), after.took),
+            self.lateness.replace(before.and_then(|before| before.late), after.late),
+            self.start_delays.replace(before.and_then(|before| before.delay), after.delay),
+        ];
+        lost_maxima.contains(&true)
     }
 
     fn add_usage(&mut self, used: Option<Usage>) {

@@ -84,13 +84,7 @@ impl LiveRollups {
         live.is_flushing = false;
 
         let known = live.tasks.len();
-        let rollup = live.tasks.entry(transition.task).or_default();
-        // If the longest execution is retried, the second longest is not known. Nor is the next greatest lateness, if a lent
-        // execution turns out never to have fired.
-        let is_outdated =
-            rollup.longest.is_some_and(|it| it.id == transition.id && Some(it) != transition.finished)
-                || transition.before.is_some_and(|it| it.late.is_some() && it.late != transition.after.late);
-        rollup.change(transition);
+        let is_outdated = live.tasks.entry(transition.task).or_default().change(transition);
         self.task_count += live.tasks.len() - known;
 
         if is_outdated || live.tasks.len() > LIVE_ROLLUP_TASKS_MAX || self.task_count > ALL_TASKS_MAX {

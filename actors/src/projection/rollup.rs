@@ -50,11 +50,16 @@ impl Rollup {
         self.longest = self.longest.max(LongestExecution::of(row));
     }
 
-    /// Records a new or changed execution.
-    pub(super) fn change(&mut self, transition: &Transition) {
-        self.metrics.change(transition.before.as_ref(), &transition.after);
-        self.queue_times.replace(transition.queue_time_before, transition.queue_time);
+    /// Records a new or changed execution. Returns whether that may have removed a maximum, so that the rollup no longer
+    /// equals one that is built from the executions.
+    pub(super) fn change(&mut self, transition: &Transition) -> bool {
+        let lost_maxima = [
+            self.metrics.change(transition.before.as_ref(), &transition.after),
+            self.queue_times.replace(transition.queue_time_before, transition.queue_time),
+            self.longest.is_some_and(|it| it.id == transition.id && Some(it) != transition.finished),
+        ];
         self.longest = self.longest.max(transition.finished);
+        lost_maxima.contains(&true)
     }
 
     /// Merges the metrics of other executions.

@@ -1,5 +1,7 @@
 //! The rollups of quarters of an hour that still change.
 
+use escapement_domain::command::{AttemptOutcome, Request};
+use escapement_domain::identifier::{Incarnation, NodeId};
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::world::definition;
@@ -45,5 +47,36 @@ fn reading_a_changing_quarter_costs_the_same_as_it_grows_and_after_a_restart() {
             projections.stop().await.expect("written");
         }
         assert_eq!(scans, [scans[0]; 4]);
+    });
+}
+
+#[test]
+fn an_attempt_that_did_not_start_leaves_no_maximum_behind() {
+    local(async {
+        let mut world = World::default();
+        world.now = Timestamp(world.now).floor(QUARTER).plus(QUARTER).0;
+        let storage = Arc::new(FakeStorage::default());
+        let projections =
+            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");
+        world.join(1);
+        world.create("acme", 1, &definition());
+        // A smaller quarter has no rollup.
+        for _ in 0..300 {
+            world.fire(ACME, 1, 0);
+            world.complete_all();
+        }
+
+        world.lose_worker();
+        world.fire(ACME, 1, 0);
+        world.now += 5_000;
+        world.join(1);
+        let open = world.open().pop().expect("granted after its wait");
+        world
+            .scheduler(Request::DrainWorker { node: NodeId(1), incarnation: Incarnation(2) })
+            .expect("drained");
+        world.report(&open, AttemptOutcome::NotStarted);
+
+        scans_of_rollups(&world, &projections, &storage).await;
+        projections.stop().await.expect("written");
     });
 }
