@@ -178,6 +178,12 @@ capabilities! {
     HostlessRuns = 24,
     /// An attempt on a host is overdue only when its supervisor has had the time to end it.
     TimeoutMargins = 24,
+    /// A call that can overtake once the running executions of its task have ended is in no deadlock.
+    #[doc(hidden)]
+    DeferredOvertaking = 25,
+    /// The error of an overdue reboot says that output may be missing.
+    #[doc(hidden)]
+    UnsentOutput = 25,
 }
 
 impl Capability {

@@ -1,6 +1,7 @@
 //! The invariant *host-output*: a client reads exactly what a finished attempt wrote on its host.
 //!
-//! Output is stored on one node, so an attempt is not checked if that node was removed or its disk was damaged.
+//! Output is stored on one node, so an attempt is not checked if that node was removed or its disk was damaged. The cluster
+//! ends an overdue reboot without its host. The end of that output may be missing, but only if the attempt's error says so.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,7 @@ use crate::world::World;
 
 /// More lines than any attempt writes.
 const LINES_MAX: usize = 1_000;
+const MISSING_OUTPUT: &str = "output that it has not sent is missing";
 
 /// An attempt on a host whose result was accepted.
 struct FinishedAttempt {
@@ -26,18 +28,21 @@ struct FinishedAttempt {
     number: u32,
     chunks: u64,
     stored_on: Option<NodeId>,
+    may_lack_end: bool,
 }
 
 impl World {
     /// Compares the output of every finished attempt with what its host saw.
     pub(in crate::world) async fn check_host_output(&self) {
-        for FinishedAttempt { id, number, chunks, stored_on } in self.finished_on_hosts() {
+        for FinishedAttempt { id, number, chunks, stored_on, may_lack_end } in self.finished_on_hosts() {
             let (execution, token) = id;
             let Some(node) = stored_on else {
-                self.violate(
-                    "host-output",
-                    format!("no node has the output of {execution} under token {token}"),
-                );
+                if !may_lack_end {
+                    self.violate(
+                        "host-output",
+                        format!("no node has the output of {execution} under token {token}"),
+                    );
+                }
                 continue;
             };
             if self.with_host(node, |host| host.retired || host.damaged) != Some(false) {
@@ -58,7 +63,11 @@ impl World {
                 Ok(lines.filter(|line| line.stream == LineStream::Stdout).map(|line| line.text).collect())
             });
             let stored: Result<String, String> = stored.unwrap_or_else(|| Err("no response".into()));
-            if stored != Ok((0..chunks).map(|chunk| chunk_text(id, chunk)).collect()) {
+            let written: String = (0..chunks).map(|chunk| chunk_text(id, chunk)).collect();
+            if !stored
+                .as_ref()
+                .is_ok_and(|stored| *stored == written || may_lack_end && written.starts_with(stored))
+            {
                 let wrote = format!("execution {execution} wrote {chunks} chunks under token {token}");
                 self.violate("host-output", format!("{wrote}, but node {node} returns {stored:?}"));
             }
@@ -89,7 +98,10 @@ impl World {
                     let id = (*execution, ended.token);
                     let chunks = hosts.iter().find_map(|host| host.written(id));
                     let Some((chunks, &number)) = chunks.zip(numbers.get(&id)) else { continue };
-                    finished.push(FinishedAttempt { id, number, chunks, stored_on: nodes.get(&id).copied() });
+                    let stored_on = nodes.get(&id).copied();
+                    let may_lack_end =
+                        ended.error.as_ref().is_some_and(|error| error.contains(MISSING_OUTPUT));
+                    finished.push(FinishedAttempt { id, number, chunks, stored_on, may_lack_end });
                 }
                 _ => {}
             }

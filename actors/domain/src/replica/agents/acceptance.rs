@@ -217,7 +217,10 @@ impl ApplyContext<'_> {
             return;
         }
 
-        let error = format!("the host `{name}` did not reboot and return within {}", open.rules.timeout);
+        let mut error = format!("the host `{name}` did not reboot and return within {}", open.rules.timeout);
+        if self.replica.supports(Capability::UnsentOutput) {
+            error.push_str("; any output that it has not sent is missing");
+        }
         let failure = Failure { class: FailureClass::TimedOut, ..Failure::new(error) };
         self.conclude(open, self.ended_by_cluster(open, AttemptOutcome::Failed(failure)));
         self.continue_after(open);

@@ -35,6 +35,10 @@ fn holding(held: Shares, second: Step) -> Definition {
 
 /// Starts some of the tasks, which are numbered from 1, and runs them to their end. Returns the errors of deadlocks.
 fn deadlocks(pools: Shares, tasks: &[Definition], started: &[u128]) -> Vec<String> {
+    deadlocks_until_end(world_with(pools, tasks, started))
+}
+
+fn world_with(pools: Shares, tasks: &[Definition], started: &[u128]) -> World {
     let mut world = World::with_worker(100);
     for (pool, capacity) in pools {
         let gate = ConcurrencyLimit::Pool((*pool).into());
@@ -42,6 +46,10 @@ fn deadlocks(pools: Shares, tasks: &[Definition], started: &[u128]) -> Vec<Strin
     }
     tasks.iter().zip(1..).for_each(|(task, id)| _ = world.create(id, task, None));
     started.iter().for_each(|id| _ = world.client(Request::RunTask { task: TaskId(*id) }).expect("runs"));
+    world
+}
+
+fn deadlocks_until_end(mut world: World) -> Vec<String> {
     while !world.open().is_empty() {
         world.replica = restored(&world.replica);
         let stalled = Vec::from_iter(world.replica.stalled_runs(Timestamp(world.now)));
@@ -106,6 +114,27 @@ fn a_call_overtakes_an_execution_that_its_caller_blocks_through_a_reservation() 
     let single = Definition { overlap: Overlap::QueueAll, ..job(&[("a", 1)]) };
     let tasks = [single, holding(&[("a", 1)], call(1)), job(&[("a", 2)])];
     assert_eq!(deadlocks(&[("a", 2)], &tasks, &[2, 3, 1]), [""; 0]);
+}
+
+#[test]
+fn a_call_behind_a_running_call_overtakes_a_retry_that_its_caller_blocks() {
+    let single = Definition { overlap: Overlap::QueueAll, ..job(&[("a", 1)]) };
+    let calls = Step { matrix: [("n".into(), Axis::Values("[1,2]".into()))].into(), ..call(1) };
+    let tasks = [single, holding(&[("a", 1)], calls)];
+
+    for (format, failed_calls) in [(24, 1), (25, 0)] {
+        let mut world = in_format(format, || world_with(&[("a", 1)], &tasks, &[2, 1]));
+        let find = |world: &World, is_wanted: fn(&Execution) -> bool| {
+            world.open().into_iter().find(|open| is_wanted(open)).expect("an open execution")
+        };
+        let blocked = find(&world, |open| open.task == TaskId(1));
+        world.client(Request::CancelExecution { execution: blocked.id }).expect("cancelled");
+        let first_step = find(&world, |open| open.id.is_step());
+        world.report(first_step.id, AttemptOutcome::Succeeded(None)).expect("accepted");
+
+        world.client(Request::RetryExecution(super::starts::reopening(&blocked))).expect("reopened");
+        assert_eq!(deadlocks_until_end(world).len(), failed_calls, "format {format}");
+    }
 }
 
 #[test]

@@ -144,28 +144,41 @@ impl Replica {
         ids.into_iter().filter_map(|id| Some(self.candidate(self.execution(id)?, &reserved))).collect()
     }
 
-    /// Whether a held call could start if it had the turn of its task. One that could not would be overtaken in turn.
-    fn can_overtake(&self, open: &Execution) -> bool {
+    /// The executions that must end before a held call can overtake the rest of its task. `None` if it could not start even
+    /// with its task's turn, because it would then be overtaken in turn.
+    fn awaited_before_overtaking(&self, open: &Execution) -> Option<Vec<ExecutionId>> {
         let fits = |demand: &Demand| match &demand.resource {
             Resource::Limit(limit) => {
                 self.queue.limit(open.tenant, limit).is_none_or(|it| it.has(demand.amount.into()))
             }
             _ => true,
         };
+        let could_start = self.has_start_rules()
+            && open.stage == Stage::Held
+            && open.caller().is_some()
+            && self.queue.demands_of(open).iter().all(fits);
+        if !could_start {
+            return None;
+        }
+
         let others = self
             .task(open.tenant, open.task)
             .into_iter()
             .flat_map(|task| overlapping(task, &self.executions));
-        let mut ahead = others.filter(|other| other.stage != Stage::Held);
+        let ahead = others.filter(|other| other.stage != Stage::Held);
         let gives_way = |other: &Execution| {
             other.stage == Stage::Queued
                 && (other.caller().is_none() || !self.queue.demands_of(other).iter().all(fits))
         };
-        self.has_start_rules()
-            && open.stage == Stage::Held
-            && open.caller().is_some()
-            && self.queue.demands_of(open).iter().all(fits)
-            && ahead.all(|other| gives_way(other))
+        Some(ahead.filter(|other| !gives_way(other)).map(|other| other.id).collect())
+    }
+
+    /// Whether a held call must wait before it overtakes, but only for executions that can end.
+    fn overtakes_later(&self, open: &Execution, blockers: &BTreeMap<ExecutionId, Blocker>) -> bool {
+        self.supports(Capability::DeferredOvertaking)
+            && self
+                .awaited_before_overtaking(open)
+                .is_some_and(|ids| !ids.is_empty() && ids.iter().all(|id| !blockers.contains_key(id)))
     }
 
     fn is_clean_up(&self, open: &Execution) -> bool {
@@ -182,6 +195,10 @@ impl Replica {
         let blockers = (0..ROUNDS_MAX).find_map(|_| {
             let (blockers, count) = (blockers(&candidates), candidates.len());
             candidates.retain(|candidate| blockers.contains_key(&candidate.open.id));
+            // It visits all executions of each call's task, so it waits until nothing else can be ruled out.
+            if candidates.len() == count {
+                candidates.retain(|candidate| !self.overtakes_later(candidate.open, &blockers));
+            }
             (candidates.len() == count).then_some(blockers)
         })?;
         // Each that remains has a blocker among the others, so a walk of this length ends within a cycle.
@@ -189,7 +206,8 @@ impl Replica {
         let cycle = walk(walk(candidates.first()?.open.id).nth(candidates.len())?).take(candidates.len());
         let waiting = cycle.filter_map(|id| {
             let open = self.execution(id)?;
-            let overtaking = self.can_overtake(open).then_some((open.task, id));
+            let can_overtake = self.awaited_before_overtaking(open).is_some_and(|ids| ids.is_empty());
+            let overtaking = can_overtake.then_some((open.task, id));
             let (holder, resource) = blockers.get(&id)?.clone();
             let ahead = blockers.get(&holder).filter(|_| self.has_start_rules() && open.stage == Stage::Held);
             let needed_ahead = ahead.and_then(|(_, needed)| needed.clone());
