@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use escapement_documents::tasks::ValidatedTask;
 use escapement_domain::command::{Change, Idempotency};
+use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::record::Hash;
+use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -288,12 +289,14 @@ impl World {
     /// Sends an operation to a random node, and records the outcome.
     pub(super) async fn execute(self: &Rc<Self>, number: usize) {
         let operation = self.operations.borrow()[number].clone();
+        let follows_unknown = matches!(operation.knowledge, OperationOutcome::Unknown);
         let faults_active = self.healed().is_none() && self.settings.fault_gap_ms > 0;
         let (timeout, request_delivered, response_delivered) = self.context.draw(|rng| {
             let lost = if faults_active { LOST_PER_MILLE } else { 0 };
             let timeout = rng.between(TIMEOUT_RANGE_MS.0, TIMEOUT_RANGE_MS.1);
             (timeout, !rng.per_mille(lost), !rng.per_mille(lost))
         });
+        let records_before = self.ledger.borrow().records().len();
         let response = match self.random_node(request_delivered) {
             _ if self.shard.is_some() && request_delivered => self.route(operation, timeout).await,
             Some(host) => self.call_node(host, timeout, move |service| serve(service, operation)).await,
@@ -302,12 +305,33 @@ impl World {
                 None
             }
         };
-        let knowledge = response.filter(|_| response_delivered).unwrap_or(OperationOutcome::Unknown);
+        let knowledge = response
+            .filter(|_| response_delivered)
+            .filter(|outcome| {
+                !(follows_unknown && self.leaves_earlier_try_open(number, outcome, records_before))
+            })
+            .unwrap_or(OperationOutcome::Unknown);
         let describe = format!("operation {number}: {knowledge:?}");
         self.context.note(&[5, first_eight(&Hash::of(describe.as_bytes()))], || describe);
         let operation = &mut self.operations.borrow_mut()[number];
         operation.knowledge = knowledge;
         operation.answered = self.context.now();
+    }
+
+    /// A full memory account does not bind the idempotency key, so that the request can be repeated. An earlier try that
+    /// is still under way is such a repetition. One that was applied before this try began must have been recalled.
+    fn leaves_earlier_try_open(
+        &self,
+        number: usize,
+        outcome: &OperationOutcome,
+        records_before: usize,
+    ) -> bool {
+        let is_own = |record: &Record| {
+            *record.header.correlation_id == number.to_string()
+                && !matches!(record.event, Event::CommandAnswered { .. })
+        };
+        matches!(outcome, OperationOutcome::Refused(reason) if reason.contains("escapement quota memory"))
+            && !self.ledger.borrow().records()[..records_before].iter().any(is_own)
     }
 
     /// Calls a random node. Returns `None` if the request or response is lost or times out.

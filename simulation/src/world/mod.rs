@@ -361,7 +361,11 @@ impl World {
                     .iter()
                     .fold(0, |content: u64, record| content.rotate_left(7) ^ first_eight(&record.hash));
                 world.context.note(&[31, id.0, applied.index, content], || {
-                    world.labelled(describe_applied(id, &applied))
+                    world.labelled(describe_applied(
+                        id,
+                        &applied,
+                        applied.index > world.ledger.borrow().end(),
+                    ))
                 });
                 world.check_adoption(&applied.records);
                 let now = world.context.now();
@@ -426,10 +430,15 @@ fn first_eight(hash: &Hash) -> u64 {
     hash.0.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
-fn describe_applied(id: NodeId, applied: &escapement_actors::machine::Applied) -> String {
+/// An entry's events are shown in full only for the first node that applies it.
+fn describe_applied(id: NodeId, applied: &escapement_actors::machine::Applied, is_first: bool) -> String {
     let names: Vec<&str> = applied.records.iter().map(|record| record.event.name()).collect();
     let restored = if applied.restored { " from a snapshot" } else { "" };
-    format!("node {id} has applied {}{restored}: {}", applied.index, names.join(", "))
+    let mut text = format!("node {id} has applied {}{restored}: {}", applied.index, names.join(", "));
+    for record in applied.records.iter().filter(|_| is_first) {
+        text += &format!("\n{:14}record {}: {:?}", "", record.header.sequence, record.event);
+    }
+    text
 }
 
 #[cfg(test)]

@@ -195,12 +195,19 @@ impl<'a> Model<'a> {
     }
 
     /// The attempts at a destination, in order. A node that froze just before it sent a message sends it when it
-    /// thaws, however outdated. No sender can prevent that, so such a repetition is left out.
+    /// thaws, however outdated. No sender can prevent that, so such a repetition is left out if the destination has
+    /// accepted it, or another message since the freeze. Otherwise it is an ordinary retry.
     pub(super) fn attempts(&self, destination: &Destination) -> Vec<&'a Receipt> {
         let mut attempts: Vec<&Receipt> = Vec::new();
         for receipt in &self.received.receipts {
             let is_repeated = || attempts.iter().any(|earlier| earlier.message.id == receipt.message.id);
-            if receipt.destination == destination.name && !(self.follows_thaw(receipt) && is_repeated()) {
+            let is_outdated = |frozen_at| {
+                let mut accepted = attempts.iter().filter(|earlier| earlier.is_accepted());
+                accepted.any(|earlier| earlier.message.id == receipt.message.id || earlier.at >= frozen_at)
+            };
+            if receipt.destination == destination.name
+                && !(self.freeze_before(receipt).is_some_and(is_outdated) && is_repeated())
+            {
                 attempts.push(receipt);
             }
         }
@@ -213,9 +220,17 @@ impl<'a> Model<'a> {
     }
 
     pub(super) fn follows_thaw(&self, receipt: &Receipt) -> bool {
+        self.freeze_before(receipt).is_some()
+    }
+
+    /// When its sender froze, if it was sent at the thaw.
+    fn freeze_before(&self, receipt: &Receipt) -> Option<u64> {
         let mut frozen = self.evidence.frozen.iter();
         frozen
-            .any(|(node, _, until)| *node == receipt.node && (*until..=until + THAW_MS).contains(&receipt.at))
+            .find(|(node, _, until)| {
+                *node == receipt.node && (*until..=until + THAW_MS).contains(&receipt.at)
+            })
+            .map(|(_, from, _)| *from)
     }
 }
 

@@ -129,6 +129,11 @@ impl RunModel {
     pub(super) fn retry(&mut self, from: Option<RetryFrom>) {
         let chosen = from.map(|from| usize::from(from.step));
         self.forced = chosen.filter(|_| from.is_some_and(|from| from.is_forced));
+        // A retry that is cancelled in the queue leaves a matrix with only its succeeded items, as one that had started would.
+        for model in self.steps.iter_mut().filter(|model| !model.executions.is_empty()) {
+            model.settled.get_or_insert(Status::Cancelled);
+        }
+
         for step in 0..self.steps.len() {
             let starts_over =
                 chosen == Some(step) || self.needs(step).any(|need| self.steps[need].settled.is_none());
