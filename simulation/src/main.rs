@@ -29,6 +29,9 @@ struct Arguments {
     /// notifications, workflows, agents, offline, timers, shards, upgrade or starts. Default: chosen by the seed.
     #[arg(long)]
     profile: Option<Profile>,
+    /// Lists the profiles.
+    #[arg(long)]
+    profiles: bool,
     /// Prints every event of the simulation.
     #[arg(long)]
     trace: bool,
@@ -124,6 +127,10 @@ fn main() -> ExitCode {
     tracing_subscriber::fmt().with_env_filter(filter).without_time().init();
     if arguments.plants {
         Plant::ALL.into_iter().for_each(|(name, _)| println!("{name}"));
+        return ExitCode::SUCCESS;
+    }
+    if arguments.profiles {
+        Profile::ALL.into_iter().for_each(|profile| println!("{profile}"));
         return ExitCode::SUCCESS;
     }
     let began = now();
