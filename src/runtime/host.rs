@@ -12,12 +12,13 @@ use std::time::Duration;
 use escapement_actors::agent::AgentDependencies;
 use escapement_actors::machine::Machine;
 use escapement_agent::{
-    DiskLedger, DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory,
-    sweeping_workspaces,
+    DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
+    input_source, sweeping_workspaces,
 };
 use escapement_domain::agent::{AgentId, Labels, node_host};
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{NodeId, TenantId};
+use escapement_http::Problem;
 use escapement_node::assembly::Node;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_service::Service;
@@ -131,11 +132,15 @@ impl Host {
 
     fn input_source(&self) -> InputSource {
         let (service, node) = (self.service.clone(), self.node);
-        Arc::new(move |(execution, _)| {
-            let (service, agent) = (service.clone(), AuthenticatedAgent::of_node(node));
+        input_source(move |execution| {
+            let service = service.clone();
             Box::pin(async move {
-                let inputs = service.agent_service().inputs(&agent, execution).await;
-                inputs.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))
+                let inputs =
+                    service.agent_service().inputs(&AuthenticatedAgent::of_node(node), execution).await;
+                inputs.map_err(|error| {
+                    let reason = error.to_string();
+                    RequestError::of(Problem::from(error).status.as_u16(), None, reason)
+                })
             })
         })
     }

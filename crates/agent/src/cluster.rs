@@ -43,13 +43,27 @@ pub(crate) struct Nodes {
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RequestError {
+#[doc(hidden)]
+pub enum RequestError {
     /// Try again; the next request goes to another node.
     #[error("{0}")]
     Unavailable(String),
     /// A node refused the request. Do not repeat it.
     #[error("{reason}")]
     Refused { status: StatusCode, subcode: Option<Subcode>, reason: String },
+}
+
+impl RequestError {
+    /// Classifies a node's error by its HTTP status, also for the host inside that node.
+    #[doc(hidden)]
+    pub fn of(status: u16, subcode: Option<Subcode>, reason: String) -> Self {
+        match StatusCode::from_u16(status) {
+            Ok(status) if status.is_client_error() && !matches!(status.as_u16(), 408 | 429) => {
+                Self::Refused { status, subcode, reason }
+            }
+            _ => Self::Unavailable(reason),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -129,17 +143,15 @@ impl Nodes {
                 match serde_json::from_slice(&body) {
                     Ok(Problem { title, detail, code }) => {
                         let reason = if detail.is_empty() { title } else { format!("{title}: {detail}") };
-                        // Only a cluster that had the agent can revoke it.
-                        if status.is_client_error()
-                            && !matches!(status.as_u16(), 408 | 429)
-                            && code != "unknown_agent"
-                        {
-                            let text = String::from_utf8_lossy(&body);
-                            let subcode =
-                                problem::Problem::read_with_subcode(status.as_u16(), &text).subcode();
-                            return Err(RequestError::Refused { status, subcode, reason });
+                        let text = String::from_utf8_lossy(&body);
+                        let subcode = problem::Problem::read_with_subcode(status.as_u16(), &text).subcode();
+                        match RequestError::of(status.as_u16(), subcode, reason) {
+                            // Only a cluster that had the agent can revoke it.
+                            refused @ RequestError::Refused { .. } if code != "unknown_agent" => {
+                                return Err(refused);
+                            }
+                            other => other.to_string(),
                         }
-                        reason
                     }
                     Err(_) => format!("status {status}"),
                 }

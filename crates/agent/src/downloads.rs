@@ -1,8 +1,5 @@
-//! Downloads the artifacts that an attempt takes as inputs.
-//!
-//! A request is repeated while no node responds. The attempt's timeout ends that.
+//! An agent's requests for the artifacts that an attempt takes as inputs.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,11 +12,10 @@ use reqwest::Response;
 use serde::Deserialize;
 
 use super::cluster::{HttpCluster, RequestError, body_of};
-use super::inputs::InputSource;
+use super::inputs::{InputSource, input_source, retrying};
 
 /// Bytes of the list of an attempt's inputs.
 const LIST_BYTES_MAX: usize = 64 * 1024 * 1024;
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long a node may take to begin its response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -41,30 +37,21 @@ struct Input {
 impl HttpCluster {
     pub(crate) fn input_source(&self) -> InputSource {
         let this = self.clone();
-        Arc::new(move |(execution, _)| Box::pin(this.clone().inputs(execution)))
+        input_source(move |execution| Box::pin(this.clone().inputs(execution)))
     }
 
-    async fn get(&self, path: &[&str]) -> Result<Response, String> {
-        loop {
-            let request = self.nodes.send(path, |client, url| client.get(url).bearer_auth(self.key.expose()));
-            let error = match tokio::time::timeout(RESPONSE_TIMEOUT, request).await {
-                Ok(Ok(response)) => return Ok(response),
-                Ok(Err(RequestError::Refused { reason, .. })) => return Err(reason),
-                Ok(Err(RequestError::Unavailable(error))) => error,
-                Err(_) => format!("no response within {RESPONSE_TIMEOUT:?}"),
-            };
-            tracing::warn!(error, "cannot download the artifacts of earlier steps; will retry");
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
+    async fn get(&self, path: &[&str]) -> Result<Response, RequestError> {
+        let request = self.nodes.send(path, |client, url| client.get(url).bearer_auth(self.key.expose()));
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, request).await;
+        response.map_err(|_| RequestError::Unavailable(format!("no response within {RESPONSE_TIMEOUT:?}")))?
     }
 
-    async fn inputs(self, execution: ExecutionId) -> Result<Vec<InputArtifact>, String> {
-        let list = async {
-            let body = body_of(self.get(&["inputs", &execution.to_string()]).await?, LIST_BYTES_MAX).await?;
-            serde_json::from_slice::<Inputs>(&body).map_err(|error| error.to_string())
-        };
-        let list =
-            list.await.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))?;
+    async fn inputs(self, execution: ExecutionId) -> Result<Vec<InputArtifact>, RequestError> {
+        let response = self.get(&["inputs", &execution.to_string()]).await?;
+        let body = body_of(response, LIST_BYTES_MAX).await.map_err(RequestError::Unavailable)?;
+        let list: Inputs =
+            serde_json::from_slice(&body).map_err(|error| RequestError::Unavailable(error.to_string()))?;
+
         let artifact = |(number, Input { path, executable, optional }): (usize, Input)| InputArtifact {
             path,
             executable,
@@ -85,7 +72,8 @@ impl HttpCluster {
     /// The node aborts the response unless the content matches the digest in the log.
     fn content(self, execution: ExecutionId, number: usize) -> BoxStream<'static, Result<Bytes, String>> {
         let download = async move {
-            let response = self.get(&["inputs", &execution.to_string(), &number.to_string()]).await?;
+            let path = ["inputs", &execution.to_string(), &number.to_string()];
+            let response = retrying(|| self.get(&path)).await?;
             Ok::<_, String>(response.bytes_stream().map_err(|error| with_causes(&error)))
         };
         futures::stream::once(download).try_flatten().boxed()

@@ -2,14 +2,19 @@
 //!
 //! The supervisor requests them, and the agent copies them into the attempt's directory and writes their list
 //! last. If the agent restarts meanwhile, the supervisor repeats its request.
+//!
+//! Nodes and agents differ only in how they send one request. It is repeated here while the cluster is unavailable, and the
+//! attempt's timeout ends that.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
 use escapement_domain::agent::protocol::AttemptId;
+use escapement_domain::identifier::ExecutionId;
 use escapement_executor::{ArtifactExchange, InputArtifact};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -18,14 +23,51 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 
+use super::cluster::RequestError;
 use super::journal::{AttemptFiles, PRIVATE, create_directory};
 use super::spool::ArtifactSpool;
 
 const LIST: &str = "list";
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Lists the artifacts that an attempt takes as inputs, or says why it cannot.
 pub type InputSource =
     Arc<dyn Fn(AttemptId) -> BoxFuture<'static, Result<Vec<InputArtifact>, String>> + Send + Sync>;
+
+/// The source of a host that lists the inputs of an execution with `request`.
+#[doc(hidden)]
+pub fn input_source(
+    request: impl Fn(ExecutionId) -> BoxFuture<'static, Result<Vec<InputArtifact>, RequestError>>
+    + Send
+    + Sync
+    + 'static,
+) -> InputSource {
+    let request = Arc::new(request);
+    Arc::new(move |(execution, _)| {
+        let request = request.clone();
+        Box::pin(async move {
+            let inputs = retrying(|| request(execution)).await;
+            inputs.map_err(|reason| format!("cannot list the artifacts of earlier steps: {reason}"))
+        })
+    })
+}
+
+/// Repeats a request until it succeeds or is refused.
+pub(crate) async fn retrying<T, F>(request: impl Fn() -> F) -> Result<T, String>
+where
+    F: Future<Output = Result<T, RequestError>>,
+{
+    loop {
+        match request().await {
+            Ok(response) => return Ok(response),
+            Err(RequestError::Refused { reason, .. }) => return Err(reason),
+            Err(RequestError::Unavailable(error)) => {
+                tracing::warn!(error, "cannot fetch the artifacts of earlier steps; will retry");
+            }
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
 
 /// An artifact whose content is in the file that is named after its index in the list.
 #[derive(Serialize, Deserialize)]
@@ -130,6 +172,17 @@ fn staged_inputs(directory: &Path) -> Result<Vec<InputArtifact>, String> {
 mod tests {
     use super::*;
     use crate::journal::tests::attempt;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_for_inputs_is_repeated_until_it_is_refused() {
+        let statuses = parking_lot::Mutex::new([503, 429, 500, 404].into_iter());
+        let source = input_source(move |_| {
+            let status = statuses.lock().next().expect("a refusal is final");
+            Box::pin(std::future::ready(Err(RequestError::of(status, None, format!("status {status}")))))
+        });
+        let error = source(attempt(1)).await.err();
+        assert_eq!(error.as_deref(), Some("cannot list the artifacts of earlier steps: status 404"));
+    }
 
     #[tokio::test]
     async fn inputs_reach_the_supervisor_with_their_errors() {

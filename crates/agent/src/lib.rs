@@ -31,7 +31,9 @@ mod unreported;
 mod workspaces;
 
 #[doc(hidden)]
-pub use inputs::InputSource;
+pub use cluster::RequestError;
+#[doc(hidden)]
+pub use inputs::{InputSource, input_source};
 #[doc(hidden)]
 pub use journal::{TRAVERSABLE, create_directory};
 #[doc(hidden)]
