@@ -29,6 +29,9 @@ const WARNING_RESERVES: u64 = 4;
 const WARNING_PART: u64 = 20;
 const WARNING_BYTES_MAX: u64 = 10 << 30;
 
+/// Dispensable files are removed below this many reserves, so that they do not keep up the warning of a small disk.
+const NEAR_RESERVES: u64 = WARNING_RESERVES + 1;
+
 /// The level of free disk space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Level {
@@ -92,11 +95,8 @@ impl DiskSpaceWatch {
         match self.disk.space() {
             Ok(space) => {
                 let before = reading.level;
-                let reserve = self.reserve.unwrap_or(RESERVE_BYTES.min(space.size / RESERVE_PART));
-                let for_pruning = match self.reserve {
-                    Some(_) => 0,
-                    None => (STATE_COPIES * reading.state_bytes).min(space.size / STATE_PART),
-                };
+                let reserve = self.reserve_on(space);
+                let for_pruning = self.reserve_for_pruning(space, reading.state_bytes);
                 let usable = Space { free: space.free.saturating_sub(for_pruning), ..space };
                 reading.level = classify(usable, reserve, before);
                 if reading.level != before {
@@ -112,6 +112,27 @@ impl DiskSpaceWatch {
     /// Whether new work must be rejected.
     pub fn is_exhausted(&self) -> bool {
         self.level() == Level::Exhausted
+    }
+
+    /// Whether dispensable files should be removed. It is not cached, so that each removal shows at once.
+    #[doc(hidden)]
+    pub fn is_near_reserve(&self) -> bool {
+        let state_bytes = self.reading.lock().state_bytes;
+        self.disk.space().is_ok_and(|space| {
+            let usable = space.free.saturating_sub(self.reserve_for_pruning(space, state_bytes));
+            usable < self.reserve_on(space).saturating_mul(NEAR_RESERVES)
+        })
+    }
+
+    fn reserve_on(&self, space: Space) -> u64 {
+        self.reserve.unwrap_or(RESERVE_BYTES.min(space.size / RESERVE_PART))
+    }
+
+    fn reserve_for_pruning(&self, space: Space, state_bytes: u64) -> u64 {
+        match self.reserve {
+            Some(_) => 0,
+            None => (STATE_COPIES * state_bytes).min(space.size / STATE_PART),
+        }
     }
 }
 

@@ -67,6 +67,11 @@ pub trait DiskMonitor: Send + Sync + 'static {
     fn space(&self) -> io::Result<Space>;
     /// Returns the most recently measured disk usage of the node's data.
     fn used(&self) -> DiskUse;
+    /// Returns the usage of everything else in the node's directory.
+    #[doc(hidden)]
+    fn used_besides(&self) -> DiskUseExtension {
+        DiskUseExtension::default()
+    }
 }
 
 /// The size of a disk, in bytes.
@@ -91,6 +96,16 @@ pub struct DiskUse {
     pub read_models: u64,
     /// Attempt output and artifacts.
     pub output: u64,
+}
+
+/// The bytes of a node's directory that [`DiskUse`] does not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct DiskUseExtension {
+    /// The workspaces of runs.
+    pub workspaces: u64,
+    /// All files of no other kind.
+    pub other: u64,
 }
 
 /// A disk that is always empty and never fills up.

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::agent::AgentDependencies;
+use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
-    input_source, sweeping_workspaces,
+    input_source, sweeping_workspaces_on,
 };
 use escapement_domain::agent::{AgentId, Labels, node_host};
 use escapement_domain::capability::Capability;
@@ -30,6 +31,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, ExecutionConfig, NodeConfig};
 
+/// The directory of the host, in that of its node.
+pub(super) const HOST: &str = "host";
 /// The shortest time between two checks whether the host is needed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay after the first failed registration. It doubles up to the maximum.
@@ -48,6 +51,7 @@ struct Host {
     node: NodeId,
     labels: Arc<Labels>,
     directory: PathBuf,
+    disk_space: Arc<DiskSpaceWatch>,
     machine: Arc<Machine>,
     service: Service,
     settings: watch::Receiver<HostSettings>,
@@ -55,13 +59,19 @@ struct Host {
 }
 
 impl NodeHost {
-    pub(super) fn start(config: &Config, node_config: &NodeConfig, node: &Node) -> Self {
+    pub(super) fn start(
+        config: &Config,
+        node_config: &NodeConfig,
+        node: &Node,
+        disk_space: Arc<DiskSpaceWatch>,
+    ) -> Self {
         let settings = watch::Sender::new(host_settings(&config.execution));
         let stop = CancellationToken::new();
         let host = Host {
             node: node_config.id,
             labels: Arc::new(node_config.labels.clone()),
-            directory: node_config.data.join("host"),
+            directory: node_config.data.join(HOST),
+            disk_space,
             machine: node.machine.clone(),
             service: node.service.clone(),
             settings: settings.subscribe(),
@@ -156,9 +166,10 @@ impl Host {
             }
         });
         let dependencies = AgentDependencies {
-            cluster: sweeping_workspaces(
+            cluster: sweeping_workspaces_on(
                 Arc::new(LocalCluster::new(self.service.clone(), self.id())),
                 &self.directory,
+                self.disk_space.clone(),
             ),
             supervisors: Arc::new(supervisors),
             ledger: Arc::new(DiskLedger::open(&self.directory)?),

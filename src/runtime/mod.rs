@@ -18,6 +18,7 @@ mod history_limit;
 mod host;
 mod key_server;
 mod keys;
+mod log_compaction;
 mod memory;
 mod modes;
 mod observer;
@@ -32,7 +33,9 @@ mod run_error;
 mod scrub;
 mod settings;
 mod shards;
+mod spare_space;
 mod temporary;
+mod zone_updates;
 
 pub(crate) use artifacts::restored_artifacts;
 pub(crate) use demo::Demo;

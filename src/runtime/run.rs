@@ -16,7 +16,6 @@ use escapement_actors::projection::Projections;
 use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
 use escapement_domain::identifier::NodeId;
-use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_executor::{keep_files_private, take_all_descriptors};
 use escapement_http::{OnceLink, ServeError, ServeOptions};
 use escapement_node::assembly::{Node, NodeDependencies};
@@ -36,7 +35,7 @@ use escapement_store::{
 };
 use escapement_telemetry::{Metrics, Spans, Tracing, start_logging, trace_executions};
 use futures::FutureExt as _;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::address_update::announce_address;
@@ -48,6 +47,7 @@ use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
 use super::host::NodeHost;
 use super::keys::{data_keys, key_change_recorder, watch_token_keys};
+use super::log_compaction::LogCompaction;
 use super::observer::{count_outcomes, sample_raft_on_scrape};
 use super::ping_keys::store_migrated_ping_keys;
 use super::readiness::{OPTIONAL_STEP_TIMEOUT, registration};
@@ -55,14 +55,14 @@ use super::reloading::Reloader;
 use super::retention::{EventRetention, PruneTimer, Retention};
 use super::run_error::{RunError, listen_error, system};
 use super::scrub::{Scrub, repair_data_key};
+use super::spare_space::{keep_spare_space, make_room};
+use super::zone_updates::{adopt_newest_zone_data, watch_zone_data};
 use super::{discovery, modes, shards};
 use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls};
 use crate::zone_data::ZoneSources;
 
 /// Lifetime of a development node's admin token.
 const DEV_TOKEN_LIFETIME: Duration = Duration::from_secs(366 * 24 * 3600);
-/// Interval between checks for newer zone data.
-const ZONE_DATA_CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// The directory of the read models.
 const STORE: &str = "store";
 /// If the read models are damaged again within this time, the node stops instead of rebuilding them, so that
@@ -127,6 +127,7 @@ pub(crate) fn run_dev_with_config(
     keep_files_private();
     let node = config.node(NodeId(1))?.clone();
     let directory = DataDirectory::open(&node.data, &config.cluster, node.id.0)?;
+    let removed = make_room(&node.data);
     create_secret(&options.data.join("jwt.key"), random_secret(&SystemEntropy).as_bytes())
         .map_err(system("cannot write the token signing key"))?;
     create_secret(&options.data.join("master.key"), random_secret(&SystemEntropy).as_bytes())
@@ -151,7 +152,7 @@ pub(crate) fn run_dev_with_config(
     let once = Some(OnceLink { code, token });
     let membership = Membership::Alone;
     let plan = StartupPlan { config, node, directory, keys, vault, membership, greeting, once, source: None };
-    run(plan, demo)
+    run(plan, &removed, demo)
 }
 
 /// Runs a cluster node until it is signalled to stop.
@@ -176,12 +177,17 @@ pub fn run_server(options: &ServerOptions) -> Result<(), RunError> {
     std::fs::create_dir_all(&node.data).map_err(system("cannot create the data directory"))?;
     keep_files_private();
     let directory = DataDirectory::open(&node.data, &config.cluster, node.id.0)?;
+    let removed = make_room(&node.data);
     let membership = if options.join { Membership::Join } else { Membership::Together };
     let scheme = if config.tls.api.is_some() { "https" } else { "http" };
     let greeting =
         format!("Node {} (cluster {}) is listening on {scheme}://{}", node.id, config.cluster, node.api);
     let source = Some(options.config.clone());
-    run(StartupPlan { config, node, directory, keys, vault, membership, greeting, once: None, source }, None)
+    run(
+        StartupPlan { config, node, directory, keys, vault, membership, greeting, once: None, source },
+        &removed,
+        None,
+    )
 }
 
 /// How a node enters its cluster.
@@ -209,10 +215,14 @@ struct StartupPlan {
     source: Option<PathBuf>,
 }
 
-fn run(plan: StartupPlan, demo: Option<Demo>) -> Result<(), RunError> {
+/// `removed` has the directories that gave way to this start.
+fn run(plan: StartupPlan, removed: &[PathBuf], demo: Option<Demo>) -> Result<(), RunError> {
     allocator::configure();
     let listener = escapement_http::listen(plan.node.listen.0).map_err(listen_error(plan.node.listen.0))?;
     start_logging(plan.config.telemetry.log_format, &plan.config.telemetry.level)?;
+    for directory in removed {
+        tracing::warn!(directory = %directory.display(), "the disk was too full to start: removed the files of a program");
+    }
     let zone_data = ZoneSources::of_node(plan.config.zone_data.as_deref());
     adopt_newest_zone_data(&zone_data);
     take_all_descriptors();
@@ -246,33 +256,6 @@ fn run(plan: StartupPlan, demo: Option<Demo>) -> Result<(), RunError> {
         }
     }
     outcome
-}
-
-/// Adopts the newest available zone data, and logs their version.
-fn adopt_newest_zone_data(sources: &ZoneSources) {
-    for unusable in sources.adopt_newest() {
-        tracing::warn!("{unusable}");
-    }
-    let source = escapement_cli::cluster::zone_source_label(zone_data_source());
-    tracing::info!(version = zone_data_version(), source, "loaded time zone data");
-}
-
-/// Adopts zone data that are updated while the node runs, for example by a system update. They are read only
-/// when a second check finds them, so that they are fully written.
-async fn watch_zone_data(sources: ZoneSources, blocking: Handle) {
-    let mut found_before = false;
-    loop {
-        tokio::time::sleep(ZONE_DATA_CHECK_INTERVAL).await;
-        let sources = sources.clone();
-        let check = blocking.spawn_blocking(move || {
-            let found = sources.has_newer();
-            if found && found_before {
-                adopt_newest_zone_data(&sources);
-            }
-            found
-        });
-        found_before = check.await.unwrap_or(false);
-    }
 }
 
 async fn serve(
@@ -339,8 +322,8 @@ async fn serve(
     let certificates = Certificates::watch(tls, server.control());
     let timer = PruneTimer { disk_space, service: node.service.clone() };
     spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone(), &timer);
+    let host = NodeHost::start(&config, &node_config, &node, timer.disk_space.clone());
     actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run(timer));
-    let host = NodeHost::start(&config, &node_config, &node);
     if let Some(reloader) = reloader {
         reloader.follow(&node, keys, server.control(), certificates, host.settings.clone());
     }
@@ -458,6 +441,10 @@ fn spawn_background_tasks(
     let data = node_config.data.clone();
     let eraser = Eraser { machine: machine.clone(), projections: projections.clone(), group, data };
     actix_web::rt::spawn(eraser.run());
+    actix_web::rt::spawn(
+        LogCompaction::new(node, &node_config.data, timer.disk_space.clone(), &log_options(config)).run(),
+    );
+    actix_web::rt::spawn(keep_spare_space(node_config.data.clone(), timer.disk_space.clone()));
     actix_web::rt::spawn(
         Repairs::of(&node_config.data).keep_submitting(node.service.clone(), node_config.id),
     );

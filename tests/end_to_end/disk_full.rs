@@ -1,4 +1,4 @@
-//! The runbook for a full disk, on a small file system that is really full.
+//! A full disk and its runbook, on a small file system that is really full.
 
 use std::fs;
 use std::io::Read as _;
@@ -10,14 +10,18 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use escapement_domain::record::Hash;
 use serde_json::json;
 
+use crate::harness::api::text;
 use crate::harness::cluster::{Cluster, Hosts, Settings};
-use crate::harness::definitions::{await_status, await_successes, manual, noop, run, script, with};
+use crate::harness::definitions::{
+    await_status, await_successes, failing_in_workspace, manual, noop, replace, run, script, with,
+};
 use crate::harness::notice::skip;
-use crate::harness::program::prefixed;
+use crate::harness::program::{prefixed, run_cli};
 use crate::harness::runbook::follow_runbook;
 use crate::harness::wait::until;
 
 const RUNBOOK: &str = "operations/disk-full.md";
+const NO_TMPFS: &str = "this machine does not allow mounting a tmpfs in a user namespace";
 /// The reserve is a tenth of this.
 const DISK_BYTES: u64 = 16 << 20;
 /// The space that is left on the full disk.
@@ -33,11 +37,10 @@ struct SmallDisk {
 }
 
 impl SmallDisk {
-    fn mount() -> Option<Self> {
+    fn mount(bytes: u64) -> Option<Self> {
         let mount_point = tempfile::tempdir().expect("a temporary directory");
-        let script = format!(
-            "mount -t tmpfs -o size={DISK_BYTES} data \"$0\" && mkdir \"$0/data\" && echo && exec cat"
-        );
+        let script =
+            format!("mount -t tmpfs -o size={bytes} data \"$0\" && mkdir \"$0/data\" && echo && exec cat");
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--mount", "sh", "-c", &script]).arg(mount_point.path());
         let holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;
@@ -59,9 +62,9 @@ impl SmallDisk {
         Some(files.filter_map(|entry| Some(entry.metadata().ok()?.len())).sum())
     }
 
-    fn fill(&self) {
+    fn fill(&self, free_bytes: u64) {
         let space = rustix::fs::statvfs(self.path("")).expect("mounted");
-        let bytes = space.f_bavail * space.f_frsize - FREE_BYTES;
+        let bytes = space.f_bavail * space.f_frsize - free_bytes;
         fs::write(self.path("ballast"), vec![1; bytes as usize]).expect("written");
     }
 }
@@ -94,8 +97,8 @@ fn incompressible(job: usize) -> String {
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn shorter_retention_frees_a_full_disk_and_work_resumes() {
-    let Some(disk) = SmallDisk::mount().map(Arc::new) else {
-        return skip("this machine does not allow mounting a tmpfs in a user namespace");
+    let Some(disk) = SmallDisk::mount(DISK_BYTES).map(Arc::new) else {
+        return skip(NO_TMPFS);
     };
     let variables = vec![("ESCAPEMENT__STORAGE__EVENT_FILE_BYTES", "65536")];
     let mut cluster =
@@ -118,7 +121,7 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     cluster.terminate(1);
     let before = ["store", "events", "output"]
         .map(|directory| (directory, disk.bytes_in(directory).expect(directory)));
-    disk.fill();
+    disk.fill(FREE_BYTES);
     cluster.restart(1);
     follow_runbook(RUNBOOK, "A disk fills up", &mut cluster, &[]);
 
@@ -135,4 +138,79 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     }
     until("the warning is gone", || !cluster.status(1)["warnings"].to_string().contains("is full"));
     follow_runbook(RUNBOOK, "Check that work resumes", &mut cluster, &[]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn kept_workspaces_give_way_oldest_first() {
+    let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
+    let cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let api = cluster.any();
+    let task = api.create_id(&failing_in_workspace("build", 8));
+    let runs = [(); 9].map(|()| text(&await_status(&api, &run(&api, &task), "failed"), "id"));
+
+    let errors = [&runs[0], &runs[8]].map(|id| {
+        run_cli(&api, &["run", "retry", id, "--wait"], None).expect(1);
+        text(&await_status(&api, id, "failed"), "error")
+    });
+    assert!(
+        errors[0].contains("the workspace is lost") && errors[0].contains("--from workspace"),
+        "{errors:?}"
+    );
+    assert!(!errors[1].contains("workspace"), "{errors:?}");
+    until("the status counts them", || {
+        cluster.status(1)["nodes"][0]["disk"]["workspaces"].as_u64() > Some(8 << 20)
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_node_starts_on_a_disk_without_free_space() {
+    let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
+    let mut cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let api = cluster.any();
+    let task = api.create_id(&failing_in_workspace("build", 4));
+    await_status(&api, &run(&api, &task), "failed");
+    let workspaces = || fs::read_dir(disk.path("data/host/workspaces")).expect("a directory").flatten();
+    let files = workspaces().next().expect("it is kept").path().join("files");
+
+    // With the workspace out of reach, only the spare space can help.
+    cluster.kill(1);
+    fs::rename(files.parent().expect("a workspace"), disk.path("aside")).expect("moved");
+    disk.fill(0);
+    cluster.restart(1);
+    cluster.await_ready();
+
+    // That is used up, and now the workspace takes everything.
+    cluster.kill(1);
+    fs::rename(disk.path("aside"), files.parent().expect("a workspace")).expect("moved");
+    fs::remove_file(disk.path("ballast")).expect("removed");
+    disk.fill(0);
+    fs::rename(disk.path("ballast"), files.join("ballast")).expect("moved");
+    cluster.restart(1);
+    cluster.await_ready();
+    assert_eq!(workspaces().count(), 0);
+    await_status(&api, &run(&api, &api.create_id(&noop("next", &manual()))), "succeeded");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_full_disk_gets_the_space_of_the_raft_log() {
+    let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
+    let cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let api = cluster.any();
+    let definition = |version: usize| {
+        let action =
+            json!({ "type": "queue", "queue": "q", "payload": format!("{version:09} ").repeat(15_000) });
+        json!({ "name": "large", "trigger": manual(), "action": action })
+    };
+    let task = api.create_id(&definition(0));
+    for version in (1..).take_while(|_| disk.bytes_in("raft-log") < Some(9 << 20)) {
+        replace(&api, &task, &definition(version));
+    }
+
+    // The reserve is 6.4 MiB, and work resumes at 8 MiB.
+    disk.fill(4 << 20);
+    until("the log is compacted", || disk.bytes_in("raft-log") < Some(4 << 20));
+    until("work resumes", || api.post("/api/scheduled-tasks", &noop("next", &manual())).status == 201);
 }

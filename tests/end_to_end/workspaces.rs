@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::harness::agent::{Agent, join_token};
 use crate::harness::api::{Api, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, run};
+use crate::harness::definitions::{await_status, failing_in_workspace, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::repository::{Repository, TOKEN};
@@ -136,4 +136,48 @@ fn a_task_without_steps_reads_its_previous_result() {
     for expected in 1..=2 {
         assert_eq!(await_status(&api, &run(&api, &task), "succeeded")["result"]["n"], expected);
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn kept_workspaces_are_reported_and_erased_with_their_task_or_tenant() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let other = api.with_token(&cluster.mint("bob", "globex", &["admin"]));
+    let agent = Agent::join(&cluster, "web-1", &join_token(&api));
+    let node = cluster.data(1).join("host");
+    let on_agent = json!({ "hosts": { "names": ["web-1"] } });
+    let fail = |api: &Api, task: &Value| {
+        let task = api.create_id(task);
+        await_status(api, &run(api, &task), "failed");
+        task
+    };
+    let deleted = [
+        fail(&api, &failing_in_workspace("on-node", 1)),
+        fail(&api, &with(failing_in_workspace("on-agent", 1), on_agent.clone())),
+    ];
+    fail(&other, &failing_in_workspace("foreign", 0));
+    fail(&api, &failing_in_workspace("stays", 0));
+    fail(&api, &with(failing_in_workspace("stays-on-agent", 0), on_agent));
+
+    // An idle host would wait for its next heartbeat.
+    let wakers = ["node-1", "web-1"].map(|host| {
+        api.create_id(&with(script(host, &manual(), "true"), json!({ "hosts": { "names": [host] } })))
+    });
+    let wake = || wakers.iter().for_each(|task| drop(await_status(&api, &run(&api, task), "succeeded")));
+    until("both hosts report them", || {
+        wake();
+        ["node-1", "web-1"]
+            .iter()
+            .all(|host| run_cli(&api, &["agent", "show", host], None).out.contains("workspaces=1 MiB"))
+    });
+
+    for task in deleted {
+        api.send("DELETE", &format!("/api/scheduled-tasks/{task}"), &[], None).expect(204);
+    }
+    run_cli(&api, &["tenant", "delete", "globex", "--yes"], None).expect(0);
+    until("one workspace is left on each host", || {
+        wake();
+        workspaces(&node).len() == 1 && workspaces(&agent.data()).len() == 1
+    });
 }

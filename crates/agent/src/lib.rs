@@ -8,6 +8,7 @@
 #[doc(hidden)]
 pub mod allocator;
 mod cluster;
+mod disk;
 mod downloads;
 mod inputs;
 mod joining;
@@ -33,6 +34,8 @@ mod workspaces;
 #[doc(hidden)]
 pub use cluster::RequestError;
 #[doc(hidden)]
+pub use disk::{disk_space, disk_usage, paced};
+#[doc(hidden)]
 pub use inputs::{InputSource, input_source};
 #[doc(hidden)]
 pub use journal::{TRAVERSABLE, create_directory};
@@ -49,4 +52,4 @@ pub use supervisor::{SUPERVISE_ATTEMPT, supervise_attempt};
 #[doc(hidden)]
 pub use supervisors::DiskSupervisors;
 #[doc(hidden)]
-pub use workspaces::sweeping_workspaces;
+pub use workspaces::{WORKSPACES, sweeping_workspaces, sweeping_workspaces_on};

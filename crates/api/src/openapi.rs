@@ -11,6 +11,7 @@ mod workflow_steps;
 use escapement_documents::tasks::RunRequestExtension;
 use escapement_responses::agents::AgentExtension;
 use escapement_responses::alerts::AlertExtension;
+use escapement_responses::cluster::DiskExtension;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::{CalendarState, TaskHold};
 use escapement_responses::limits::queue::{QueueExtension, QueueTraffic, QueueWorker};
@@ -77,6 +78,7 @@ fn add_extensions(schemas: &mut Value) {
         ("/AlertDefinition", AlertExtension::schema()),
         ("/Alert", AlertExtension::schema()),
         ("/List_Alert/properties/items/items", AlertExtension::schema()),
+        ("/Disk", DiskExtension::schema()),
         ("/Queue", QueueExtension::schema()),
         ("/List_Queue/properties/items/items", QueueExtension::schema()),
         ("/RunRequest", RunRequestExtension::schema()),

@@ -1,7 +1,11 @@
 //! The cluster page: nodes and warnings for operators.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
-use escapement_service::cluster::service::{DiskStatus, NodeStatus};
+use escapement_domain::identifier::NodeId;
+use escapement_service::ServiceError;
+use escapement_service::cluster::service::{ClusterStatus, NodeStatus};
 
 use super::csv::{optional_cell, table};
 use super::formatting::{counted, size};
@@ -30,7 +34,7 @@ struct NodeRow {
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
-    let status = visitor.call.service.cluster_service().cluster_status(&visitor.caller).await?;
+    let (status, used) = status_with_usage(&visitor).await?;
     let nodes = counted(status.nodes.len(), "node", "nodes");
     let headline = match (status.leader, status.silent.len()) {
         (None, _) => format!("No leader among {nodes}"),
@@ -41,9 +45,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         }
     };
     let row = |node: &NodeStatus| {
-        let disk = node.disk.map(|disk| {
+        let disk = node.disk.zip(used.get(&node.id)).map(|(disk, used)| {
             let free = disk.free.map(|free| format!(", {} free", size(free))).unwrap_or_default();
-            format!("{}{free}", size(used_bytes(&disk)))
+            format!("{}{free}", size(*used))
         });
         let work = status.work.get(&node.id).copied().unwrap_or_default();
         NodeRow {
@@ -73,14 +77,25 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page))
 }
 
-/// Disk space used by a node's data, in bytes.
-fn used_bytes(disk: &DiskStatus) -> u64 {
-    let used = disk.used;
-    used.raft_log + used.snapshots + used.event_log + used.read_models + used.output
+/// The status, and the bytes in each node's data directory.
+async fn status_with_usage(
+    visitor: &Visitor,
+) -> Result<(ClusterStatus, BTreeMap<NodeId, u64>), ServiceError> {
+    let service = visitor.call.service.cluster_service();
+    let (status, extensions) = futures::try_join!(
+        service.cluster_status(&visitor.caller),
+        service.disk_extensions(&visitor.caller)
+    )?;
+    let used = status
+        .nodes
+        .iter()
+        .filter_map(|node| Some((node.id, node.disk?.used_bytes(extensions.get(&node.id)))));
+    let used = used.collect();
+    Ok((status, used))
 }
 
 pub(crate) async fn csv(visitor: Visitor) -> Page {
-    let status = visitor.call.service.cluster_service().cluster_status(&visitor.caller).await?;
+    let (status, used) = status_with_usage(&visitor).await?;
     let row = |node: &NodeStatus| {
         let work = status.work.get(&node.id).copied().unwrap_or_default();
         vec![
@@ -91,7 +106,7 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
             optional_cell(node.lag),
             work.running.to_string(),
             work.drained.to_string(),
-            optional_cell(node.disk.as_ref().map(used_bytes)),
+            optional_cell(used.get(&node.id).copied()),
             optional_cell(node.disk.and_then(|disk| disk.free)),
         ]
     };

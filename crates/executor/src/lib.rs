@@ -67,6 +67,8 @@ pub use lease_token::LeaseToken;
 pub use parameters::{
     ParameterSchema, check_schema_cost, check_values, count_patterns, is_quick_to_check, with_checked_values,
 };
+#[doc(hidden)]
+pub use process::WORKSPACES_FACT;
 pub use process::{
     ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor, run_of_workspace,
 };

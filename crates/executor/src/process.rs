@@ -60,6 +60,8 @@ pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
 use program::Program;
 pub(super) use rules::ResolvedRules;
+#[doc(hidden)]
+pub use workspace_directory::WORKSPACES_FACT;
 pub use workspace_directory::run_of_workspace;
 
 /// Grace period after the SIGTERM on timeout.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::ports::Clock;
+use escapement_actors::ports::{Clock, DiskUseExtension};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
@@ -362,6 +362,25 @@ impl Cluster for NodeCluster {
             }
         }));
         Box::pin(async move { query.await.into_iter().chain([(here, Some(own))]).collect() })
+    }
+
+    fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
+        let here = self.history_guard.node;
+        let own = self.disk_space.disk().used_besides();
+        let others = self.group.status().members.into_keys().map(NodeId).filter(|member| *member != here);
+        let query = join_all(others.map(|member| {
+            let transport = self.history_guard.transport.clone();
+            async move {
+                match (PeerRequest::DiskExtension { since: Since })
+                    .send(&*transport, member, DETAIL_TIMEOUT)
+                    .await
+                {
+                    Some(Reply::DiskExtension { used, .. }) => Some((member, used)),
+                    _ => None,
+                }
+            }
+        }));
+        Box::pin(async move { query.await.into_iter().flatten().chain([(here, own)]).collect() })
     }
 
     fn members(&self) -> Vec<NodeId> {

@@ -10,7 +10,7 @@ use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
 use escapement_actors::output::{OutputBatch, OutputPosition};
-use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
+use escapement_actors::ports::{ArtifactRange, ArtifactReadError, DiskUseExtension};
 use escapement_actors::projection::OutputCursor;
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::command::Report;
@@ -73,6 +73,8 @@ pub(crate) enum PeerRequest {
     Agents { batch: AgentBatch, since: Since<20> },
     /// To any node: its output of many attempts, whose tenant moves to another shard.
     OutputBatch { from: Vec<OutputPosition>, since: Since<22> },
+    /// To any node: the disk usage that its disk status has no fields for.
+    DiskExtension { since: Since<25> },
 }
 
 /// A reply from a peer.
@@ -121,6 +123,8 @@ pub(crate) enum Reply {
     Agents { reply: Result<AgentBatchReply, SubmitError>, since: Since<20> },
     /// The output of many attempts.
     OutputBatch { batch: OutputBatch, since: Since<22> },
+    /// The disk usage that the disk status has no fields for.
+    DiskExtension { used: DiskUseExtension, since: Since<25> },
 }
 
 impl PeerRequest {

@@ -1,6 +1,6 @@
 //! The cluster's members and leader.
 
-use escapement_actors::ports::DiskUse;
+use escapement_actors::ports::{DiskUse, DiskUseExtension};
 use escapement_service::cluster::configuration::Reloaded;
 use escapement_service::cluster::service::{ClusterStatus, DiskStatus, NodeStatus};
 use escapement_service::secrets::master_keys::MasterKeyStatus;
@@ -115,6 +115,26 @@ pub struct Disk {
     pub read_models: u64,
     /// Size of the captured output of attempts.
     pub output: u64,
+}
+
+/// Later fields of a [`Disk`]. A client reads both from the same JSON object.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct DiskExtension {
+    /// Size of the workspaces of runs. Only in the response of `get_cluster_status`, and absent for a node of 0.4.0 or earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub workspaces: Option<u64>,
+    /// Size of everything else in the data directory. Present if `workspaces` is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub other: Option<u64>,
+}
+
+impl From<DiskUseExtension> for DiskExtension {
+    fn from(DiskUseExtension { workspaces, other }: DiskUseExtension) -> Self {
+        Self { workspaces: Some(workspaces), other: Some(other) }
+    }
 }
 
 /// The result of a configuration reload.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use escapement_actors::ports::DiskUse;
+use escapement_actors::ports::{DiskUse, DiskUseExtension};
 use escapement_domain::execution::usage::Usage;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
@@ -363,6 +363,14 @@ impl Metrics {
             ("read_models", read_models),
             ("output", output),
         ] {
+            self.disk_used.get_or_create(&KindLabels { kind }).set(bytes);
+        }
+    }
+
+    /// Sets the usage of the remaining kinds.
+    #[doc(hidden)]
+    pub fn disk_used_besides_is(&self, DiskUseExtension { workspaces, other }: DiskUseExtension) {
+        for (kind, bytes) in [("workspaces", workspaces), ("other", other)] {
             self.disk_used.get_or_create(&KindLabels { kind }).set(bytes);
         }
     }

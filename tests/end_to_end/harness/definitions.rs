@@ -45,6 +45,16 @@ pub(crate) fn script(name: &str, trigger: &Value, script: &str) -> Value {
             "action": { "type": "process", "program": "/bin/sh", "args": ["-c", script] } })
 }
 
+/// A task whose first step leaves this many MiB in its workspace, and whose second step fails.
+pub(crate) fn failing_in_workspace(name: &str, mib: u32) -> Value {
+    let step = |name, line: &str| {
+        let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", line] });
+        json!({ "name": name, "action": action, "retry": { "max_attempts": 1 } })
+    };
+    let steps = [step("write", &format!("head -c {mib}M /dev/zero > file")), step("fail", "exit 1")];
+    json!({ "name": name, "workspace": true, "steps": steps })
+}
+
 /// A script that writes its process id and fencing token to a file named after its attempt, and then runs
 /// `then`.
 pub(crate) fn reporting_script(directory: &Path, then: &str) -> String {

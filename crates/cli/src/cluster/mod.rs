@@ -17,10 +17,10 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::system::Stopwatch;
 use escapement_client::table::{Narrow, Table, fits};
-use escapement_client::zone::Zone;
-use escapement_responses::cluster::{Cluster, Disk, Node};
+use escapement_responses::cluster::{Cluster, Disk, DiskExtension, Node};
 use escapement_service::cluster::input::{NewNode, Successor};
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 /// Interval for polling a new node while it catches up.
 const POLL: Duration = Duration::from_millis(250);
@@ -139,9 +139,10 @@ impl ClusterCommand {
             Self::Status => {
                 let response = client.execute(&Request::get(["api", "cluster", "status"])).await?;
                 if screen.style.is_terse {
-                    return screen.line(&json!({ "items": response.parse::<Cluster>()?.nodes }).to_string());
+                    return screen.line(&json!({ "items": response.parse::<Value>()?["nodes"] }).to_string());
                 }
-                screen.response(&response, status)
+                let extension = response.parse()?;
+                screen.response(&response, |cluster, _| status(cluster, &extension))
             }
             Self::AddNode(options) => options.run(client, screen).await,
             Self::SetAddress(node) => {
@@ -363,7 +364,18 @@ fn no_node_has_history(status: &Cluster) -> bool {
     status.nodes.iter().all(|node| node.history_complete == Some(false))
 }
 
-fn status(status: &Cluster, _: Zone) -> String {
+/// The fields of the status that [`Cluster`] lacks.
+#[derive(Default, Deserialize)]
+struct ClusterExtension {
+    nodes: Vec<NodeExtension>,
+}
+
+#[derive(Deserialize)]
+struct NodeExtension {
+    disk: Option<DiskExtension>,
+}
+
+fn status(status: &Cluster, extension: &ClusterExtension) -> String {
     let leader = match (Obstacle::of(status), status.leader) {
         // A leader without a majority cannot commit anything.
         (Some(obstacle), _) => obstacle.description(),
@@ -392,7 +404,12 @@ fn status(status: &Cluster, _: Zone) -> String {
         Narrow::Hide("VERSION"),
         Narrow::Below("API"),
     ]);
-    for node in &status.nodes {
+    let mut workspaces = Vec::new();
+    for (position, node) in status.nodes.iter().enumerate() {
+        let later = extension.nodes.get(position).and_then(|node| node.disk).unwrap_or_default();
+        if later.workspaces >= Some(1 << 20) {
+            workspaces.push(format!("{} on node {}", mebibytes(later.workspaces), node.id));
+        }
         let zone_data = match &node.zone_data_source {
             Some(source) => {
                 format!("{} ({})", or_dash(&node.zone_data), zone_source_label(source))
@@ -410,7 +427,7 @@ fn status(status: &Cluster, _: Zone) -> String {
             or_dash(&node.version),
             zone_data,
             or_dash(&node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
-            mebibytes(node.disk.as_ref().map(used_bytes)),
+            mebibytes(node.disk.as_ref().map(|disk| used_bytes(disk, later))),
             mebibytes(node.disk.as_ref().and_then(|disk| disk.free)),
         ]);
     }
@@ -423,11 +440,17 @@ fn status(status: &Cluster, _: Zone) -> String {
     let version = &status.version;
     let head = format!("{leader}; version {version}, zone data {zone_data}{reported_by}");
     let head = if fits(&head) { head } else { head.replacen("; ", "\n", 1) };
-    format!("{head}\n\n{table}{warnings}")
+    let workspaces = if workspaces.is_empty() {
+        String::new()
+    } else {
+        format!("\nworkspaces take {}\n", workspaces.join(", "))
+    };
+    format!("{head}\n\n{table}{workspaces}{warnings}")
 }
 
-fn used_bytes(disk: &Disk) -> u64 {
-    disk.raft_log + disk.snapshots + disk.event_log + disk.read_models + disk.output
+fn used_bytes(disk: &Disk, DiskExtension { workspaces, other }: DiskExtension) -> u64 {
+    let Disk { free: _, raft_log, snapshots, event_log, read_models, output } = disk;
+    raft_log + snapshots + event_log + read_models + output + workspaces.unwrap_or(0) + other.unwrap_or(0)
 }
 
 fn mebibytes(bytes: Option<u64>) -> String {
@@ -445,7 +468,6 @@ pub fn zone_source_label(source: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use chrono_tz::Tz;
     use escapement_client::fixtures;
 
     use super::*;
@@ -474,10 +496,13 @@ NODE  ROLE      API             WORK      RUNNING  APPLIED  LAG  VERSION  ZONE D
 
 warning: they differ
 ";
-        assert_eq!(status(&cluster(), Zone(Tz::UTC)), expected);
-        assert!(
-            status(&fixtures::cluster(json!({"nodes": []})), Zone(Tz::UTC)).starts_with("there is no leader")
-        );
+        let none = ClusterExtension::default();
+        assert_eq!(status(&cluster(), &none), expected);
+        assert!(status(&fixtures::cluster(json!({"nodes": []})), &none).starts_with("there is no leader"));
+
+        let disk = Some(DiskExtension { workspaces: Some(20 << 20), other: Some(8 << 20) });
+        let text = status(&cluster(), &ClusterExtension { nodes: vec![NodeExtension { disk }] });
+        assert!(text.contains(" 60 MiB ") && text.contains("\nworkspaces take 20 MiB on node 1\n"), "{text}");
     }
 
     #[test]

@@ -17,6 +17,9 @@ use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 
 use crate::user::RunAs;
 
+/// The fact with which a host reports the size of its workspaces, such as `280 MiB`.
+#[doc(hidden)]
+pub const WORKSPACES_FACT: &str = "workspaces";
 /// The directory in which programs work.
 const FILES: &str = "files";
 /// Identifies that directory. A program may create another at its path, for example with `mkdir -p`.
@@ -25,7 +28,7 @@ const IDENTITY: &str = "identity";
 const NAMES: &str = "names";
 const NAMES_MAX: usize = 1_000;
 /// The reason why a workspace that this host does not have is lost.
-pub(super) const GONE: &str = "its directory or its host is gone";
+pub(super) const GONE: &str = "its directory or its host is gone (a host keeps the directory of a failed run for a day, unless its disk fills up)";
 
 /// The run to which an entry of the directory of workspaces belongs.
 #[must_use]

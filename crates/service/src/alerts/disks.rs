@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use escapement_actors::disk_space::Level;
 use escapement_boxed::boxed;
+use escapement_domain::agent::node_host;
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::replica::alerts::StoredAlert;
 use escapement_domain::timestamp::Span;
+use escapement_executor::WORKSPACES_FACT;
 
 use super::disk_forecast::Forecast;
 use super::evaluation::{ALERTS_SUBJECT, alerts_caller};
@@ -83,7 +85,7 @@ impl<'a> AlertService<'a> {
         if let Some(node) = full {
             return Some(Reading {
                 is_violated: true,
-                text: format!("the disk of node {} is full", node.id),
+                text: format!("the disk of node {} is full{}", node.id, self.workspaces_text(node.id)),
             });
         }
         // Hysteresis, because a forecast wavers.
@@ -92,11 +94,20 @@ impl<'a> AlertService<'a> {
             (Forecast::Unknown, _) => None,
             (Forecast::Steady, _) => Some(Reading { is_violated: false, text: "no disk is filling".into() }),
             (Forecast::Filling { full_in, bytes_per_hour }, node) => {
-                let text =
-                    format!("{}; the threshold is {limit}", filling_text(node, full_in, bytes_per_hour));
+                let text = filling_text(node, full_in, bytes_per_hour) + &self.workspaces_text(node);
+                let text = format!("{text}; the threshold is {limit}");
                 Some(Reading { is_violated: full_in.0 < bound, text })
             }
         }
+    }
+
+    /// The part of a message with the size of a node's workspaces, if it has any.
+    fn workspaces_text(self, node: NodeId) -> String {
+        let text = self.deps.machine.read(|replica| {
+            let host = replica.agents().get(&(TenantId::CLUSTER, node_host(node)))?;
+            Some(format!(", and has {} of workspaces", host.report.facts.get(WORKSPACES_FACT)?))
+        });
+        text.unwrap_or_default()
     }
 
     fn worst_forecast(self, status: &ClusterStatus) -> Option<(Forecast, NodeId)> {
@@ -109,7 +120,8 @@ impl<'a> AlertService<'a> {
         if let Some((Forecast::Filling { full_in, bytes_per_hour }, node)) = self.worst_forecast(status)
             && full_in < STATUS_HORIZON
         {
-            return Some(filling_text(node, full_in, bytes_per_hour) + &self.writers_text(caller));
+            let text = filling_text(node, full_in, bytes_per_hour) + &self.workspaces_text(node);
+            return Some(text + &self.writers_text(caller));
         }
         status.nodes.iter().find(|node| node.disk.is_some_and(|disk| disk.level != Level::Ample))?;
         let writers = self.writers_text(caller);

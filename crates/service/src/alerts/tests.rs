@@ -2,11 +2,13 @@
 
 use escapement_actors::disk_space::Level;
 use escapement_actors::ports::DiskUse;
+use escapement_domain::agent::{AgentReport, AgentRequest};
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Programs, Request};
+use escapement_domain::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_executor::WORKSPACES_FACT;
 use escapement_formats::json;
 use escapement_security::Role;
 
@@ -145,6 +147,14 @@ async fn a_filling_disk_alerts_until_space_is_freed() {
     );
     sample(100, Level::Exhausted).await;
     assert_eq!(scene.shown().await, ["the disk of node 1 is full"]);
+
+    let offers =
+        WorkerCapabilities { http: false, builtin: false, programs: Programs::Any, images: Vec::new() };
+    let report = AgentReport { slots: 1, offers, facts: [(WORKSPACES_FACT.into(), "280 MiB".into())].into() };
+    let host = AgentRequest::PutNode { node: NodeId(1), labels: Default::default(), report };
+    scene.node.scheduler(Request::Agent(host, Since));
+    sample(100, Level::Exhausted).await;
+    assert_eq!(scene.shown().await, ["the disk of node 1 is full, and has 280 MiB of workspaces"]);
     sample(50_000, Level::Ample).await;
     assert_eq!(scene.settled().await, ["no disk is filling"]);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use escapement_actors::disk_space::{DiskSpaceWatch, Level};
 use escapement_actors::intent::Intent;
-use escapement_actors::ports::DiskUse;
+use escapement_actors::ports::{DiskUse, DiskUseExtension};
 use escapement_actors::worker::clocks::TOLERANCE_MS;
 use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
@@ -35,6 +35,11 @@ pub trait Cluster: Send + Sync + 'static {
     }
     /// Requests the ids of the members' master keys.
     fn master_keys(&self, _timeout: Duration) -> BoxFuture<'static, crate::secrets::master_keys::MemberKeys> {
+        Box::pin(std::future::ready(BTreeMap::new()))
+    }
+    /// Requests the disk usage that the status has no fields for. Members of older releases report none.
+    #[doc(hidden)]
+    fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
     /// The members' API addresses, from local state.
@@ -129,6 +134,15 @@ impl DiskStatus {
     pub fn of(watch: &DiskSpaceWatch) -> Self {
         let disk = watch.disk();
         Self { used: disk.used(), free: disk.space().ok().map(|space| space.free), level: watch.level() }
+    }
+
+    /// The bytes of all kinds.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn used_bytes(&self, extension: Option<&DiskUseExtension>) -> u64 {
+        let DiskUse { raft_log, snapshots, event_log, read_models, output } = self.used;
+        let DiskUseExtension { workspaces, other } = extension.copied().unwrap_or_default();
+        raft_log + snapshots + event_log + read_models + output + workspaces + other
     }
 }
 
@@ -294,6 +308,20 @@ impl<'a> ClusterService<'a> {
     #[boxed('a)]
     pub async fn cluster_status(self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
         Ok(self.secret_service().cluster_status_with_keys(caller).await?.0)
+    }
+
+    /// The disk usage that the status has no fields for.
+    ///
+    /// # Errors
+    /// [`ServiceError::Denied`].
+    #[boxed('a)]
+    #[doc(hidden)]
+    pub async fn disk_extensions(
+        self,
+        caller: &Caller,
+    ) -> Result<BTreeMap<NodeId, DiskUseExtension>, ServiceError> {
+        caller.may(Permission::Read).or_else(|_| caller.may(Permission::ManageCluster))?;
+        Ok(self.deps.cluster.disk_extensions().await)
     }
 
     pub(crate) async fn group_status(self) -> ClusterStatus {

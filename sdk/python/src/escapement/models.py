@@ -135,8 +135,8 @@ Delayed = TypedDict("Delayed", {"error": str, "since": str})
 Destination = TypedDict("Destination", {"dropped": int, "failing": "Delayed | None", "id": str, "recipient": str | None,
     "step": int, "type": str, "undelivered": int, "waiting": int})
 DisabledUser = TypedDict("DisabledUser", {"disabled_at": str, "disabled_by": str, "subject": str})
-Disk = TypedDict("Disk", {"event_log": int, "free": int | None, "output": int, "raft_log": int, "read_models": int,
-    "snapshots": int})
+Disk = TypedDict("Disk", {"event_log": int, "free": int | None, "other": NotRequired[int], "output": int,
+    "raft_log": int, "read_models": int, "snapshots": int, "workspaces": NotRequired[int]})
 Dst = TypedDict("Dst", {"fold": NotRequired["Fold"], "gap": NotRequired["Gap"]})
 EmailChannel = TypedDict("EmailChannel", {"to": list[str], "type": Literal['email']})
 Escalation = TypedDict("Escalation", {"after": str, "channel": "Channel"})

@@ -4958,6 +4958,11 @@ export interface components {
             free: number | null;
             /**
              * Format: int64
+             * @description Size of everything else in the data directory. Present if `workspaces` is.
+             */
+            other?: number;
+            /**
+             * Format: int64
              * @description Size of the captured output of attempts.
              */
             output: number;
@@ -4976,6 +4981,11 @@ export interface components {
              * @description Size of the state snapshots.
              */
             snapshots: number;
+            /**
+             * Format: int64
+             * @description Size of the workspaces of runs. Only in the response of `get_cluster_status`, and absent for a node of 0.4.0 or earlier.
+             */
+            workspaces?: number;
         };
         /** @description What happens to local times that a clock change skips or repeats. */
         Dst: {

@@ -17,6 +17,7 @@ mod sync;
 mod uploads;
 mod waiters;
 mod worker_output;
+mod workspaces;
 
 use std::sync::{Arc, OnceLock};
 

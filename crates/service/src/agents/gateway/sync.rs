@@ -10,7 +10,7 @@ use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::agent::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, HostRequest, HostResponse, LoanAssignment,
-    MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX, WORKSPACES_MAX,
+    MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, KUBERNETES_FACT};
 use escapement_domain::capability::Capability;
@@ -19,8 +19,8 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::execution::progress;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::NodeId;
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Overlap;
@@ -42,8 +42,6 @@ const ASSIGNMENT_BYTES: usize = 100;
 const BACKLOG_DELAY: Duration = Duration::from_millis(200);
 /// How long the end of an attempt waits for its output to reach the disk.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a response waits for the outcomes of runs with workspaces.
-const HISTORY_TIMEOUT: Duration = Duration::from_millis(200);
 /// How far in the future the lines of a Kubernetes Job keep their times, by which repeats are recognized.
 const JOB_CLOCK_LEAD_MAX: Span = Span::minutes(1);
 
@@ -167,41 +165,8 @@ impl<'a> AgentService<'a> {
             self.await_applied(reply.index).await?;
         }
         let mut response = response(node, news);
-        response.ended_runs = self.ended_runs(&agent.id, workspaces).await;
+        response.ended_runs = self.ended_runs(agent, workspaces).await;
         Ok(response)
-    }
-
-    /// Those of a host's workspaces whose runs have ended, each with whether it succeeded.
-    async fn ended_runs(
-        self,
-        agent: &AgentId,
-        mut runs: Vec<(TenantId, ExecutionId)>,
-    ) -> Vec<(ExecutionId, bool)> {
-        // A node serves all tenants. An agent has one, whose number changes when it moves.
-        let tenant_of = |named| if agent.0 == TenantId::CLUSTER { named } else { agent.0 };
-        runs.truncate(WORKSPACES_MAX);
-        runs.retain(|(tenant, run)| {
-            self.deps
-                .machine
-                .read(|replica| replica.execution(*run).is_none_or(|it| it.tenant != tenant_of(*tenant)))
-        });
-        if runs.is_empty() {
-            return Vec::new();
-        }
-
-        // If the history is behind, the host asks again.
-        let history = &self.deps.read_models;
-        if !matches!(
-            tokio::time::timeout(HISTORY_TIMEOUT, history.wait_folded(self.deps.machine.applied())).await,
-            Ok(Ok(_))
-        ) {
-            return Vec::new();
-        }
-        let outcome = |(tenant, run)| {
-            let row = history.execution(tenant_of(tenant), run).ok()?;
-            Some((run, row.is_some_and(|row| row.status == Status::Succeeded)))
-        };
-        runs.into_iter().filter_map(outcome).collect()
     }
 
     fn progress_of(self, agent: &AgentId, waits: &[(AttemptId, Arc<str>)]) -> Option<AgentRequest> {
