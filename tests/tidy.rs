@@ -146,7 +146,7 @@ fn no_layer_depends_on_what_it_must_not_contain() {
     check_absent("escapement-responses", &["escapement-node", "actix-web"]);
     check_absent("escapement-executor", &["escapement-store", "sled"]);
     check_absent("escapement-documents", &["escapement-store", "sled"]);
-    check_absent("escapement", &["escapement-simulator", "escapement-cost"]);
+    check_absent("escapement", &["escapement-simulator", "escapement-cost", "escapement-allocations"]);
 }
 
 /// Below level 2, a crate calls the instances of generic code that its dependencies have compiled, even those of

@@ -76,7 +76,7 @@ fn a_tenant_at_its_memory_limit_is_refused_and_notified_until_its_jobs_end() {
         "name": "job", "trigger": manual(), "overlap": "allow", "action": { "type": "queue", "queue": "jobs" },
         "parameters": { "text": { "type": "string" } },
     }));
-    let body = json!({ "parameters": { "text": "x".repeat(60_000) } }).to_string();
+    let body = json!({ "parameters": { "text": "x".repeat(59_000) } }).to_string();
     let path = format!("/api/scheduled-tasks/{task}/run");
     let start = |key: u32| api.send("POST", &path, &[("Idempotency-Key", &key.to_string())], Some(&body));
     let jobs: Vec<String> = (0..18).map(|key| text(&start(key).json(), "id")).collect();

@@ -184,6 +184,9 @@ capabilities! {
     /// The error of an overdue reboot says that output may be missing.
     #[doc(hidden)]
     UnsentOutput = 25,
+    /// The memory accounts count every collection that a tenant can fill.
+    #[doc(hidden)]
+    CompleteAccounts = 25,
 }
 
 impl Capability {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::footprint::footprint;
 use crate::timestamp::Timestamp;
 
 crate::released::format_constant!(FORMAT = Grants);
@@ -28,6 +29,13 @@ pub struct Grant {
     pub is_vouched: bool,
 }
 
+footprint! {
+    Grant, 64 {
+        heap: subject, role, labels;
+        flat: is_vouched;
+    }
+}
+
 /// A grant in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -38,6 +46,13 @@ pub struct StoredGrant {
     pub granted_at: Timestamp,
     /// Who did it.
     pub granted_by: Arc<str>,
+}
+
+footprint! {
+    StoredGrant, 88 {
+        heap: grant, granted_by;
+        flat: granted_at;
+    }
 }
 
 impl Grant {

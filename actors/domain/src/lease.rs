@@ -8,6 +8,7 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Execution;
 use crate::extension::EventExtension;
+use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Hash;
 use crate::timestamp::Span;
@@ -72,6 +73,13 @@ pub struct HandBacks {
     workers: Vec<u64>,
     /// Whether the job keeps its task's incident open.
     pub(crate) is_declined: bool,
+}
+
+footprint! {
+    HandBacks, 32 {
+        heap: workers;
+        flat: count, is_declined;
+    }
 }
 
 /// Stands for a worker's name, which may be long.

@@ -43,13 +43,13 @@ pub struct MemoryLimits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryUsage {
-    /// Tasks, including those of unfinished bulks.
+    /// Tasks, including those of unfinished bulks, and settings, agents, monitors and incidents.
     pub tasks: u64,
-    /// Open executions, with their values.
+    /// Open executions, with their values, their queues and their limits.
     pub executions: u64,
     /// Pending timers.
     pub timers: u64,
-    /// Open runs with their matrices and results, backfills, and published events.
+    /// Open runs with their matrices and results, backfills, published events and bulk operations.
     pub runs: u64,
     /// Responses that are remembered for repeated requests.
     pub requests: u64,

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::Since;
 use crate::command::Request;
 use crate::extension::RequestExtension;
+use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::timestamp::Timestamp;
 
@@ -64,6 +65,12 @@ pub enum ExemptionChange {
 /// The exemptions of one task, ordered by target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exemptions(Option<Arc<Vec<Exemption>>>);
+
+footprint! {
+    match Exemptions, 8 {
+        Self(all) => [all],
+    }
+}
 
 impl Target {
     /// The full name, if it is a case.

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::AgentId;
 use super::protocol::AttemptId;
+use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::{self, Bug};
 use crate::timestamp::{Span, Timestamp};
@@ -241,6 +242,8 @@ struct Claim {
     is_refused: bool,
 }
 
+footprint! { flat Claim: 24, }
+
 /// The current instance of an agent, and its claimants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instances {
@@ -258,6 +261,13 @@ pub struct Instances {
     taken_over_at: Option<Timestamp>,
     /// When an instance last replaced one of another origin, whose supervisors may still run.
     copied_at: Option<Timestamp>,
+}
+
+footprint! {
+    Instances, 280 {
+        heap: current, obstacle, claims, duplicate;
+        flat: is_stopped, probe, responded, unresponsive, taken_over_at, copied_at;
+    }
 }
 
 impl Instances {

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::parser::ExpressionError;
 use self::value::Kind;
+use crate::footprint::footprint;
 use crate::json::{Json, quoted};
 
 /// Bytes of an expression's text.
@@ -48,6 +49,12 @@ pub struct Expression {
     nodes: Vec<Node>,
 }
 
+footprint! {
+    Expression, 48 {
+        heap: text, nodes;
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Node {
     /// A scalar or a list of scalars, as JSON text.
@@ -59,10 +66,25 @@ enum Node {
     Binary(Operator),
 }
 
+footprint! {
+    match Node, 32 {
+        Self::Literal(text) => [text],
+        Self::Value(path) | Self::Has(path) => [path],
+        Self::Not | Self::Binary(_) => [],
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Segment {
     Field(String),
     Index(u32),
+}
+
+footprint! {
+    match Segment, 24 {
+        Self::Field(name) => [name],
+        Self::Index(_) => [],
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

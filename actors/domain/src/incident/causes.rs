@@ -10,6 +10,7 @@ use super::{Detail, IncidentEvent, Kind, Signal, Subject, Tracker};
 use crate::codec::Since;
 use crate::execution::cause::{Cause, headline};
 use crate::extension::IncidentEventExtension::{CauseSeen, CausesReported};
+use crate::footprint::footprint;
 use crate::planted::Defect;
 use crate::template::first_line;
 use crate::timestamp::{Span, Timestamp};
@@ -35,12 +36,26 @@ pub(super) struct Causes {
     pause: Span,
 }
 
+footprint! {
+    Causes, 64 {
+        heap: known, waiting;
+        flat: reported_at, pause;
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct WaitingCause {
     cause: Cause,
     /// Its failures, and those of the causes that it has displaced (the Space-Saving algorithm).
     weight: u64,
     example: Detail,
+}
+
+footprint! {
+    WaitingCause, 144 {
+        heap: example;
+        flat: cause, weight;
+    }
 }
 
 impl Causes {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Change, Destination, Detail, ERROR_CHANGED, Phase, Subject};
 use crate::codec::Since;
+use crate::footprint::footprint;
 use crate::identifier::TaskId;
 use crate::limits::{
     MESSAGE_CAUSES_APART_MAX, MESSAGE_DELAY_MAX, MESSAGE_GATHER_PERIOD, MESSAGE_ITEMS_MAX,
@@ -37,12 +38,26 @@ pub struct Outbox {
     caught_up: BTreeSet<u64>,
 }
 
+footprint! {
+    Outbox, 168 {
+        heap: destination, pending, ready, undelivered, failing, caught_up;
+        flat: dropped;
+    }
+}
+
 /// The changes that an outbox merges.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Topic {
     Incident(Subject),
     /// Notices of one event type.
     Notice(Arc<str>),
+}
+
+footprint! {
+    match Topic, 80 {
+        Self::Incident(subject) => [subject],
+        Self::Notice(name) => [name],
+    }
 }
 
 /// A change in an outbox.

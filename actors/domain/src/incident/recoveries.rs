@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Detail, IncidentEvent, Signal, Subject, Tracker};
 use crate::codec::Since;
 use crate::extension::IncidentEventExtension::SuccessSeen;
+use crate::footprint::footprint;
 use crate::planted::Defect;
 use crate::timestamp::{Span, Timestamp};
 
@@ -21,6 +22,13 @@ pub(super) struct Recovery {
     pub(super) at: Timestamp,
     /// The success, and whether the notification reports it.
     pub(super) held: Option<(Detail, bool)>,
+}
+
+footprint! {
+    Recovery, 160 {
+        heap: held;
+        flat: at;
+    }
 }
 
 impl Tracker {

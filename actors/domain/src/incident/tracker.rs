@@ -9,6 +9,7 @@ use super::causes::Causes;
 use super::recoveries::Recovery;
 use super::{Destination, Detail, Kind, Outbox, Phase, Policy, Subject};
 use crate::codec::Since;
+use crate::footprint::footprint;
 use crate::planted::{self, Bug};
 use crate::timestamp::{Span, Timestamp};
 
@@ -31,6 +32,13 @@ pub struct Tracker {
     pub(super) causes: BTreeMap<Subject, Causes>,
     #[serde(with = "Since::<24>")]
     pub(super) recoveries: BTreeMap<Subject, Recovery>,
+}
+
+footprint! {
+    Tracker, 272 {
+        heap: policy, incidents, outboxes, changes, causes, recoveries;
+        flat: last_incident, last_change, sweep_at, cluster_position, replay_after;
+    }
 }
 
 /// An open incident.

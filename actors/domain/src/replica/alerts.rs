@@ -12,6 +12,7 @@ use crate::alert::{AlertEvent, AlertFinding, AlertRequest};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{ALERTS_MAX, ALERTS_RAISED_MAX};
 use crate::record::Record;
@@ -36,9 +37,22 @@ pub struct StoredAlert {
     pub raised: BTreeMap<Option<ExecutionId>, (Timestamp, AlertFinding)>,
 }
 
+footprint! {
+    StoredAlert, 72 {
+        heap: rule, updated_by, raised;
+        flat: version, updated_at;
+    }
+}
+
 /// Every tenant's alert rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Alerts(BTreeMap<(TenantId, Arc<str>), StoredAlert>);
+pub struct Alerts(Counted<(TenantId, Arc<str>), StoredAlert>);
+
+account! {
+    Alerts {
+        counted: 0;
+    }
+}
 
 impl Alerts {
     /// A tenant's rule.

@@ -4,7 +4,7 @@
 //! A catch-up is a backfill of occurrences that have never run. Only the log knows which those are, so the proposer reads it.
 //! Invariant: a catch-up is accepted only if its proposer has read the start of every backfill of its task.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,7 @@ use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
 use crate::extension::BackfillExtension;
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_PER_TASK_MAX};
 use crate::planted::Defect;
@@ -63,6 +64,16 @@ pub struct Backfill {
     pub extension: BackfillExtension,
 }
 
+footprint! {
+    Backfill, 192 {
+        tenant: tenant;
+        heap: correlation_id, requested_by, extension;
+        flat: task, slot, started_at, range, concurrency, open;
+        estimated: total = *total as usize * Timestamp::SIZE;
+        free: left = "it keeps the room of `total` instants";
+    }
+}
+
 impl Backfill {
     pub(super) fn bytes(&self) -> usize {
         let BackfillExtension { given, of_schedules, positions } = &self.extension;
@@ -93,7 +104,14 @@ pub(super) struct CatchUps {
     /// The backfills that are catch-ups.
     running: BTreeSet<(TenantId, CommandId)>,
     /// The sequence at which each task last started a backfill or was restored.
-    fences: BTreeMap<TaskKey, u64>,
+    fences: Counted<TaskKey, u64>,
+}
+
+account! {
+    CatchUps {
+        counted: fences;
+        free: running = "an entry is small beside its backfill";
+    }
 }
 
 impl CatchUps {

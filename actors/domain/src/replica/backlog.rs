@@ -17,6 +17,7 @@ use super::timers::TaskKey;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::Stage;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
+use crate::footprint::account;
 use crate::identifier::{CommandId, ExecutionId};
 use crate::limits::{FIRES_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX};
 use crate::task::decide::OpenExecutions;
@@ -35,6 +36,16 @@ pub(super) struct Backlogs {
     /// Those that wait for their task's turn, by their turns in the queue.
     lines: BTreeMap<(TaskKey, u64), ExecutionId>,
     pub(super) keys: JobKeys,
+}
+
+account! {
+    Backlogs {
+        counted: keys;
+        free:
+            by_task = "covered by the fixed cost of an execution",
+            orphaned = "covered by the fixed cost of an execution",
+            lines = "covered by the fixed cost of an execution";
+    }
 }
 
 impl Backlogs {

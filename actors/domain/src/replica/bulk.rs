@@ -11,6 +11,7 @@ use super::apply::ApplyContext;
 use super::evolve::not_handled;
 use crate::command::NewTask;
 use crate::event::Event;
+use crate::footprint::footprint;
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{BULK_TASKS_MAX, CREATES_PER_COMMAND_MAX, TASKS_MAX};
 use crate::record::Record;
@@ -27,6 +28,14 @@ pub(super) struct Bulk {
     pub(super) commit: Option<Commit>,
 }
 
+footprint! {
+    Bulk, 80 {
+        tenant: tenant;
+        heap: parts, commit;
+        flat: staged_at;
+    }
+}
+
 /// The progress of a committed bulk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Commit {
@@ -34,6 +43,13 @@ pub(super) struct Commit {
     /// The request that committed it.
     pub(super) correlation_id: Arc<str>,
     pub(super) created: usize,
+}
+
+footprint! {
+    Commit, 40 {
+        heap: owner, correlation_id;
+        flat: created;
+    }
 }
 
 impl Bulk {

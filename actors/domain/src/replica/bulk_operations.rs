@@ -173,7 +173,7 @@ impl ApplyContext<'_> {
 
     /// The original cluster may have completed the operations of a backup.
     pub(super) fn stop_restored_bulk_operations(&mut self) {
-        for (tenant, operation) in self.replica.bulk_operations.clone() {
+        for (tenant, operation) in (*self.replica.bulk_operations).clone() {
             if operation.end.is_none() {
                 let reason = "the cluster was restored from a backup".into();
                 self.record_bulk_event(tenant, BulkEvent::Ended(operation.id, Some(reason)));

@@ -9,6 +9,7 @@ use super::Replica;
 use super::apply::ApplyContext;
 use super::users::UsageCounts;
 use crate::event::Event;
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::TenantId;
 use crate::limits::{CALENDARS_MAX, CALENDARS_PER_TASK_MAX};
 use crate::record::Record;
@@ -30,14 +31,28 @@ pub struct StoredCalendar {
     pub updated_at: Timestamp,
 }
 
+footprint! {
+    StoredCalendar, 24 {
+        heap: calendar;
+        flat: version, updated_at;
+    }
+}
+
 /// Every tenant's calendars.
 #[derive(Clone, Debug, Default)]
 pub struct Calendars {
-    by_name: BTreeMap<(TenantId, Arc<str>), StoredCalendar>,
+    by_name: Counted<(TenantId, Arc<str>), StoredCalendar>,
     /// The revision of each tenant's last calendar change.
     revisions: BTreeMap<TenantId, u64>,
     /// How many tasks use each calendar; rebuilt from the tasks.
     named: UsageCounts,
+}
+
+account! {
+    Calendars {
+        counted: by_name, named;
+        free: revisions = "one number for each tenant";
+    }
 }
 
 /// The part of the calendars that a snapshot stores.

@@ -3,7 +3,7 @@
 //! Invariant: the current definitions have no cycle of calls, and nest at most [`CALL_DEPTH_MAX`]. Open runs keep older
 //! definitions, so the depth is checked again at each call.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Replica;
@@ -15,6 +15,7 @@ use crate::codec::Since;
 use crate::execution::binding::Caller;
 use crate::execution::state::Execution;
 use crate::execution::state::Occurrence;
+use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::CALL_DEPTH_MAX;
 use crate::planted::{self, Bug};
@@ -26,7 +27,13 @@ use crate::workflow::WorkflowRejection;
 
 /// The calling tasks, by tenant and called task. They are derived from the tasks.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Callers(BTreeSet<(TenantId, TaskId, TaskId)>);
+pub(super) struct Callers(Counted<(TaskKey, TaskId), ()>);
+
+account! {
+    Callers {
+        counted: 0;
+    }
+}
 
 impl Callers {
     pub(super) fn of<'a>(tasks: impl Iterator<Item = &'a Task>) -> Self {
@@ -36,24 +43,24 @@ impl Callers {
     }
 
     pub(super) fn add(&mut self, (tenant, task): (TenantId, TaskId), rules: &Rules) {
-        self.0.extend(rules.calls.iter().map(|called| (tenant, *called, task)));
+        self.0.extend(rules.calls.iter().map(|called| (((tenant, *called), task), ())));
     }
 
     pub(super) fn remove(&mut self, (tenant, task): (TenantId, TaskId), rules: &Rules) {
         for called in &rules.calls {
-            self.0.remove(&(tenant, *called, task));
+            self.0.remove(&((tenant, *called), task));
         }
     }
 
     pub(super) fn of_task(&self, tenant: TenantId, called: TaskId) -> impl Iterator<Item = TaskId> {
         self.0
-            .range((tenant, called, TaskId(0))..=(tenant, called, TaskId(u128::MAX)))
-            .map(|(.., caller)| *caller)
+            .range(((tenant, called), TaskId(0))..=((tenant, called), TaskId(u128::MAX)))
+            .map(|((_, caller), ())| *caller)
     }
 }
 
 /// Who last changed when a task runs, what it calls or with which values. Without an entry, it is the task's owner.
-pub(super) type CallAuthors = BTreeMap<TaskKey, Arc<str>>;
+pub(super) type CallAuthors = Counted<TaskKey, Arc<str>>;
 
 impl Replica {
     /// Notes who gives a task a definition with calls.

@@ -101,7 +101,7 @@ impl Replica {
     /// duration. Deadlines derived from earlier instants are unchanged.
     pub(super) fn rewind_instants(&mut self, to: Timestamp, by: Span) {
         let back = |at: Timestamp| if at > to { at.minus(by) } else { at };
-        for open in self.executions.values_mut() {
+        self.executions.change_all(|open| {
             let open = Arc::make_mut(open);
             let is_returned = open.options().is_returned;
             match &mut open.stage {
@@ -111,11 +111,11 @@ impl Replica {
             }
             open.fired_at = back(open.fired_at);
             open.queued_at = back(open.queued_at);
-        }
+        });
         self.recount_queues(to);
-        self.reopened.values_mut().for_each(|(_, at)| *at = back(*at));
+        self.reopened.change_all(|(_, at)| *at = back(*at));
         self.gone.values_mut().for_each(|at| *at = back(*at));
-        self.bulks.values_mut().for_each(|bulk| bulk.staged_at = back(bulk.staged_at));
+        self.bulks.change_all(|bulk| bulk.staged_at = back(bulk.staged_at));
         self.queue.set_back(to, by);
         self.holds.set_back(to);
         self.notifications.rewind(&back);

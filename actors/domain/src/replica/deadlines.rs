@@ -19,6 +19,7 @@ use crate::event::{Event, SkipReason};
 use crate::execution::binding::Binding;
 use crate::execution::state::{Occurrence, Status};
 use crate::extension::{BindingExtension, SkipReasonExtension};
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
 use crate::monitor::MonitorEvent;
@@ -30,6 +31,8 @@ use crate::timestamp::{Span, Timestamp};
 
 /// The latest successful attempt makes up one in this many parts of the usual duration.
 const USUAL_DURATION_PARTS: u64 = 4;
+/// What the timer of a watch counts for.
+const TIMER_BYTES: usize = 112;
 
 type TaskKey = (TenantId, TaskId);
 
@@ -39,8 +42,15 @@ pub(super) type DeadlinesSnapshot = BTreeMap<TaskKey, Arc<WatchedTask>>;
 /// The deadlines of all tasks.
 #[derive(Clone, Debug, Default)]
 pub struct Deadlines {
-    tasks: DeadlinesSnapshot,
+    tasks: Counted<TaskKey, Arc<WatchedTask>>,
     timers: BTreeSet<(Timestamp, TaskKey, ExecutionId)>,
+}
+
+account! {
+    Deadlines {
+        counted: tasks;
+        free: timers = "counted with the watches";
+    }
 }
 
 /// A task that has a deadline.
@@ -50,6 +60,14 @@ pub(super) struct WatchedTask {
     /// A moving average of the durations of its successful attempts.
     usual: Option<Span>,
     watches: BTreeMap<ExecutionId, Watch>,
+}
+
+footprint! {
+    WatchedTask, 72 {
+        heap: rule;
+        flat: usual;
+        estimated: watches = watches.heap() + watches.len() * TIMER_BYTES;
+    }
 }
 
 impl Deadlines {
@@ -73,14 +91,14 @@ impl Deadlines {
     }
 
     pub(super) fn to_snapshot(&self) -> DeadlinesSnapshot {
-        self.tasks.clone()
+        (*self.tasks).clone()
     }
 
     pub(super) fn restore(tasks: DeadlinesSnapshot) -> Self {
         let timers = tasks.iter().flat_map(|(key, watched)| {
             watched.watches.iter().map(|(execution, watch)| (watch.timer(), *key, *execution))
         });
-        Self { timers: timers.collect(), tasks }
+        Self { timers: timers.collect(), tasks: tasks.into() }
     }
 
     pub(super) fn forget(&mut self, key: TaskKey) {
@@ -93,7 +111,7 @@ impl Deadlines {
     /// Rewinds the instants after `to` that came from a clock that ran ahead.
     pub(super) fn set_back(&mut self, to: Timestamp, by: Span) {
         let back = |at: Timestamp| if at > to { at.minus(by) } else { at };
-        let mut tasks = std::mem::take(&mut self.tasks);
+        let mut tasks = std::mem::take(&mut self.tasks).into_map();
         for watched in tasks.values_mut() {
             Arc::make_mut(watched).watches.retain(|_, watch| {
                 if let Progress::Running { since: at } | Progress::Retrying { until: at } =
@@ -213,7 +231,7 @@ impl Deadlines {
 
     pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
         let copied = Self::restore(transfer.entries(&source.tasks).collect());
-        self.tasks.extend(copied.tasks);
+        self.tasks.extend(copied.tasks.into_map());
         self.timers.extend(copied.timers);
     }
 }

@@ -203,11 +203,13 @@ impl Replica {
                     task.note_trigger(at);
                 }
                 self.named_hosts.release(tenant, &task.named_hosts());
+                self.accounts.sources.set_task(task, false);
                 let former = std::mem::replace(&mut task.rules, rules);
                 task.version = *version;
                 task.revision = revision;
                 self.accounts.tasks.replace(tenant, task.definition.size(), definition.size());
                 task.definition = definition.clone();
+                self.accounts.sources.set_task(task, true);
                 task.next = *next;
                 task.updated_at = at;
                 if task.rules.max_runs.is_some_and(|most| task.runs >= most) {
@@ -259,6 +261,7 @@ impl Replica {
         self.index.insert(task.tenant, task.id, task.slot);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
         self.accounts.tasks.add(task.tenant, bytes_of_task(&task));
+        self.accounts.sources.set_task(&task, true);
         self.tasks.put(task.slot, task);
     }
 

@@ -17,6 +17,7 @@ use super::shards::Transfer;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{CorrectionEvent, Event, ShardCheck};
+use crate::footprint::account;
 use crate::identifier::TenantId;
 use crate::record::Record;
 use crate::response::Accepted;
@@ -42,6 +43,12 @@ pub(super) struct Restores {
     by_tenant: BTreeMap<TenantId, Vec<Restore>>,
     /// The shards that have not responded since the cluster started.
     unconfirmed: BTreeSet<Arc<str>>,
+}
+
+account! {
+    Restores {
+        free: by_tenant = "only an operator adds to it", unconfirmed = "only an operator adds to it";
+    }
 }
 
 impl Restores {

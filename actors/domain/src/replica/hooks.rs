@@ -13,6 +13,7 @@ use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::codec::Since;
 use crate::event::Event;
+use crate::footprint::{Counted, account, footprint};
 use crate::hook::{
     DELIVERY_IDS_MAX, HOOKS_MAX, Hook, HookCredentials, HookEvent, HookRejection, HookRequest,
     PAYLOAD_BYTES_MAX,
@@ -49,6 +50,13 @@ pub struct StoredHook {
     recent: Arc<VecDeque<(Hash, CommandId)>>,
 }
 
+footprint! {
+    StoredHook, 216 {
+        heap: hook, credentials, updated_by, recent;
+        flat: version, updated_at, deliveries, last_delivery_at;
+    }
+}
+
 impl StoredHook {
     /// The event that was published for a delivery id, if that is remembered.
     #[must_use]
@@ -69,9 +77,16 @@ impl StoredHook {
 /// Every tenant's hooks.
 #[derive(Clone, Debug, Default)]
 pub struct Hooks {
-    pub(super) all: BTreeMap<HookId, StoredHook>,
+    pub(super) all: Counted<HookId, StoredHook>,
     /// The hooks by the digests of their keys. Derived, and not part of a snapshot.
     by_key: BTreeMap<[u8; 32], HookId>,
+}
+
+account! {
+    Hooks {
+        counted: all;
+        free: by_key = "an entry is small beside its hook";
+    }
 }
 
 impl Hooks {

@@ -2,7 +2,6 @@
 //!
 //! Does not contain: retention, which checks the holds before it prunes anything.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +11,7 @@ use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::codec::Since;
 use crate::event::Event;
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{TaskId, TenantId};
 use crate::legal_hold::{LegalHold, LegalHoldEvent, LegalHoldRequest};
 use crate::limits::LEGAL_HOLDS_MAX;
@@ -31,9 +31,22 @@ pub struct PlacedHold {
     pub placed_by: Arc<str>,
 }
 
+footprint! {
+    PlacedHold, 80 {
+        heap: hold, placed_by;
+        flat: placed_at;
+    }
+}
+
 /// Every tenant's legal holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LegalHolds(BTreeMap<(TenantId, Arc<str>), PlacedHold>);
+pub struct LegalHolds(Counted<(TenantId, Arc<str>), PlacedHold>);
+
+account! {
+    LegalHolds {
+        counted: 0;
+    }
+}
 
 impl LegalHolds {
     /// A tenant's holds, by name.

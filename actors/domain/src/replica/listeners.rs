@@ -4,13 +4,20 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
 use crate::task::rules::Rules;
 use crate::task::state::Task;
 
 /// The tasks that listen, with their slots, by tenant and by the name of the event.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Listeners(BTreeMap<(TenantId, Arc<str>), BTreeMap<TaskId, u32>>);
+pub(super) struct Listeners(Counted<(TenantId, Arc<str>), BTreeMap<TaskId, u32>>);
+
+account! {
+    Listeners {
+        counted: 0;
+    }
+}
 
 impl Listeners {
     /// Builds the index from all tasks.

@@ -18,6 +18,7 @@ use crate::command::{Request, TaskChange};
 use crate::event::Event;
 use crate::extension::RequestExtension;
 use crate::extension::{EventExtension, RejectionExtension};
+use crate::footprint::account;
 use crate::hook::HookRequest;
 use crate::identifier::{NodeId, TaskId, TenantId};
 use crate::memory::{MemoryEvent, MemoryLimits, MemoryPressure, MemoryRequest, MemorySettings};
@@ -54,6 +55,13 @@ pub(super) struct MemoryState {
     nodes: BTreeMap<NodeId, u64>,
     /// The tenants with a `MemoryHigh` that no `MemoryRecovered` has followed.
     pub(super) high: BTreeSet<TenantId>,
+}
+
+account! {
+    MemoryState {
+        flat: settings, limits;
+        free: nodes = "one entry for each node", high = "one entry for each tenant";
+    }
 }
 
 impl MemoryState {
@@ -121,8 +129,9 @@ impl Replica {
         };
 
         // The sum needs no lookups, and is usually below even one tenant's limit.
+        let tenant_bytes = tenant_bytes?;
         let total = self.memory_usage(None).total();
-        let tenant_bytes = reached(false, total, tenant_bytes?)?.limit_bytes;
+        reached(false, total, tenant_bytes)?;
 
         let own = tenant.and_then(|_| reached(false, self.memory_usage(tenant).total(), tenant_bytes));
         own.or_else(|| reached(true, total, cluster_bytes?))

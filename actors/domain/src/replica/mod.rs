@@ -98,6 +98,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use self::wait_notes::{WAIT_NOTES_PER_COMMAND_MAX, WAIT_NOTES_SINCE};
+pub(crate) use accounts::bytes_of_rules;
 use alerts::Alerts;
 use backfills::{Backfill, CatchUps};
 use bloom_index::{BloomIndex, BloomQuery};
@@ -124,10 +125,12 @@ pub use tenants::Deletion;
 use users::UsageCounts;
 use window::Window;
 
+use crate::bulk_operation::BulkOperation;
 use crate::capability::Capability;
 use crate::codec;
 use crate::configuration::Settings;
 use crate::execution::state::Execution;
+use crate::footprint::{Counted, Recounted};
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::record::ChainHead;
 pub use crate::released::in_replica::*;
@@ -151,8 +154,8 @@ pub struct Replica {
     tasks: Slots,
     index: Index,
     bloom_index: BloomIndex,
-    executions: BTreeMap<ExecutionId, Arc<Execution>>,
-    reopened: BTreeMap<ExecutionId, (u64, Timestamp)>,
+    executions: Counted<ExecutionId, Arc<Execution>, { accounts::EXECUTION_INDEX_BYTES }>,
+    reopened: Counted<ExecutionId, (u64, Timestamp)>,
     queue: Queue,
     /// Values shared between tasks; not part of a snapshot.
     interned: Interned,
@@ -168,10 +171,10 @@ pub struct Replica {
     /// Drained nodes.
     drained: BTreeSet<NodeId>,
     window: Window,
-    bulks: BTreeMap<CommandId, Bulk>,
-    backfills: BTreeMap<CommandId, Backfill>,
+    bulks: Counted<CommandId, Bulk>,
+    backfills: Counted<CommandId, Backfill>,
     catch_ups: CatchUps,
-    bulk_operations: bulk_operations::BulkOperations,
+    bulk_operations: Recounted<(TenantId, Arc<BulkOperation>)>,
     /// Which tasks listen to which events.
     listeners: Listeners,
     publications: Publications,
@@ -230,8 +233,8 @@ impl Default for Replica {
             tasks: Slots::default(),
             index: Index::default(),
             bloom_index: BloomIndex::default(),
-            executions: BTreeMap::new(),
-            reopened: BTreeMap::new(),
+            executions: Counted::default(),
+            reopened: Counted::default(),
             queue: Queue::default(),
             interned: Interned::default(),
             pool_users: UsageCounts::default(),
@@ -242,10 +245,10 @@ impl Default for Replica {
             gone: BTreeMap::new(),
             drained: BTreeSet::new(),
             window: Window::default(),
-            bulks: BTreeMap::new(),
-            backfills: BTreeMap::new(),
+            bulks: Counted::default(),
+            backfills: Counted::default(),
             catch_ups: CatchUps::default(),
-            bulk_operations: Vec::new(),
+            bulk_operations: Vec::new().into(),
             listeners: Listeners::default(),
             publications: Publications::default(),
             calendars: Calendars::default(),
@@ -262,7 +265,7 @@ impl Default for Replica {
             timers: timers::Timers::default(),
             backlogs: backlog::Backlogs::default(),
             holds: starts::Holds::default(),
-            call_authors: calls::CallAuthors::new(),
+            call_authors: calls::CallAuthors::default(),
             agents: agents::Agents::default(),
             restores: fencing::Restores::default(),
             alerts: Alerts::default(),

@@ -11,6 +11,7 @@ use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::codec::Since;
 use crate::event::Event;
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{TaskId, TenantId};
 use crate::incident::{IncidentEvent, IncidentRequest, Log, Selection, Tracker};
 use crate::limits::{NOTIFICATIONS_MAX, PROBLEMS_MAX};
@@ -49,13 +50,26 @@ pub struct StoredNotification {
     pub acknowledged: BTreeMap<TaskId, (Option<Timestamp>, Arc<str>)>,
 }
 
+footprint! {
+    StoredNotification, 192 {
+        heap: rule, channel, updated_by, last, delayed, problems, acknowledged;
+        flat: version, updated_at, settled, begun;
+    }
+}
+
 /// Every tenant's notifications.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notifications {
-    stored: BTreeMap<(TenantId, Arc<str>), StoredNotification>,
+    stored: Counted<(TenantId, Arc<str>), StoredNotification>,
     /// Each is a snapshot part of its own, because together they may exceed the size of one.
     #[serde(skip)]
-    pub(super) trackers: BTreeMap<(TenantId, Arc<str>), Arc<Tracker>>,
+    pub(super) trackers: Counted<(TenantId, Arc<str>), Arc<Tracker>>,
+}
+
+account! {
+    Notifications {
+        counted: stored, trackers;
+    }
 }
 
 impl Notifications {
@@ -72,7 +86,7 @@ impl Notifications {
     }
 
     pub(super) fn rewind(&mut self, back: &impl Fn(Timestamp) -> Timestamp) {
-        self.trackers.values_mut().for_each(|tracker| Arc::make_mut(tracker).rewind(back));
+        self.trackers.change_all(|tracker| Arc::make_mut(tracker).rewind(back));
     }
 
     pub(super) fn get_mut(&mut self, tenant: TenantId, name: &str) -> Option<&mut StoredNotification> {

@@ -131,6 +131,7 @@ impl Replica {
             _ => {}
         }
         share_names(&mut execution, &self.executions);
+        self.accounts.sources.opened(&mut execution, &self.tasks, &self.index);
         if execution.stage == Stage::Queued {
             self.queue.push(&execution);
         }

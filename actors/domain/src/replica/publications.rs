@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
-use super::accounts::{RUN_BYTES, Tally};
+use super::accounts::RUN_BYTES;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use super::evolve::not_handled;
@@ -19,6 +19,7 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Distribution, Event};
 use crate::execution::state::Occurrence;
+use crate::footprint::{Counted, Tally, account, footprint};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::json::Json;
 use crate::limits::JOBS_PER_TASK_MAX;
@@ -59,6 +60,14 @@ pub(super) struct Publication {
     pub(super) sender: Option<Arc<str>>,
 }
 
+footprint! {
+    Publication, 144 {
+        tenant: tenant;
+        heap: name, payload, correlation_id, publisher, sender;
+        flat: at, place, dispatch, open;
+    }
+}
+
 /// The dispatch progress of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum DispatchProgress {
@@ -71,12 +80,22 @@ enum DispatchProgress {
 /// The events that are being dispatched or have open executions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Publications {
-    kept: BTreeMap<CommandId, Arc<Publication>>,
+    kept: Counted<CommandId, Arc<Publication>>,
     /// How many there are of each tenant.
     counts: BTreeMap<TenantId, usize>,
     /// Each tenant's events that are being dispatched, in order.
     lines: BTreeMap<TenantId, BTreeMap<(u64, u32), CommandId>>,
     pub(super) held: Tally,
+}
+
+account! {
+    Publications {
+        counted: kept;
+        free:
+            counts = "one number for each tenant",
+            lines = "an entry is small beside its event",
+            held = "the account below format 25";
+    }
 }
 
 impl Publications {

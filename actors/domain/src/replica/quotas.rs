@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Replica;
-use super::accounts::Tally;
 use super::apply::ApplyContext;
 use super::slots::Slots;
 use crate::codec::Since;
 use crate::event::{Event, PlacementEvent};
 use crate::execution::state::Execution;
+use crate::footprint::{Tally, account};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::planted::{self, Bug};
@@ -33,6 +33,17 @@ pub(super) struct Quotas {
     value_bytes: BTreeMap<TenantId, usize>,
     /// Bytes of the called executions.
     call_bytes: Tally,
+}
+
+account! {
+    Quotas {
+        free:
+            set = "one entry for each tenant",
+            used = "one entry for each tenant",
+            step_bytes = "one entry for each tenant",
+            value_bytes = "one entry for each tenant",
+            call_bytes = "one entry for each tenant";
+    }
 }
 
 /// A tenant's usage.

@@ -10,8 +10,8 @@ use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::accounts::Tally;
 use crate::chunked_list::ChunkedList;
+use crate::footprint::{Tally, account};
 use crate::identifier::TenantId;
 use crate::response::CommandResponse;
 use crate::timestamp::Timestamp;
@@ -44,8 +44,9 @@ impl Entry {
     }
 
     fn bytes(&self) -> usize {
-        match &self.response {
-            Encoded::Inline(..) => ENTRY_BYTES,
+        let Self { id: _, tenant: _, at: _, digest: _, is_lease: _, response } = self;
+        match response {
+            Encoded::Inline(_, _) => ENTRY_BYTES,
             Encoded::Shared(bytes) => ENTRY_BYTES + bytes.len(),
         }
     }
@@ -97,6 +98,13 @@ impl<'de> Deserialize<'de> for Encoded {
 pub(super) struct Responses {
     entries: ChunkedList<Entry>,
     pub(super) held: Tally,
+}
+
+account! {
+    Responses {
+        counted: held;
+        free: entries = "`held` counts them";
+    }
 }
 
 impl Responses {

@@ -11,6 +11,7 @@ use crate::activity::Activity;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
+use crate::footprint::{Counted, account, footprint};
 use crate::grant::{GRANTS_MAX, StoredGrant};
 use crate::identifier::TenantId;
 use crate::limits::{
@@ -42,6 +43,13 @@ pub struct StoredSecret {
     pub scope: SecretScope,
 }
 
+footprint! {
+    StoredSecret, 96 {
+        heap: value, updated_by, scope;
+        flat: version, updated_at;
+    }
+}
+
 /// A stored API key and who created it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredApiKey {
@@ -55,6 +63,13 @@ pub struct StoredApiKey {
     pub used_at: Option<Timestamp>,
 }
 
+footprint! {
+    StoredApiKey, 256 {
+        heap: key, created_by;
+        flat: created_at, used_at;
+    }
+}
+
 /// A revoked token and who revoked it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedToken {
@@ -66,6 +81,13 @@ pub struct RevokedToken {
     pub revoked_by: Arc<str>,
 }
 
+footprint! {
+    RevokedToken, 40 {
+        heap: revoked_by;
+        flat: expires_at, revoked_at;
+    }
+}
+
 /// A disabled user, whose tasks do not run, and who disabled them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledUser {
@@ -75,25 +97,39 @@ pub struct DisabledUser {
     pub disabled_by: Arc<str>,
 }
 
+footprint! {
+    DisabledUser, 24 {
+        heap: disabled_by;
+        flat: disabled_at;
+    }
+}
+
 /// Every tenant's secrets, API keys, revoked tokens and disabled users.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Security {
-    pub(super) secrets: BTreeMap<(TenantId, Arc<str>), StoredSecret>,
-    api_keys: BTreeMap<(TenantId, Arc<str>), StoredApiKey>,
+    pub(super) secrets: Counted<(TenantId, Arc<str>), StoredSecret>,
+    api_keys: Counted<(TenantId, Arc<str>), StoredApiKey>,
     /// The tenant and name of each key, by its global ID.
     by_id: BTreeMap<u64, (TenantId, Arc<str>)>,
     /// By their `jti`.
     #[serde(with = "Since::<13>")]
-    revoked_tokens: BTreeMap<(TenantId, Arc<str>), RevokedToken>,
+    revoked_tokens: Counted<(TenantId, Arc<str>), RevokedToken>,
     /// By their `sub`.
     #[serde(with = "Since::<13>")]
-    disabled_users: BTreeMap<(TenantId, Arc<str>), DisabledUser>,
+    disabled_users: Counted<(TenantId, Arc<str>), DisabledUser>,
     /// The person behind each API key, by its subject. It outlives the key, as the runs that the key started do.
     #[serde(with = "Since::<23>")]
-    key_creators: BTreeMap<(TenantId, Arc<str>), Arc<str>>,
+    key_creators: Counted<(TenantId, Arc<str>), Arc<str>>,
     /// By name.
     #[serde(with = "Since::<23>")]
-    grants: BTreeMap<(TenantId, Arc<str>), StoredGrant>,
+    grants: Counted<(TenantId, Arc<str>), StoredGrant>,
+}
+
+account! {
+    Security {
+        counted: secrets, api_keys, revoked_tokens, disabled_users, key_creators, grants;
+        free: by_id = "an entry is small beside its key";
+    }
 }
 
 /// A tenant's entries of a map, by name.

@@ -8,6 +8,9 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
+use super::accounts::TASK_INDEX_BYTES;
+use crate::footprint::{Account, Charge, Footprint, Meter};
+use crate::identifier::TenantId;
 use crate::task::sealed::Sealed;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::Timestamp;
@@ -22,6 +25,21 @@ pub struct Slots {
     free: BTreeSet<u32>,
     length: u32,
     occupied: usize,
+    meter: Meter<u32>,
+}
+
+impl Account for Slots {
+    fn held(&self, tenant: Option<TenantId>) -> u64 {
+        // A free slot stays allocated, and belongs to no tenant.
+        let Self { chunks, free: _, length: _, occupied: _, meter } = self;
+        meter.held(tenant, |slot| charge_in(chunks, *slot))
+    }
+}
+
+fn charge_in(chunks: &[Arc<Chunk>], slot: u32) -> Option<Charge> {
+    let slot = slot as usize;
+    let task = chunks.get(slot / CHUNK)?.0.get(slot % CHUNK)?.as_ref()?;
+    Some(Charge { tenant: task.tenant, bytes: Task::SIZE + TASK_INDEX_BYTES + task.heap() })
 }
 
 /// The tasks of consecutive slots, with cached aggregates that are cleared on change.
@@ -123,12 +141,14 @@ impl Slots {
     /// The task in a slot, to change it.
     #[must_use]
     pub fn get_mut(&mut self, slot: u32) -> Option<&mut Task> {
+        self.lend(slot);
         let slot = slot as usize;
         self.chunks.get_mut(slot / CHUNK)?.change().get_mut(slot % CHUNK)?.as_mut()
     }
 
     /// Stores a task in a slot, replacing any task there.
     pub fn put(&mut self, slot: u32, task: Task) {
+        self.lend(slot);
         let fills_chunk = self.length <= slot && slot as usize % CHUNK == CHUNK - 1;
         while self.length <= slot {
             self.free.insert(self.length);
@@ -151,6 +171,7 @@ impl Slots {
 
     /// Takes the task out of a slot.
     pub fn take(&mut self, slot: u32) -> Option<Task> {
+        self.lend(slot);
         let index = slot as usize;
         let task = self.chunks.get_mut(index / CHUNK)?.change().get_mut(index % CHUNK)?.take()?;
         self.free.insert(slot);
@@ -189,6 +210,11 @@ impl Slots {
             }
             slots.chunks.push(Arc::new(chunk));
         }
+        slots.meter = (0..slots.length).filter_map(|slot| charge_in(&slots.chunks, slot)).collect();
         slots
+    }
+
+    fn lend(&mut self, slot: u32) {
+        self.meter.lend(&slot, |slot| charge_in(&self.chunks, *slot));
     }
 }

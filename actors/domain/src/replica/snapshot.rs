@@ -196,14 +196,14 @@ impl Replica {
             logged: self.logged,
             tenants: self.tenants.clone(),
             tasks: self.tasks.clone(),
-            executions: self.executions.clone(),
-            reopened: self.reopened.clone(),
+            executions: (*self.executions).clone(),
+            reopened: (*self.reopened).clone(),
             workers: self.workers.clone(),
             gone: self.gone.clone(),
             drained: self.drained.clone(),
             window: self.window.clone(),
-            bulks: self.bulks.clone(),
-            backfills: self.backfills.clone(),
+            bulks: (*self.bulks).clone(),
+            backfills: (*self.backfills).clone(),
             publications: self.publications.kept().collect(),
             calendars: self.calendars.clone(),
             chains: self.chains.to_snapshot(),
@@ -216,7 +216,7 @@ impl Replica {
             notifications: self.notifications.clone(),
             legal_holds: self.legal_holds.clone(),
             hooks: self.hooks.clone(),
-            timers: self.timers.pending.clone(),
+            timers: (*self.timers.pending).clone(),
             agents: self.agents.clone(),
             restores: self.restores.clone(),
             alerts: self.alerts.clone(),
@@ -229,7 +229,7 @@ impl Replica {
             memory: self.memory.clone(),
             holds: self.holds.clone(),
             catch_ups: self.catch_ups.clone(),
-            bulk_operations: self.bulk_operations.clone(),
+            bulk_operations: (*self.bulk_operations).clone(),
             call_authors: self.call_authors.clone(),
             deletions: self.deletions.clone(),
             turns: self.turns,
@@ -255,7 +255,10 @@ impl Replica {
     fn restore_after(header: Header, reader: &mut dyn Read) -> Result<Self, SnapshotError> {
         let tenants: Vec<Tenant> = read_part("snapshot tenants", reader)?;
         let (tasks, interned) = read_tasks(&header, reader)?;
-        let executions = read_executions(header.format, header.executions, &tasks, reader)?;
+        let index = Index::of(&tasks);
+        let mut accounts = Accounts::default();
+        let executions =
+            read_executions(header.format, header.executions, &tasks, &index, &mut accounts.sources, reader)?;
         let publications = read_publications(header.publications, reader)?;
         let reopened = read_part("snapshot retries", reader)?;
         let workers: Vec<_> = read_part("snapshot workers", reader)?;
@@ -298,7 +301,7 @@ impl Replica {
             callers: super::calls::Callers::of(tasks.iter()),
             publications,
             zone_data,
-            index: Index::of(&tasks),
+            index,
             bloom_index: BloomIndex::default(),
             format: header.format.max(codec::OLDEST),
             corrections: header.corrections,
@@ -316,16 +319,16 @@ impl Replica {
             node_lease: header.node_lease,
             quotas: Quotas::of(header.quotas, &tasks, &executions),
             deletions: header.deletions,
-            accounts: Accounts::default(),
+            accounts,
             memory: header.memory,
             holds: header.holds,
             catch_ups: header.catch_ups,
-            bulk_operations: header.bulk_operations,
+            bulk_operations: header.bulk_operations.into(),
             call_authors: header.call_authors,
             deadlines: Deadlines::restore(header.deadlines),
             shards: if header.has_shards { Shards::restore(reader)? } else { Shards::default() },
             tasks,
-            executions,
+            executions: executions.into(),
             reopened,
             queue,
             leased,

@@ -10,6 +10,8 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
+use super::accounts::Sources;
+use super::index::Index;
 use super::opening::share_names;
 use super::slots::Slots;
 use super::snapshot::SnapshotError;
@@ -137,6 +139,8 @@ pub(super) fn read_executions(
     format: u8,
     count: u64,
     tasks: &Slots,
+    index: &Index,
+    sources: &mut Sources,
     reader: &mut dyn Read,
 ) -> Result<OpenExecutions, SnapshotError> {
     let mut all = BTreeMap::new();
@@ -159,6 +163,7 @@ pub(super) fn read_executions(
 
         share_names(&mut open, &all);
         if !planted::has(Bug::ForgetfulSnapshot) {
+            sources.opened(&mut open, tasks, index);
             all.insert(open.id, Arc::new(open));
         }
     }

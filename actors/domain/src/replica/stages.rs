@@ -159,6 +159,7 @@ impl Replica {
         let Some(open) = self.executions.remove(&id) else { return };
         self.quotas.closed(&open);
         self.accounts.closed(&open);
+        self.accounts.sources.closed(&open);
         self.accounts.queues.closed(&open, &self.queue, status, record.header.at);
         if id.is_step() {
             // For its run, a host that went offline in the queue is the same as one that was offline before.

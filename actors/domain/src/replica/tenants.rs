@@ -81,6 +81,7 @@ impl Replica {
         if let Some(gone) = self.tasks.take(slot) {
             self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
             self.accounts.tasks.remove(tenant, bytes_of_task(&gone));
+            self.accounts.sources.set_task(&gone, false);
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);
             self.named_hosts.release(tenant, &gone.named_hosts());
@@ -110,6 +111,7 @@ impl Replica {
             self.backlogs.closed(&open);
             self.quotas.closed(&open);
             self.accounts.closed(&open);
+            self.accounts.sources.closed(&open);
         }
     }
 

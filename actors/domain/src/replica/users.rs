@@ -1,13 +1,19 @@
 //! Reference counts of a tenant's named resources, rebuilt from the tasks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::footprint::{Counted, account};
 use crate::identifier::TenantId;
 
 /// The number of tasks that use each named resource.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UsageCounts(BTreeMap<(TenantId, Arc<str>), u64>);
+pub(super) struct UsageCounts(Counted<(TenantId, Arc<str>), u64>);
+
+account! {
+    UsageCounts {
+        counted: 0;
+    }
+}
 
 impl UsageCounts {
     /// How many tasks use a resource.

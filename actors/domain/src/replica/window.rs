@@ -23,6 +23,7 @@ use crate::codec::Since;
 use crate::command::{Client, Idempotency};
 use crate::event::Event;
 use crate::extension::RejectionExtension;
+use crate::footprint::{Account, account};
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
 use crate::planted::{self, Bug};
@@ -56,6 +57,19 @@ pub struct Window {
     by_command: Responses,
     #[serde(with = "Since::<24>")]
     by_key: Responses,
+}
+
+account! {
+    Window {
+        counted: by_command, by_key;
+        flat: commands_floor, keys_floor;
+        free:
+            responses = "from before format 24, and expires within an hour",
+            by_time = "from before format 24, and expires within an hour",
+            keys = "from before format 24, and expires within an hour",
+            keyed = "from before format 24, and expires within an hour",
+            ticks = "at most `TICKS`";
+    }
 }
 
 fn id_of_command(command: CommandId) -> RequestId {
@@ -315,11 +329,6 @@ impl Window {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.held(None) == 0 && self.by_time.is_empty() && self.keyed.is_empty()
-    }
-
-    /// The bytes of the compact responses of one tenant, or of all.
-    pub(super) fn held(&self, tenant: Option<TenantId>) -> u64 {
-        self.by_command.held.of(tenant) + self.by_key.held.of(tenant)
     }
 
     /// Copies idempotency keys. A command ID is only ever repeated within its cluster.

@@ -19,6 +19,7 @@ use super::timezone;
 use super::zone::Zone;
 use crate::codec::Since;
 use crate::extension::CalendarExtension;
+use crate::footprint::footprint;
 use crate::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use crate::timestamp::Timestamp;
 
@@ -94,6 +95,13 @@ pub struct DatedWindow {
     minutes: Range<u32>,
     /// The IANA zone of its wall clock; the calendar's if absent.
     pub timezone: Option<String>,
+}
+
+footprint! {
+    DatedWindow, 32 {
+        heap: timezone;
+        free: minutes = "two numbers";
+    }
 }
 
 impl Calendar {

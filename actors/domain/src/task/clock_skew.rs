@@ -9,6 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::state::Task;
+use crate::footprint::footprint;
 use crate::timestamp::Timestamp;
 
 pub use crate::released::in_task_clock_skew::*;
@@ -32,6 +33,12 @@ pub struct ClockSkew {
     passed: Vec<InstantRange>,
     /// Ranges that ran early and do not run again.
     early: Vec<InstantRange>,
+}
+
+footprint! {
+    ClockSkew, 48 {
+        heap: passed, early;
+    }
 }
 
 impl InstantRange {

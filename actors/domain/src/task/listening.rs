@@ -8,6 +8,7 @@ use super::definition::Definition;
 use super::trigger::Trigger;
 use crate::codec::Since;
 use crate::expression::Expression;
+use crate::footprint::footprint;
 use crate::json::Json;
 use crate::timestamp::Timestamp;
 
@@ -28,6 +29,13 @@ pub struct Listening {
     /// The further events of a list of triggers.
     #[serde(with = "Since::<24>")]
     others: Vec<Listening>,
+}
+
+footprint! {
+    Listening, 144 {
+        heap: name, filter, expression, others;
+        flat: from, until;
+    }
 }
 
 impl Listening {

@@ -14,11 +14,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::definition::{Definition, DefinitionHeader};
 use crate::capability::Capability;
 use crate::codec::{self, CodecError};
+use crate::footprint::{allocation, footprint};
 use crate::record::Hash;
 
 /// Bytes of the longest body that shares an allocation: a longer one gains little, and would stay when it is
 /// replaced.
 const PACKED_BYTES_MAX: usize = 1_024;
+/// What an envelope counts for in its `Arc`.
+const ENVELOPE_BYTES: usize = 40;
 
 /// A body in its envelope.
 #[derive(Clone)]
@@ -26,6 +29,13 @@ pub struct Sealed {
     envelope: Arc<Envelope>,
     /// Where the body is among the bytes there, which may be those of [several](Sealed::pack).
     place: Range<u32>,
+}
+
+footprint! {
+    Sealed, 16 {
+        estimated: place = ENVELOPE_BYTES + allocation(place.len());
+        free: envelope = "`place` is its share of it";
+    }
 }
 
 // Every task holds one.

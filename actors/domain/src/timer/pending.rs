@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::TimerId;
 use crate::chunked_list::ChunkedList;
+use crate::footprint::footprint;
 use crate::timestamp::Timestamp;
 
 /// The offsets of the fields of a [`Timer`]. The key, the subject and the parameters follow each other.
@@ -21,6 +22,8 @@ const SUBJECT_LENGTH: usize = 25;
 const KEY: usize = 27;
 /// What a timer counts in its tenant's account, besides its fields.
 const TIMER_BYTES: usize = 64;
+/// The first chunks of the two lists.
+const LISTS_BYTES: usize = 256;
 
 /// A pending timer. There are millions, so its fields are packed into one allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +141,13 @@ pub struct PendingTimers {
     by_time: ChunkedList<Timer>,
     count: usize,
     bytes: usize,
+}
+
+footprint! {
+    PendingTimers, 64 {
+        estimated: count = LISTS_BYTES + count * TIMER_BYTES, bytes = bytes;
+        free: by_key = "`count` and `bytes` measure it", by_time = "it has the same timers";
+    }
 }
 
 impl PendingTimers {

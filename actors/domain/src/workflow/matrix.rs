@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use super::Axis;
 use crate::codec::Since;
+use crate::footprint::footprint;
 use crate::json::{Json, quoted};
 use crate::limits::{
     EXCLUSIONS_MAX, HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX,
@@ -28,6 +29,13 @@ pub type Exclusion = BTreeMap<String, String>;
 /// The axes of a matrix by name, with each value as JSON text, and the positions of the excluded combinations in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Matrix(Vec<(Arc<str>, Vec<Sealed>)>, #[serde(with = "Since::<24>")] Vec<u32>);
+
+// A step measures the values of the axes once, when it gets its matrix.
+footprint! {
+    match Matrix, 48 {
+        Self(_, excluded) => [excluded],
+    }
+}
 
 /// A matrix has no usable items. The texts are stored in events, so they cannot be reworded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

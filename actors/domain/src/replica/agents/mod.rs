@@ -24,6 +24,7 @@ use crate::agent::{Agent, AgentEvent, AgentId, AgentResult, HeldAttempt, JoinTok
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::state::{Execution, Stage, Status};
+use crate::footprint::{Counted, account};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::shards::Transfer;
@@ -36,22 +37,31 @@ const REVOKED_KEYS_MAX: usize = 8;
 /// The agents and join tokens of all tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agents {
-    all: BTreeMap<AgentId, Arc<Agent>>,
-    tokens: BTreeMap<(TenantId, Arc<str>), JoinToken>,
-    loans: BTreeMap<(AgentId, TaskId), Arc<Loan>>,
+    all: Counted<AgentId, Arc<Agent>>,
+    tokens: Counted<(TenantId, Arc<str>), JoinToken>,
+    loans: Counted<(AgentId, TaskId), Arc<Loan>>,
     /// The tasks with `offline`, by the host that they name.
     offline_tasks: BTreeSet<(AgentId, TaskId)>,
     /// The names of revoked agents, each with the digests of its latest keys.
     #[serde(with = "Since::<23>")]
-    former: BTreeMap<AgentId, Vec<Hash>>,
+    former: Counted<AgentId, Vec<Hash>>,
     #[serde(with = "Since::<23>")]
-    instances: BTreeMap<AgentId, Arc<Instances>>,
+    instances: Counted<AgentId, Arc<Instances>>,
     /// The running attempts of agents that have instances, by the execution's tenant.
     #[serde(with = "Since::<23>")]
     acceptances: BTreeMap<(TenantId, ExecutionId), Acceptance>,
     /// The drains that have an end or a reason.
     #[serde(with = "Since::<24>")]
-    drains: BTreeMap<AgentId, PauseTerms>,
+    drains: Counted<AgentId, PauseTerms>,
+}
+
+account! {
+    Agents {
+        counted: all, tokens, loans, former, instances, drains;
+        free:
+            offline_tasks = "covered by the fixed cost of a task",
+            acceptances = "covered by the fixed cost of an execution";
+    }
 }
 
 impl Agents {
@@ -92,7 +102,7 @@ impl Agents {
     }
 
     pub(super) fn rewind(&mut self, back: &impl Fn(Timestamp) -> Timestamp) {
-        self.instances.values_mut().for_each(|instances| Arc::make_mut(instances).rewind(back));
+        self.instances.change_all(|instances| Arc::make_mut(instances).rewind(back));
         for acceptance in self.acceptances.values_mut() {
             if let Acceptance::Accepted { at, .. } | Acceptance::Overdue(at) = acceptance {
                 *at = back(*at);

@@ -5,15 +5,26 @@ use std::ops::Deref;
 
 use super::runs::DueStep;
 use crate::execution::state::Occurrence;
+use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
+
+/// What a step's entry in the index counts for.
+const INDEX_BYTES: usize = 112;
 
 pub(super) type StepKey = (Occurrence, TaskId);
 
 /// Dereferences to the steps of all tenants.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DueSteps {
-    all: BTreeMap<StepKey, DueStep>,
+    all: Counted<StepKey, DueStep, INDEX_BYTES>,
     by_tenant: BTreeMap<TenantId, BTreeSet<StepKey>>,
+}
+
+account! {
+    DueSteps {
+        counted: all;
+        free: by_tenant = "counted with `all`";
+    }
 }
 
 impl Deref for DueSteps {

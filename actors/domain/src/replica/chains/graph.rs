@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::{AWAITED_PER_TASK_MAX, CHAIN_DEPTH_MAX, CHAIN_TASKS_MAX, SUCCESSORS_PER_TASK_MAX};
 use crate::response::Rejection;
@@ -15,8 +16,14 @@ type Key = (TenantId, TaskId);
 /// Dependency edges in both directions.
 #[derive(Clone, Debug, Default)]
 pub struct Graph {
-    successors: BTreeMap<Key, BTreeSet<TaskId>>,
-    links: BTreeMap<Key, Link>,
+    successors: Counted<Key, BTreeSet<TaskId>>,
+    links: Counted<Key, Link>,
+}
+
+account! {
+    Graph {
+        counted: successors, links;
+    }
 }
 
 /// A task that runs after others.
@@ -25,6 +32,13 @@ struct Link {
     after: Arc<After>,
     /// The task whose runs it belongs to; itself if its dependencies have different roots.
     root: TaskId,
+}
+
+footprint! {
+    Link, 32 {
+        flat: root;
+        free: after = "it is shared with the task's rules";
+    }
 }
 
 impl Graph {

@@ -28,11 +28,11 @@ pub(super) use workflows::Workflows;
 pub use workflows::{AttemptValues, WorkflowRun};
 
 use super::Replica;
-use super::accounts::Tally;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{RunEvent, RunOrigin};
 use crate::execution::state::{Execution, Occurrence, Status};
+use crate::footprint::{Counted, Tally, account};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::record::Record;
 use crate::replica::shards::Transfer;
@@ -50,17 +50,24 @@ crate::released::format_constant!(RUN_ORIGINS_SINCE = RunOrigins);
 #[derive(Clone, Debug, Default)]
 pub struct Chains {
     graph: Graph,
-    runs: BTreeMap<ExecutionId, Run>,
+    runs: Counted<ExecutionId, Run>,
     /// Outcomes that a task joining several chains has not consumed yet, by that task and the task that
     /// ended.
-    uncounted: BTreeMap<(TenantId, TaskId), BTreeMap<TaskId, StepOutcome>>,
+    uncounted: Counted<(TenantId, TaskId), BTreeMap<TaskId, StepOutcome>>,
     /// Who caused those outcomes, by the joining task.
-    join_requesters: BTreeMap<(TenantId, TaskId), BTreeSet<Arc<str>>>,
+    join_requesters: Counted<(TenantId, TaskId), BTreeSet<Arc<str>>>,
     /// Steps that are to be started or skipped.
     due: DueSteps,
     /// The runs that belong to backfills: an index that is rebuilt from `runs`.
     backfilled: BTreeSet<(CommandId, ExecutionId)>,
     pub(super) held: Tally,
+}
+
+account! {
+    Chains {
+        counted: graph, runs, uncounted, join_requesters, due;
+        free: backfilled = "an entry is small beside its run", held = "the account below format 25";
+    }
 }
 
 /// The part that a snapshot stores; the graph is rebuilt from the tasks.
@@ -126,10 +133,10 @@ impl Chains {
 
     pub(super) fn to_snapshot(&self) -> ChainsSnapshot {
         ChainsSnapshot {
-            runs: self.runs.clone(),
-            uncounted: self.uncounted.clone(),
+            runs: (*self.runs).clone(),
+            uncounted: (*self.uncounted).clone(),
             due: (*self.due).clone(),
-            join_requesters: self.join_requesters.clone(),
+            join_requesters: (*self.join_requesters).clone(),
         }
     }
 
@@ -145,7 +152,15 @@ impl Chains {
         steps.into_iter().for_each(|(key, step)| due.insert(key, step));
         let mut held = Tally::default();
         runs.values_mut().for_each(|run| run.recount(&mut held));
-        Self { graph, runs, uncounted, join_requesters, due, backfilled, held }
+        Self {
+            graph,
+            runs: runs.into(),
+            uncounted: uncounted.into(),
+            join_requesters: join_requesters.into(),
+            due,
+            backfilled,
+            held,
+        }
     }
 
     /// Who caused the outcomes that made a join due.

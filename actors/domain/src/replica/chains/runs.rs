@@ -10,9 +10,10 @@ use super::condition::{Unmet, verdict};
 use crate::codec::Since;
 use crate::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::execution::state::{Execution, Occurrence, Status};
+use crate::footprint::{Tally, footprint};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
-use crate::replica::accounts::{RUN_BYTES, Tally, VALUE_BYTES, size_of_value};
+use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES, size_of_value};
 use crate::task::rules::After;
 use crate::task::sealed::Sealed;
 use crate::task::trigger::AfterCondition;
@@ -44,11 +45,26 @@ pub struct Run {
     pub(super) counted_bytes: usize,
 }
 
+footprint! {
+    Run, 208 {
+        tenant: tenant;
+        heap: correlation_id, open, steps, causes, requesters;
+        flat: begun_by, round, cancelled, origin, counted_bytes;
+    }
+}
+
 /// One task of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RunStep {
     pub(super) execution: ExecutionId,
     pub(super) end: Option<StepOutcome>,
+}
+
+footprint! {
+    RunStep, 64 {
+        heap: end;
+        flat: execution;
+    }
 }
 
 /// The outcome of an execution that other tasks may depend on.
@@ -60,6 +76,13 @@ pub struct StepOutcome {
     pub status: Status,
     /// Its result as JSON text.
     pub result: Option<Sealed>,
+}
+
+footprint! {
+    StepOutcome, 48 {
+        heap: result;
+        flat: execution, status;
+    }
 }
 
 /// A step that is to be started or skipped.
@@ -75,6 +98,13 @@ pub(super) struct DueStep {
     /// Who caused those outcomes.
     #[serde(with = "Since::<23>")]
     pub(super) requesters: BTreeSet<Arc<str>>,
+}
+
+footprint! {
+    DueStep, 112 {
+        tenant: tenant;
+        heap: unmet, correlation_id, causes, requesters;
+    }
 }
 
 /// The record that ends or skips an execution.

@@ -3,12 +3,11 @@
 //! A key is derived from the signing key, and only its digest is stored. It therefore stays valid when the
 //! signing key changes, and neither a backup nor the event log reveals it.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::event::Event;
+use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
 use crate::monitor::{KEY_DIGESTS_MAX, KeyDigest, MonitorEvent};
 use crate::replica::apply::{ApplyContext, check_limit};
@@ -22,8 +21,14 @@ type KeyOwner = (TenantId, Option<TaskId>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PingKeys {
     /// The generation and the digests, oldest first.
-    by_owner: BTreeMap<KeyOwner, (u32, Vec<KeyDigest>)>,
-    by_digest: BTreeMap<KeyDigest, KeyOwner>,
+    by_owner: Counted<KeyOwner, (u32, Vec<KeyDigest>)>,
+    by_digest: Counted<KeyDigest, KeyOwner>,
+}
+
+account! {
+    PingKeys {
+        counted: by_owner, by_digest;
+    }
 }
 
 impl PingKeys {

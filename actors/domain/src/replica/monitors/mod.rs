@@ -7,7 +7,7 @@ mod following;
 mod keys;
 mod pings;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ use super::Replica;
 use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::state::{Execution, Status};
+use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
 use crate::monitor::{
     self, KeyDigest, MONITORS_PER_COMMAND_MAX, Monitor, MonitorEvent, MonitorTimer, PingKind,
@@ -26,15 +27,28 @@ use crate::replica::shards::Transfer;
 use crate::task::plan::Timetable;
 use crate::timestamp::{Span, Timestamp};
 
+/// What a monitor's deadline and slug count for in their indexes.
+const INDEX_BYTES: usize = 144;
+
 /// Every tenant's monitors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Monitors {
-    by_task: BTreeMap<(TenantId, TaskId), Arc<Monitor>>,
+    by_task: Counted<(TenantId, TaskId), Arc<Monitor>, INDEX_BYTES>,
     deadlines: BTreeSet<(Timestamp, TenantId, TaskId)>,
     slugs: BTreeSet<(TenantId, Arc<str>, TaskId)>,
     /// Tasks from before the format with monitors that are not migrated yet.
     unmigrated: BTreeSet<(TenantId, TaskId)>,
     keys: PingKeys,
+}
+
+account! {
+    Monitors {
+        counted: by_task, keys;
+        free:
+            deadlines = "counted with `by_task`",
+            slugs = "counted with `by_task`",
+            unmigrated = "covered by the fixed cost of a task";
+    }
 }
 
 impl Monitors {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::footprint::footprint;
 use crate::identifier::ExecutionId;
 use crate::timestamp::Timestamp;
 
@@ -16,6 +17,12 @@ pub struct Breaker {
     pub changed_at: Timestamp,
     /// The last failure while it was closed, or else its creation time.
     pub failed_at: Timestamp,
+}
+
+footprint! {
+    Breaker, 64 {
+        flat: state, failures, changed_at, failed_at;
+    }
 }
 
 /// The state of a circuit breaker.

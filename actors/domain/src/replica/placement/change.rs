@@ -133,17 +133,17 @@ impl Queue {
     /// Whether a queue is paused.
     #[must_use]
     pub fn is_paused(&self, tenant: TenantId, queue: &Arc<str>) -> bool {
-        self.tenants.get(&tenant).is_some_and(|tenant_queue| tenant_queue.paused.contains(queue))
+        self.tenants.get(&tenant).is_some_and(|tenant_queue| tenant_queue.paused.contains_key(queue))
     }
 
     /// A tenant's paused queues.
     pub fn paused(&self, tenant: TenantId) -> impl Iterator<Item = &Arc<str>> {
-        self.tenants.get(&tenant).into_iter().flat_map(|tenant_queue| &tenant_queue.paused)
+        self.tenants.get(&tenant).into_iter().flat_map(|tenant_queue| tenant_queue.paused.keys())
     }
 
     pub(in crate::replica) fn pause(&mut self, tenant: TenantId, queue: &Arc<str>) {
         self.change(tenant, |tenant_queue| {
-            tenant_queue.paused.insert(queue.clone());
+            tenant_queue.paused.insert(queue.clone(), ());
             tenant_queue.touch_all();
         });
     }
@@ -217,7 +217,7 @@ impl Queue {
     /// Rewinds instants after `to`. A breaker's end moves with its start.
     pub(in crate::replica) fn set_back(&mut self, to: Timestamp, by: Span) {
         let back = |at: Timestamp| if at > to { at.minus(by) } else { at };
-        for known in self.tenants.values_mut().flat_map(|tenant_queue| tenant_queue.breakers.values_mut()) {
+        let rewind = |known: &mut Breaker| {
             if let BreakerState::Open { until: Some(until) } = &mut known.state
                 && known.changed_at > to
             {
@@ -225,11 +225,12 @@ impl Queue {
             }
             known.changed_at = back(known.changed_at);
             known.failed_at = back(known.failed_at);
-        }
+        };
+        self.tenants.change_all(|tenant_queue| tenant_queue.breakers.change_all(rewind));
         self.rewind_rate_limits(to);
         self.change_all_windows(|window| window.set_back(to));
         // Waiting workers will renew this soon.
-        self.attended.values_mut().for_each(|until| *until = back(*until));
+        self.attended.change_all(|until| *until = back(*until));
         let ends = self.attended.iter().map(|((tenant, queue), until)| (*until, *tenant, queue.clone()));
         self.attendance_ends = ends.collect();
     }

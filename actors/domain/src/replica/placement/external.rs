@@ -93,7 +93,7 @@ impl Queue {
     #[must_use]
     pub fn needs_no_worker(&self, tenant: TenantId, queue: &Arc<str>) -> bool {
         self.tenants.get(&tenant).is_none_or(|tenant_queue| {
-            tenant_queue.paused.contains(queue)
+            tenant_queue.paused.contains_key(queue)
                 || tenant_queue.leased.contains_key(queue)
                 || lanes(queue).iter().all(|lane| tenant_queue.waiting_in(lane) == 0)
         })

@@ -15,6 +15,7 @@ use super::classes::{QueueClassKey, SubQueue};
 use super::tenant_queue::{TenantQueue, count};
 use super::waits::WaitsFor;
 use crate::execution::state::Execution;
+use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::{self, Bug};
 use crate::rate::Rate;
@@ -22,9 +23,14 @@ use crate::record::Hash;
 use crate::task::claims::PerKey;
 use crate::timestamp::Timestamp;
 
+/// What a key with queued executions counts for.
+const QUEUED_KEY_BYTES: usize = 400;
+
 /// A task and the digest of a parameter's value. Values can be large, and a key can outlive its executions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::replica) struct Key(TaskId, [u8; 16]);
+
+footprint! { flat Key: 32, }
 
 impl Key {
     /// The key of an execution and its limits; `None` if its definition has no `per_key`.
@@ -49,6 +55,13 @@ pub(super) struct Keys {
     /// A key has several queues only if its executions differ in priority or definition.
     queued: BTreeMap<Key, Vec<KeyQueue>>,
     running: BTreeMap<Key, u32>,
+}
+
+footprint! {
+    Keys, 48 {
+        heap: running;
+        estimated: queued = queued.len() * QUEUED_KEY_BYTES;
+    }
 }
 
 /// The queued executions with the same key, sub-queue and limits.

@@ -13,6 +13,7 @@ use super::rate_window::RateWindow;
 use super::shares::OVERTAKES_MAX;
 use crate::codec::Since;
 use crate::execution::state::Execution;
+use crate::footprint::footprint;
 use crate::identifier::ExecutionId;
 use crate::rate::Rate;
 use crate::timestamp::Timestamp;
@@ -28,6 +29,13 @@ pub enum ConcurrencyLimit {
     Queue(Arc<str>),
     /// The limit on the whole tenant.
     Tenant,
+}
+
+footprint! {
+    match ConcurrencyLimit, 24 {
+        Self::Pool(name) | Self::Label(name) | Self::Queue(name) => [name],
+        Self::Tenant => [],
+    }
 }
 
 /// The capacity and holders of a concurrency limit.
@@ -47,6 +55,13 @@ pub struct LimitState {
     /// The part of `held` that runs of workflows have.
     held_by_runs: u64,
     pub(super) window: Option<RateWindow>,
+}
+
+footprint! {
+    LimitState, 120 {
+        heap: holders, window;
+        flat: capacity, version, updated_at, passed, held, held_by_runs;
+    }
 }
 
 /// The part of a limit that a snapshot stores. The holders are derived from the running executions.

@@ -16,14 +16,18 @@ use super::worker::{Condition, Workers};
 use crate::codec::Since;
 use crate::command::WorkerCapabilities;
 use crate::execution::state::{Execution, Stage};
+use crate::footprint::{Counted, account};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::task::rules::Requirement;
 use crate::timestamp::Timestamp;
 
+/// What the end of an attendance counts for in its index.
+const ATTENDANCE_END_BYTES: usize = 56;
+
 /// Executions that wait for a worker, and the conditions that block them.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
-    pub(super) tenants: BTreeMap<TenantId, TenantQueue>,
+    pub(super) tenants: Counted<TenantId, TenantQueue>,
     lanes: BTreeMap<Requirement, Lane>,
     pub(super) hosts: HostLanes,
     rounds: Rounds,
@@ -32,7 +36,7 @@ pub struct Queue {
     /// The capabilities of the workers that accept new work.
     capabilities: Vec<WorkerCapabilities>,
     /// Queues at which external workers wait for executions that limits block, and when that expires.
-    pub(super) attended: BTreeMap<(TenantId, Arc<str>), Timestamp>,
+    pub(super) attended: Counted<(TenantId, Arc<str>), Timestamp, ATTENDANCE_END_BYTES>,
     /// The same, by when that ends.
     pub(super) attendance_ends: BTreeSet<(Timestamp, TenantId, Arc<str>)>,
     /// External queues with runnable executions, and their level.
@@ -51,6 +55,26 @@ pub struct Queue {
     pub(super) spares_runs: bool,
     /// The [parked](super::parking) executions.
     pub(super) parked: BTreeSet<(TenantId, ExecutionId)>,
+}
+
+account! {
+    Queue {
+        counted: tenants, attended;
+        flat: waiting, length, spares_runs;
+        free:
+            lanes = "counted with the classes",
+            hosts = "counted with the classes and the agents",
+            rounds = "a few numbers",
+            capabilities = "those of the nodes",
+            attendance_ends = "counted with `attended`",
+            runnable = "counted with the classes",
+            startable = "counted with the classes",
+            blocked = "counted with the classes",
+            throttled = "one number for each tenant",
+            reported = "counted with the classes",
+            renewals = "one entry for each tenant",
+            parked = "covered by the fixed cost of an execution";
+    }
 }
 
 /// The tenant order for one kind of worker.
@@ -372,7 +396,7 @@ impl Queue {
                 .iter()
                 .map(|(target, known)| ((*tenant, target.clone()), known.clone()));
             kept.breakers.extend(breakers);
-            kept.paused.extend(tenant_queue.paused.iter().map(|queue| (*tenant, queue.clone())));
+            kept.paused.extend(tenant_queue.paused.keys().map(|queue| (*tenant, queue.clone())));
             let passed =
                 tenant_queue.passed.iter().map(|(queue, passed)| ((*tenant, queue.clone()), passed.clone()));
             kept.passed.extend(passed);
@@ -405,7 +429,7 @@ impl Queue {
             queue.tenants.entry(tenant).or_default().breakers.insert(target, breaker);
         }
         for (tenant, paused) in kept.paused {
-            queue.tenants.entry(tenant).or_default().paused.insert(paused);
+            queue.tenants.entry(tenant).or_default().paused.insert(paused, ());
         }
         for execution in executions {
             match execution.stage {

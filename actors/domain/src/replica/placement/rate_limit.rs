@@ -151,10 +151,10 @@ impl Queue {
 
     /// Clamps the start of every minute to `to`.
     pub(super) fn rewind_rate_limits(&mut self, to: Timestamp) {
-        for rate_limit in
-            self.tenants.values_mut().filter_map(|tenant_queue| tenant_queue.rate_limit.as_mut())
-        {
-            rate_limit.since = rate_limit.since.min(to);
-        }
+        self.tenants.change_all(|tenant_queue| {
+            if let Some(rate_limit) = &mut tenant_queue.rate_limit {
+                rate_limit.since = rate_limit.since.min(to);
+            }
+        });
     }
 }

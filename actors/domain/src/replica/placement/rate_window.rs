@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::footprint::footprint;
 use crate::planted::{self, Bug};
 use crate::rate::Rate;
 use crate::timestamp::Timestamp;
@@ -21,6 +22,13 @@ pub(super) struct RateWindow {
     /// The time under which it is listed among its tenant's renewals.
     #[serde(skip)]
     pub(super) renewal: Option<Timestamp>,
+}
+
+footprint! {
+    RateWindow, 56 {
+        heap: starts;
+        flat: rate, renewal;
+    }
 }
 
 impl RateWindow {

@@ -5,7 +5,7 @@
 //!
 //! Does not contain: the tenant's quota per minute, which is in `rate_limit`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,7 @@ use super::queue::Queue;
 use super::rate_window::RateWindow;
 use super::tenant_queue::TenantQueue;
 use crate::execution::state::Execution;
+use crate::footprint::{Counted, footprint};
 use crate::identifier::TenantId;
 use crate::limits::{RENEWALS_PER_ROUND_MAX, WINDOWS_PER_RENEWAL_MAX};
 use crate::rate::Rate;
@@ -22,6 +23,9 @@ use crate::timestamp::Timestamp;
 
 /// Idle keys are dropped at multiples of this, so that one record drops many.
 const SWEEP_INTERVAL_MS: i64 = 1_000;
+
+/// What the renewal of a window counts for in its index.
+const RENEWAL_BYTES: usize = 112;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum WindowId {
@@ -33,10 +37,18 @@ enum WindowId {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rates {
     /// An execution keeps the rate of its definition, so a key can have several after an update. None is empty.
-    pub(super) of_keys: BTreeMap<(Key, Rate), RateWindow>,
+    pub(super) of_keys: Counted<(Key, Rate), RateWindow, RENEWAL_BYTES>,
     renewals: BTreeSet<(Timestamp, WindowId)>,
     /// The time under which the tenant is listed among the queue's renewals.
     listed: Option<Timestamp>,
+}
+
+footprint! {
+    Rates, 208 {
+        heap: of_keys;
+        flat: listed;
+        free: renewals = "counted with `of_keys`";
+    }
 }
 
 /// The window of a key, in a snapshot.

@@ -34,7 +34,7 @@ impl Queue {
 impl Readiness<'_> {
     pub(in crate::replica) fn of(&self, queue: &Arc<str>) -> usize {
         let Self { tenant, now, .. } = *self;
-        if tenant.is_suspended || tenant.paused.contains(queue) {
+        if tenant.is_suspended || tenant.paused.contains_key(queue) {
             return 0;
         }
 

@@ -17,9 +17,15 @@ use super::rate_limit::StartRateLimit;
 use super::rates::Rates;
 use super::shares::{LEVELS, OvertakeCounts, Share};
 use crate::execution::state::Execution;
+use crate::footprint::{Counted, footprint};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::limits::PRIORITY_MAX;
 use crate::task::rules::Requirement;
+
+/// What a queue class counts for, with its lane, its first sub-queue and the metrics of its queue. Most of it is the first node of each map.
+const CLASS_BYTES: usize = 3_200;
+/// What a task's own limit or a breaker counts for while executions wait behind it, with their sub-queue.
+const CONDITION_BYTES: usize = 1_900;
 
 /// A lane of a tenant: a level and the capability that a worker needs.
 pub(super) type LaneKey = (u8, Requirement);
@@ -27,9 +33,9 @@ pub(super) type LaneKey = (u8, Requirement);
 /// One tenant's waiting and running executions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TenantQueue {
-    pub(super) limits: BTreeMap<ConcurrencyLimit, LimitState>,
-    pub(super) breakers: BTreeMap<Arc<str>, Breaker>,
-    pub(super) paused: BTreeSet<Arc<str>>,
+    pub(super) limits: Counted<ConcurrencyLimit, LimitState>,
+    pub(super) breakers: Counted<Arc<str>, Breaker>,
+    pub(super) paused: Counted<Arc<str>, ()>,
     /// Its per-minute rate limit, if any.
     pub(super) rate_limit: Option<StartRateLimit>,
     pub(super) rates: Rates,
@@ -56,6 +62,20 @@ pub(super) struct TenantQueue {
     was_full: bool,
     /// Whether nothing starts, because the tenant was imported and not resumed.
     pub(super) is_suspended: bool,
+}
+
+footprint! {
+    TenantQueue, 1024 {
+        heap: limits, breakers, paused, rates, keys;
+        flat: rate_limit, shares, waiting, demanding, unsettled, was_full, is_suspended;
+        estimated: classes = classes.len() * CLASS_BYTES, behind = behind.len() * CONDITION_BYTES;
+        free:
+            passed = "counted with the classes",
+            running = "covered by the fixed cost of an execution",
+            leased = "covered by the fixed cost of an execution",
+            lane_shares = "counted with the classes",
+            changed = "empty between changes";
+    }
 }
 
 /// How far below the highest priority an execution is.
@@ -355,7 +375,7 @@ impl TenantQueue {
         let limits = &self.limits;
         for (key, class) in self.classes.iter_mut().filter(|(key, _)| !key.demands.is_empty()) {
             let is_served = match &key.requirement {
-                Requirement::Queue(queue) if paused.contains(queue) => false,
+                Requirement::Queue(queue) if paused.contains_key(queue) => false,
                 Requirement::Queue(queue) if leased.contains_key(queue) => true,
                 requirement => has_worker(requirement),
             };
@@ -367,7 +387,7 @@ impl TenantQueue {
     }
 
     pub(super) fn is_paused(&self, requirement: &Requirement) -> bool {
-        matches!(requirement, Requirement::Queue(queue) if self.paused.contains(queue))
+        matches!(requirement, Requirement::Queue(queue) if self.paused.contains_key(queue))
     }
 
     /// Whether a demand exceeds the limit's capacity.

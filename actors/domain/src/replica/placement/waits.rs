@@ -60,7 +60,7 @@ impl Queue {
         let Some(tenant_queue) = self.tenants.get(&execution.tenant) else { return Some(WaitsFor::Turn) };
         let requirement = &execution.rules.requirement;
         if let crate::task::rules::Requirement::Queue(queue) = requirement
-            && tenant_queue.paused.contains(queue)
+            && tenant_queue.paused.contains_key(queue)
         {
             return Some(WaitsFor::PausedQueue(queue.clone()));
         }

@@ -136,7 +136,7 @@ impl Replica {
             Some(state) => std::mem::take(&mut state.executions),
             None => state.executions.clone(),
         };
-        let own = executions.into_values().filter(|open| open.tenant == EXTRACTED);
+        let own = executions.into_map().into_values().filter(|open| open.tenant == EXTRACTED);
         self.transfer(&state, own.collect(), transfer, slots.iter().cloned().flatten());
         let installed = self.index.after(number, None).filter_map(|slot| self.tasks.get(slot));
         installed.for_each(|task| self.bloom_index.put(task));

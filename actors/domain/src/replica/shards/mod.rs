@@ -23,6 +23,7 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::{Execution, Grant};
+use crate::footprint::account;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::ChainHead;
 use crate::response::{Accepted, Rejection};
@@ -46,6 +47,17 @@ pub(super) struct Shards {
     frozen: BTreeMap<TenantId, Arc<Replica>>,
     /// The parts of arriving states.
     staged: BTreeMap<TenantId, Vec<Sealed>>,
+}
+
+account! {
+    Shards {
+        free:
+            residencies = "one entry for each tenant",
+            copied = "one entry for each tenant",
+            former_shards = "only an operator adds to it",
+            frozen = "a tenant in transit uses the memory that is reserved for a second copy of the state",
+            staged = "a tenant in transit uses the memory that is reserved for a second copy of the state";
+    }
 }
 
 /// A running attempt, whether its tenant is active here or was handed over.

@@ -219,6 +219,7 @@ impl Replica {
             open.turn = self.turns;
             open.tenant = transfer.to;
             open.slot = self.index.get(transfer.to, open.task).unwrap_or(NO_SLOT);
+            self.accounts.sources.opened(open, &self.tasks, &self.index);
         }
         self.queue.transfer(&source.queue, transfer, &executions);
         for open in executions {

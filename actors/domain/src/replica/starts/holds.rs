@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::{Event, PauseCause};
 use crate::execution::state::Execution;
+use crate::footprint::account;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::Defect;
 use crate::replica::Replica;
@@ -34,6 +35,16 @@ pub(in crate::replica) struct Holds {
     next_closing: Option<Timestamp>,
     /// The tasks whose holds have changed, each with the last execution of its backlog that has been parked or unparked since.
     reviews: BTreeMap<TaskKey, Option<ExecutionId>>,
+}
+
+account! {
+    Holds {
+        flat: next_closing;
+        free:
+            tasks = "covered by the fixed cost of a task",
+            calendars = "an entry is small beside its calendar",
+            reviews = "covered by the fixed cost of a task";
+    }
 }
 
 impl Holds {

@@ -2,12 +2,12 @@
 //!
 //! Invariant: of a task's jobs with one key, at most one is not held.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use crate::event::ReleaseCause;
 use crate::execution::state::{Execution, Stage};
+use crate::footprint::{Counted, account};
 use crate::identifier::ExecutionId;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
@@ -16,7 +16,13 @@ use crate::task::state::Task;
 
 /// The jobs of each key in ID order. They are derived from the open executions.
 #[derive(Clone, Debug, Default)]
-pub(in crate::replica) struct JobKeys(BTreeMap<(TaskKey, Arc<str>), Vec<ExecutionId>>);
+pub(in crate::replica) struct JobKeys(Counted<(TaskKey, Arc<str>), Vec<ExecutionId>>);
+
+account! {
+    JobKeys {
+        counted: 0;
+    }
+}
 
 impl JobKeys {
     pub(in crate::replica) fn opened(&mut self, open: &Execution) {

@@ -1,5 +1,6 @@
 //! Memory accounts and their limits, and the compact deduplication window.
 
+use super::agents::{on, one};
 use super::window::keyed;
 use super::*;
 use crate::capability::Capability;
@@ -9,6 +10,7 @@ use crate::extension::{RejectionExtension, RequestExtension, SkipReasonExtension
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW};
 use crate::memory::{MemoryRequest, MemorySettings};
 use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
+use crate::start::{NewJob, StartRequest};
 use crate::task::parameters::Parameter;
 use crate::timer::{DueTime, NewTimer, TimerRequest};
 
@@ -210,4 +212,66 @@ fn a_one_off_task_runs_although_the_account_is_full() {
     fill(&mut world, "acme");
     world.now = 1_000_500;
     assert_eq!(world.fire(task, 1_000_500, None), (1, 0, 0));
+}
+
+#[test]
+fn the_names_of_a_narrowed_start_count_from_the_adoption_of_their_format() {
+    let mut world = world_from(Capability::CompleteAccounts.since() - 1);
+    let task = world.create(2, &on(one()), None);
+    let start = |world: &mut World, number: usize| {
+        let names = (0..1_000).map(|name| format!("host-{number}-{name}").into());
+        let jobs = vec![NewJob { hosts: Some(Arc::new(names.collect())), ..NewJob::default() }];
+        world.client(StartRequest::Run { task, jobs, override_reason: None }.into())
+    };
+    (0..10).for_each(|number| drop(start(&mut world, number).expect("accepted")));
+    assert_eq!(restored(&world.replica).memory_usage(None).executions, 10 * 1_000);
+
+    world.adopt(Capability::CompleteAccounts.since());
+    assert!(restored(&world.replica).memory_usage(None).executions > 10 * 100_000);
+    assert!(matches!(start(&mut world, 10), Err(Rejection::Extension(RejectionExtension::MemoryFull(..)))));
+
+    for open in world.open() {
+        world.client(Request::CancelExecution { execution: open.id }).expect("cancelled");
+    }
+    assert_eq!(world.replica.memory_usage(None).executions, 0);
+    start(&mut world, 10).expect("the account has drained");
+}
+
+#[test]
+fn a_definition_counts_once_for_its_task_and_its_executions() {
+    let mut world = World::new();
+    let usage = |world: &World| restored(&world.replica).memory_usage(None);
+    world.create(JOB.0, &Definition { description: "x".repeat(100_000), ..queued_job() }, None);
+    (0..3).for_each(|_| drop(world.client(RUN).expect("accepted")));
+    let shared = usage(&world);
+    assert!(shared.tasks > 100_000 && shared.executions < 100_000, "{shared:?}");
+
+    let NewTask { rules, definition, .. } = new_task(JOB.0, &queued_job(), None);
+    let update = Request::UpdateTask { task: JOB, expected_version: None, rules, definition, next: None };
+    world.client(update).expect("updated");
+    let outlived = usage(&world);
+    assert!(outlived.tasks < 100_000 && outlived.executions / 100_000 == 1, "{outlived:?}");
+
+    drain(&mut world);
+    assert_eq!(usage(&world).executions, 0);
+}
+
+fn queued_job() -> Definition {
+    Definition { trigger: Trigger::Manual, parameters: [].into(), ..job() }
+}
+
+/// Replicas of different builds must count alike, so a change of these figures needs a new format.
+#[test]
+fn the_costs_of_a_task_and_a_job_are_fixed_in_each_format() {
+    for (format, expected) in [(24, [400, 1_000]), (25, [416, 674])] {
+        let mut world = World::at(format);
+        world.create(JOB.0, &queued_job(), None);
+        let task = world.replica.memory_usage(None).tasks - world.task(JOB).definition.size() as u64;
+
+        let [first, second] = [(); 2].map(|()| {
+            world.client(RUN).expect("accepted");
+            world.replica.memory_usage(None).executions
+        });
+        assert_eq!([task, second - first], expected, "in format {format}");
+    }
 }

@@ -28,6 +28,7 @@ mod exactly_once;
 mod failures;
 mod fairness;
 mod faulty_hosts;
+mod heap;
 mod hooks;
 mod incidents;
 mod lease_matching;
@@ -360,5 +361,7 @@ pub(super) fn restored(replica: &Replica) -> Replica {
     for tenant in (0..).map(TenantId).take(replica.tenants().len()).map(Some).chain([None]) {
         assert_eq!(restored.memory_usage(tenant), replica.memory_usage(tenant), "the account of {tenant:?}");
     }
+    // They decide as soon as a cluster adopts their format.
+    assert_eq!(restored.collections(), replica.collections());
     restored
 }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Replica;
-use super::accounts::Tally;
 use crate::execution::state::{Execution, Occurrence};
+use crate::footprint::{Counted, Tally, account};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
 use crate::record::Record;
@@ -26,12 +26,23 @@ pub(super) type TaskKey = (TenantId, TaskId);
 /// The timers of all tasks. A snapshot has only `pending`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timers {
-    pub(super) pending: BTreeMap<TaskKey, Arc<PendingTimers>>,
+    pub(super) pending: Counted<TaskKey, Arc<PendingTimers>>,
     /// The first timer of each task.
     firsts: BTreeSet<(Timestamp, TaskKey)>,
     open: BTreeMap<TaskKey, BTreeSet<ExecutionId>>,
     count: usize,
     pub(super) held: Tally,
+}
+
+account! {
+    Timers {
+        counted: pending;
+        flat: count;
+        free:
+            firsts = "an entry is small beside its timers",
+            open = "covered by the fixed cost of an execution",
+            held = "the account below format 25";
+    }
 }
 
 impl Timers {

@@ -14,6 +14,7 @@ use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::execution::state::Status;
 use crate::extension::SkipReasonExtension;
+use crate::footprint::{Footprint, footprint, tree};
 use crate::planted::Defect;
 use crate::replica::accounts::VALUE_BYTES;
 use crate::workflow::{KeptRollout, Plan};
@@ -33,11 +34,32 @@ pub(super) struct HostProgress {
     ready: BTreeSet<(u32, u16)>,
 }
 
+footprint! {
+    HostProgress, 152 {
+        heap: batches, pending, ready;
+        flat: interrupted;
+        estimated: kept = bytes_of_hosts(kept), active = bytes_of_hosts(active);
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct HostSteps {
     steps: Vec<HostStep>,
     /// Why it does not take part. Each of its steps is skipped with this reason.
     exclusion: Option<SkipReason>,
+}
+
+footprint! {
+    HostSteps, 64 {
+        heap: steps;
+        free: exclusion = "hosts share the text of a reason";
+    }
+}
+
+/// All hosts have the same steps, so one is measured for all.
+fn bytes_of_hosts(hosts: &BTreeMap<u32, HostSteps>) -> usize {
+    let each = hosts.values().next().map_or(0, Footprint::heap);
+    tree(hosts.len(), u32::SIZE + HostSteps::SIZE) + hosts.len() * each
 }
 
 /// One step of one host.
@@ -49,6 +71,8 @@ pub(super) enum HostStep {
     /// It failed for lack of a valid value, which `allow_failure` does not cover.
     LackedInputs,
 }
+
+footprint! { flat HostStep: 1, }
 
 impl HostStep {
     fn status(self) -> Option<Status> {

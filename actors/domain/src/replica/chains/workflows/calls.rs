@@ -16,6 +16,7 @@ use crate::execution::binding::{Binding, Caller};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
+use crate::footprint::footprint;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
@@ -42,6 +43,13 @@ pub(super) enum CallMove {
         #[serde(with = "Since::<24>")]
         was_refused: bool,
     },
+}
+
+footprint! {
+    match CallMove, 40 {
+        Self::Stop => [],
+        Self::Return { status: _, result, error, was_refused: _ } => [result, error],
+    }
 }
 
 /// Why an execution did not succeed, from its last event. The texts are stored in events.

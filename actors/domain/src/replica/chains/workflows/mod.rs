@@ -38,10 +38,11 @@ use crate::codec::Since;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
+use crate::footprint::{Counted, Footprint, Tally, account, footprint};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::Replica;
-use crate::replica::accounts::Tally;
+use crate::replica::accounts::Body;
 use crate::replica::evolve::result_in;
 use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
@@ -50,12 +51,37 @@ use crate::workflow::{Plan, WorkflowEvent};
 /// The open runs of workflows.
 #[derive(Clone, Debug, Default)]
 pub(in crate::replica) struct Workflows {
-    runs: BTreeMap<ExecutionId, Arc<WorkflowRun>>,
+    runs: Counted<ExecutionId, Arc<WorkflowRun>>,
     /// The runs that have a next move, by tenant.
     due: BTreeMap<TenantId, DueRuns>,
     /// Plans by the digest of their definition, so that runs share them. It does not affect behaviour.
     plans: BTreeMap<Hash, Weak<Plan>>,
+    /// The plans that the runs of each tenant use, by their definition.
+    plan_users: Counted<(TenantId, Body), PlanUsers>,
     pub(in crate::replica) held: Tally,
+}
+
+account! {
+    Workflows {
+        counted: runs, plan_users;
+        free:
+            due = "an entry is small beside its run",
+            plans = "counted with `plan_users`",
+            held = "the account below format 25";
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PlanUsers {
+    runs: usize,
+    plan_bytes: usize,
+}
+
+footprint! {
+    PlanUsers, 16 {
+        flat: runs;
+        estimated: plan_bytes = plan_bytes;
+    }
 }
 
 /// One tenant's runs that have a next move.
@@ -105,15 +131,29 @@ impl Workflows {
         run.measure_values();
         run.counted_bytes = run.bytes();
         self.held.add(run.tenant, run.counted_bytes);
+
+        let first = || PlanUsers { runs: 0, plan_bytes: run.plan.heap() };
+        self.plan_users.entry((run.tenant, Body(run.definition.clone()))).or_insert_with(first).runs += 1;
         if let Some(replaced) = self.runs.insert(id, Arc::new(run)) {
-            self.held.remove(replaced.tenant, replaced.counted_bytes);
+            self.release(&replaced);
+        }
+    }
+
+    fn release(&mut self, run: &WorkflowRun) {
+        self.held.remove(run.tenant, run.counted_bytes);
+
+        let key = (run.tenant, Body(run.definition.clone()));
+        let Some(users) = self.plan_users.get_mut(&key) else { return };
+        users.runs -= 1;
+        if users.runs == 0 {
+            self.plan_users.remove(&key);
         }
     }
 
     /// Forgets a run.
     pub(in crate::replica) fn forget(&mut self, id: ExecutionId) {
         if let Some(run) = self.runs.remove(&id) {
-            self.held.remove(run.tenant, run.counted_bytes);
+            self.release(&run);
             self.unlist(run.tenant, id);
         }
     }
@@ -121,6 +161,7 @@ impl Workflows {
     /// Forgets the runs of a deleted tenant.
     pub(in crate::replica) fn forget_tenant(&mut self, tenant: TenantId) {
         self.runs.retain(|_, run| run.tenant != tenant);
+        self.plan_users.retain(|(owner, _), _| *owner != tenant);
         self.held.forget(tenant);
         self.due.remove(&tenant);
     }

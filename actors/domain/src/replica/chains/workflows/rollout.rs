@@ -5,7 +5,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::Hosts;
+use crate::footprint::footprint;
 use crate::planted::{self, Bug};
+
+/// What the name of a host counts for. There can be thousands, too many to measure at each step of a run.
+const KEPT_HOST_BYTES: usize = 64;
 
 /// The progress of a step that runs on each host, within one round of its run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +23,13 @@ pub(super) struct Rollout {
     /// Hosts that the current batch has yet to start.
     left_in_batch: u32,
     pub(super) failures: u32,
+}
+
+footprint! {
+    Rollout, 40 {
+        flat: total, batches, left_in_batch, failures;
+        estimated: kept_hosts = kept_hosts.len() * KEPT_HOST_BYTES;
+    }
 }
 
 impl Rollout {

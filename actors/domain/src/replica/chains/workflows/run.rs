@@ -13,6 +13,7 @@ use crate::codec::Since;
 use crate::command::Reopening;
 use crate::event::SkipReason;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
+use crate::footprint::{Counted, footprint};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::{self, Bug};
@@ -50,7 +51,7 @@ pub struct WorkflowRun {
     pub(super) is_called: bool,
     /// The moves that are due for calls, by the execution of their step.
     #[serde(with = "Since::<23>")]
-    pub(super) calls: BTreeMap<ExecutionId, CallMove>,
+    pub(super) calls: Counted<ExecutionId, CallMove>,
     /// The step that failed first, and its host or item with the error.
     #[serde(with = "Since::<23>")]
     pub(super) first_failure: Option<(u16, Arc<str>)>,
@@ -82,6 +83,16 @@ pub struct WorkflowRun {
     pub(super) counted_bytes: usize,
 }
 
+footprint! {
+    WorkflowRun, 336 {
+        tenant: tenant;
+        heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts;
+        flat: version, round, forced, stopped, is_called, is_trailing, leading_call, has_acted,
+            is_workspace_unused, reach, counted_bytes;
+        free: plan = "counted in `Workflows::plan_users`";
+    }
+}
+
 /// The progress of one step.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct StepState {
@@ -99,7 +110,7 @@ pub(super) struct StepState {
     /// The status that its items give it so far, unless all succeeded.
     unsuccessful: Option<Status>,
     /// Its results by item, if a later step reads them. Empty once they are too long.
-    pub(super) results: BTreeMap<u32, Sealed>,
+    pub(super) results: Counted<u32, Sealed>,
     pub(super) result_bytes: u64,
     #[serde(with = "Since::<20>")]
     pub(super) rollout: Rollout,
@@ -108,7 +119,7 @@ pub(super) struct StepState {
     pub(super) matrix_record: Option<u64>,
     /// The called executions that a retry continues, by item.
     #[serde(with = "Since::<23>")]
-    pub(super) kept_calls: BTreeMap<u32, Arc<Reopening>>,
+    pub(super) kept_calls: Counted<u32, Arc<Reopening>>,
     /// The retry items with which a retry starts its executions, by item.
     #[serde(with = "Since::<23>")]
     pub(super) retry_items: BTreeMap<u32, Sealed>,
@@ -123,6 +134,16 @@ pub(super) struct StepState {
     /// The bytes of its matrix and its retry items, which are too many to measure after each change.
     #[serde(skip)]
     value_bytes: usize,
+}
+
+footprint! {
+    StepState, 424 {
+        heap: open, matrix, kept_items, results, rollout, kept_calls, split;
+        flat: is_decided, status, items, next_item, unsuccessful, result_bytes, matrix_record, kept_matrix,
+            lacked_inputs;
+        estimated: value_bytes = value_bytes;
+        free: retry_items = "`value_bytes` measures it";
+    }
 }
 
 /// What a run does next.
@@ -169,7 +190,7 @@ impl WorkflowRun {
             stopped: None,
             to_stop: BTreeSet::new(),
             is_called: false,
-            calls: BTreeMap::new(),
+            calls: Counted::default(),
             first_failure: None,
             is_trailing: false,
             leading_call: None,
@@ -497,7 +518,7 @@ impl StepState {
     fn add_result(&mut self, item: u32, result: &Sealed) {
         self.result_bytes += result.open().map_or(0, |bytes| bytes.len() as u64);
         if self.has_too_long_results() {
-            self.results.clear();
+            self.results = Counted::default();
         } else {
             self.results.insert(item, result.clone());
         }
