@@ -1,6 +1,6 @@
 //! The public Rust API of every release still compiles: this file fails to compile if a released path,
 //! signature, field, variant or trait implementation is removed or changed. Since 0.3.0, it also fails if an
-//! exhaustive type gains a field or a variant, except as `released/growing_types.rs` allows.
+//! exhaustive type gains a field or a variant.
 //!
 //! `released/rust_api.py` writes the recordings. Nothing calls their functions, so they are only type-checked.
 
@@ -41,6 +41,14 @@ mod release_0_3_0 {
 
     include!("released/0.3.0/rust_api.in");
     include!("released/0.3.0/rust_shapes.in");
+}
+
+/// Compiles only if the pattern names every field and variant of the type.
+///
+/// In a macro, rustc reports a new field as "pattern requires `..` due to inaccessible fields".
+macro_rules! exhaustive {
+    ($path:path, $name:ident, match $value:ident $arms:tt) => { match *$value $arms };
+    ($path:path, $name:ident, let $fields:tt = $value:ident) => {{ let $name $fields = $value; }};
 }
 
 /// Release 0.4.0.

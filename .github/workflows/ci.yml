@@ -26,4 +26,12 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
+      - name: Restore the third-party crates
+        uses: actions/cache@v4
+        with:
+          path: /var/cache/escapement-ci
+          key: crates-rust-1.95-${{ hashFiles('Cargo.lock', '**/Cargo.toml', '.cargo/config.toml', '.ci/setup') }}
+          restore-keys: crates-rust-1.95-
       - run: .ci/run
+        env:
+          ESCAPEMENT_CI_CACHE: /var/cache/escapement-ci

@@ -1,11 +1,8 @@
-//! The released types that may grow, and the check that no other does.
+//! The types of release 0.3.0 that have a further member since 0.4.0: the variant `Extension`, or the field `extension`.
 //!
-//! Only a stored type may be listed (see `escapement_domain::codec`), and the release notes must name it. It gains
-//! exactly one member, whose type is `#[non_exhaustive]`: the variant `Extension`, or the field `extension`.
+//! Only the recordings of 0.3.0 use this list. Later ones allow no exception, so adding a type here has no effect.
 
-/// Compiles only if the pattern names every field and variant of the type. The first rules are the exceptions.
-///
-/// In a macro, rustc reports a new field as "pattern requires `..` due to inaccessible fields".
+/// As the macro in `released_paths.rs`. The first rules are the exceptions.
 macro_rules! exhaustive {
     (escapement_domain::command::Request, $($pattern:tt)*) => { extended!($($pattern)*) };
     (escapement_domain::event::Event, $($pattern:tt)*) => { extended!($($pattern)*) };
@@ -31,7 +28,5 @@ macro_rules! exhaustive {
 /// Adds the one permitted member to a pattern.
 macro_rules! extended {
     ($name:ident, match $value:ident { $($arms:tt)* }) => { match *$value { $name::Extension(_) => {} $($arms)* } };
-    // A later release has recorded the field, and a pattern cannot name it twice.
-    ($name:ident, let { extension: _, $($fields:tt)* } = $value:ident) => { extended!($name, let { $($fields)* } = $value) };
     ($name:ident, let { $($fields:tt)* } = $value:ident) => {{ let $name { extension: _, $($fields)* } = $value; }};
 }

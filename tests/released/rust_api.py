@@ -4,6 +4,7 @@
     rust_api.py [DIRECTORY] > tests/released/RELEASE/rust_api.in
 
 Runs `cargo doc`, unless DIRECTORY holds the rustdoc JSON of the crates (format 57, with hidden items).
+Items and paths with `#[doc(hidden)]` are internal and left out. An item of a hidden module counts if it is re-exported.
 Each line uses one item as a program would. `tests/released_paths.rs` defines the functions and macros that they call.
 """
 
@@ -65,6 +66,10 @@ def features(item: Json) -> set[str]:
     return set(re.findall(r'(?<!Not\()NameValue { name: "feature", value: Some\("(\w+)"\)', str(item["attrs"])))
 
 
+def is_hidden(item: Json) -> bool:
+    return {"other": "#[doc(hidden)]"} in item["attrs"]
+
+
 def gated(needs: Iterable[str]) -> str:
     return "".join(f'#[cfg(feature = "{feature}")] ' for feature in sorted(needs))
 
@@ -99,14 +104,16 @@ class Recording:
         return summary["kind"], *summary["path"]
 
     def items(self, numbers: list[int | None]) -> list[Json]:
-        return [self.crate["index"][str(number)] for number in numbers if str(number) in self.crate["index"]]
+        found = (self.crate["index"].get(str(number)) for number in numbers)
+        return [item for item in found if item and not is_hidden(item)]
 
     def walk(self, crate: Json, module: Json, prefix: str, inherited: set[str]) -> None:
         self.crate = crate
-        items = self.items(module["inner"]["module"]["items"])
-        if not items:
+        if is_hidden(module):
+            return
+        if not module["inner"]["module"]["items"]:
             self.bare.append(prefix)
-        for item in items:
+        for item in self.items(module["inner"]["module"]["items"]):
             self.crate = crate
             use, needs = item["inner"].get("use"), inherited | features(item)
             if item["visibility"] != "public" or needs - FEATURES:
@@ -119,7 +126,7 @@ class Recording:
                 self.walk(*self.definitions[key], path, needs)
             elif key[0] in ("macro", "variant"):
                 self.bare.append(path)
-            else:
+            elif not is_hidden(self.definitions[key][1]):
                 self.paths[key][path] = needs
 
     def name(self, key: Key) -> str:
@@ -295,8 +302,6 @@ class Recording:
     def pattern(self, item: Json) -> str:
         """Names all fields of a struct or a variant. It has `..` only if programs need that too."""
         fields, is_complete = self.usable_fields(split(item["inner"])[1]["kind"])
-        # `extended!` recognizes this field only in the first place.
-        fields.sort(key=lambda field: field["name"] != "extension")
         named = "".join(gated(features(field)) + KEYWORD.sub(r"r#\g<0>", field["name"]) + ": _, " for field in fields)
         return f"{{ {named}}}" if is_complete and "non_exhaustive" not in item["attrs"] else f"{{ {named}.. }}"
 
@@ -306,7 +311,7 @@ class Recording:
         if kind == "enum":
             variants = self.items(inner["variants"])
             arms = [f"{gated(features(one))}{name}::{one['name']} {self.pattern(one)}" for one in variants]
-            if "non_exhaustive" in item["attrs"]:
+            if "non_exhaustive" in item["attrs"] or len(variants) < len(inner["variants"]):
                 arms.append("_")
             body = f"match x {{ {''.join(arm + ' => {} ' for arm in arms)}}}"
         elif ".." in (pattern := self.pattern(item)):

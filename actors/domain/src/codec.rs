@@ -11,9 +11,8 @@
 //! type may ever change.
 //!
 //! **Released types.** A new field or variant breaks programs that construct or match a released type, so put
-//! new data into a `#[non_exhaustive]` type. A stored type that must grow gets one last member, the variant
-//! `Extension` or the field `extension`, whose type is in [`extension`](crate::extension) and takes all later
-//! additions. `tests/released/growing_types.rs` lists these types; no other may grow.
+//! new data into the [`extension`](crate::extension) of the enclosing definition, step, action, calendar,
+//! request or event.
 //!
 //! **Evolving the rules.** Commands are decided again whenever a node starts, and concurrently by nodes of
 //! other releases, and all must produce the same records. A rule that decides differently from the previous
