@@ -23,6 +23,8 @@ const SEED: u64 = 0x5eed;
 /// Set in a child process, to the seconds of processor time after which it is killed. Quadratic work would
 /// take hours.
 const CHILD: &str = "ESCAPEMENT_COST_SECONDS";
+/// Set in a child process whose [steps](step) are counted.
+const COUNTS_STEPS: &str = "ESCAPEMENT_COST_STEPS";
 /// A child is killed at this much writable memory, before it harms the machine.
 const CHILD_BYTES_MAX: u64 = 4 << 30;
 
@@ -84,35 +86,51 @@ pub fn check_steps(budget: Budget, input: impl FnOnce(&mut Generator) -> String,
 
 /// Marks a part of the work that [`check_steps`] counts by itself.
 pub fn step<T>(work: impl FnOnce() -> T) -> T {
-    let (mut work, mut outcome) = (Some(work), None);
-    counted_step(&mut || outcome = work.take().map(|work| work()));
-    outcome.expect("it ran")
+    print_count();
+    let outcome = work();
+    print_count();
+    outcome
 }
 
-/// Callgrind finds it by its name.
-#[inline(never)]
-fn counted_step(work: &mut dyn FnMut()) {
-    work();
-    // A tail call would leave no function to return from.
-    std::hint::black_box(());
+/// Cachegrind prints its count when a process ends, and a fork inherits the count. A directory cannot be executed, so this
+/// fork ends at once. Callgrind could count a single function, but is several times slower.
+fn print_count() {
+    if std::env::var_os(COUNTS_STEPS).is_some() {
+        drop(Command::new("/").status());
+    }
+}
+
+fn cachegrind(program: &Path) -> Command {
+    let mut valgrind = Command::new("valgrind");
+    valgrind.args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null", "--vgdb=no"]);
+    valgrind.arg(program);
+    valgrind
 }
 
 fn count_all(program: &Path, test: &str, input: &str) -> u64 {
-    let mut valgrind = Command::new("valgrind");
-    valgrind.args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null", "--vgdb=no"]);
-    number_after(&run_child(valgrind.arg(program).env(CHILD, "120"), test, input), "refs:")
+    number_after(&run_child(cachegrind(program).env(CHILD, "120"), test, input), "refs:")
 }
 
+/// Prints each step's count among the child's own messages.
 fn count_costliest_step(program: &Path, test: &str, input: &str) -> u64 {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let mut valgrind = Command::new("valgrind");
-    valgrind.args(["--tool=callgrind", "--vgdb=no", "--zero-before=escapement_cost::counted_step"]);
-    valgrind.arg("--dump-after=escapement_cost::counted_step");
-    valgrind.arg(format!("--callgrind-out-file={}/step", directory.path().display()));
-    run_child(valgrind.arg(program).env(CHILD, "900"), test, input);
-    let dumps = (1..)
-        .map_while(|number| std::fs::read_to_string(directory.path().join(format!("step.{number}"))).ok());
-    dumps.map(|dump| number_after(&dump, "totals:")).max().expect("callgrind saw a step")
+    let report = run_child(cachegrind(program).env(CHILD, "900").env(COUNTS_STEPS, "1"), test, input);
+    let mut counts = Vec::new();
+    let mut start = None;
+    for line in report.lines() {
+        if !line.starts_with("==") {
+            println!("{line}");
+        } else if line.contains("refs:") {
+            let count = number_after(line, "refs:");
+            match start.take() {
+                None => start = Some(count),
+                Some(start) => {
+                    println!("step: {} million instructions", (count - start) / 1_000_000);
+                    counts.push(count - start);
+                }
+            }
+        }
+    }
+    counts.into_iter().max().expect("cachegrind saw a step")
 }
 
 #[track_caller]
