@@ -187,6 +187,9 @@ capabilities! {
     /// The memory accounts count every collection that a tenant can fill.
     #[doc(hidden)]
     CompleteAccounts = 25,
+    /// A decision reads a bounded amount of values, and the starts of all large workflows are metered.
+    #[doc(hidden)]
+    BoundedDecisions = 25,
 }
 
 impl Capability {

@@ -3,6 +3,7 @@
 //! Numbers keep their source text, so nothing here uses floats or rounds. Invariant: [`Json`] displays as
 //! text equivalent to its source, without white space.
 
+mod number;
 mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +11,7 @@ use std::fmt;
 
 use serde_json::value::RawValue;
 
+pub(crate) use self::number::Number;
 pub use self::tokens::Tokens;
 
 pub use crate::released::in_json::*;
@@ -156,10 +158,33 @@ impl Json {
             (Self::Text(one), Self::Text(another)) => one == another,
             (Self::Plain(one), Self::Plain(another)) => {
                 one == another
-                    || normalize_number(one)
-                        .is_some_and(|normalized| Some(normalized) == normalize_number(another))
+                    || matches!((Number::parse(one), Number::parse(another)), (Some(one), Some(another)) if one.equals(&another))
             }
             _ => false,
+        }
+    }
+
+    /// A text that two values share exactly if they are [equal](Self::equals).
+    pub(crate) fn into_key(mut self) -> String {
+        self.normalize_numbers();
+        self.to_string()
+    }
+
+    fn normalize_numbers(&mut self) {
+        match self {
+            Self::Object(fields) => fields.values_mut().for_each(Self::normalize_numbers),
+            Self::List(elements) => elements.iter_mut().for_each(Self::normalize_numbers),
+            Self::Plain(text) if let Some(number) = Number::parse(text) => *text = number.to_string(),
+            Self::Text(_) | Self::Plain(_) => {}
+        }
+    }
+
+    /// About its bytes as text.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Object(fields) => fields.iter().fold(2, |sum, (name, it)| sum + name.len() + 4 + it.size()),
+            Self::List(elements) => elements.iter().fold(2, |sum, it| sum + 1 + it.size()),
+            Self::Text(text) | Self::Plain(text) => text.len(),
         }
     }
 }
@@ -241,28 +266,6 @@ fn unescaped(step: &str) -> Option<String> {
 fn index(step: &str) -> Option<usize> {
     let plain = step == "0" || !step.starts_with(['0', '+']);
     step.parse().ok().filter(|_| plain)
-}
-
-/// Normalizes a number to its sign, its digits without leading and trailing zeros, and the power of ten of
-/// the last digit.
-pub(crate) fn normalize_number(number: &str) -> Option<(bool, String, i64)> {
-    let (negative, size) = number.strip_prefix('-').map_or((false, number), |size| (true, size));
-    let (digits, exponent) = match size.split_once(['e', 'E']) {
-        Some((digits, exponent)) => (digits, exponent.parse::<i64>().ok()?),
-        None => (size, 0),
-    };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let digits = format!("{whole}{fraction}");
-    if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-        return None;
-    }
-    let significant = digits.trim_start_matches('0');
-    let kept = significant.trim_end_matches('0');
-    if kept.is_empty() {
-        return Some((false, String::new(), 0));
-    }
-    let shift = i64::try_from(significant.len() - kept.len()).ok()? - i64::try_from(fraction.len()).ok()?;
-    Some((negative, kept.to_owned(), exponent.checked_add(shift)?))
 }
 
 #[cfg(test)]

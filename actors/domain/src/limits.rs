@@ -219,6 +219,10 @@ pub const CALLS_PARALLEL: u32 = 100;
 pub const SCHEDULES_MAX: usize = 16;
 /// Bytes of the result of a step from which a matrix comes, and of all results of a matrix that a step reads.
 pub const STEP_RESULTS_BYTES_MAX: usize = 160 * 1024;
+/// Bytes of the results of steps that one decision, one call or the next run reads. Parsing them cannot be split.
+pub(crate) const READ_RESULTS_BYTES_MAX: usize = 4 * STEP_RESULTS_BYTES_MAX;
+/// Bytes of values that the expressions of one step, or the filters of one task, compare. A value counts for each path to it.
+pub(crate) const COMPARED_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Agents of one tenant.
 pub const AGENTS_MAX: usize = 20_000;
 /// Bytes of an agent's name.
@@ -340,6 +344,10 @@ const _: () = assert!(
     STEP_RESULTS_BYTES_MAX + ERROR_BYTES_MAX + FAILED_ITEMS_BYTES_MAX + ARTIFACT_LIST_BYTES_MAX
         < COMMAND_BYTES_MAX - 16 * 1024,
     "the largest result fits into a report with its artifacts"
+);
+const _: () = assert!(
+    crate::expression::EXPRESSION_PATHS_MAX * PARAMETER_VALUES_BYTES_MAX < COMPARED_BYTES_MAX,
+    "one expression may compare all parameters with each of its paths"
 );
 const _: () = assert!(SECRET_BYTES_MAX < COMMAND_BYTES_MAX / 4, "a secret fits into its command");
 const _: () = assert!(REPLANS_PER_COMMAND_MAX * 32 <= COMMAND_BYTES_MAX, "a full replan fits into an entry");

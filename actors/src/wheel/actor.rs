@@ -355,8 +355,9 @@ impl WheelActor {
             for (slot, instant) in tasks {
                 let unchanged =
                     replica.tasks().get(*slot).filter(|task| response.is_ok() && still_due(task, *instant));
-                let delay = unchanged
-                    .map(|task| if task.is_metered() { METERED_RETRY_DELAY } else { STUCK_RETRY_DELAY });
+                let delay = unchanged.map(|task| {
+                    if replica.meters_starts_of(task) { METERED_RETRY_DELAY } else { STUCK_RETRY_DELAY }
+                });
                 timers.release(*slot, replica, delay.map_or(Timestamp::MIN, |delay| now.plus(delay)));
             }
         });

@@ -1,5 +1,6 @@
 //! The choice of hosts for a task or a step.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -63,12 +64,16 @@ impl HostSelector {
     /// Whether a host matches.
     #[must_use]
     pub fn matches(&self, name: &str, labels: &Labels) -> bool {
-        let is_named = if self.names.is_empty() {
+        self.allows_name(name) && self.labels.iter().all(|(label, value)| labels.get(label) == Some(value))
+    }
+
+    /// Whether a host with this name matches if it has the labels.
+    pub(crate) fn allows_name(&self, name: &str) -> bool {
+        if self.names.is_empty() {
             !self.labels.is_empty() || !is_node_host(name)
         } else {
             self.names.contains(name)
-        };
-        is_named && self.labels.iter().all(|(label, value)| labels.get(label) == Some(value))
+        }
     }
 }
 
@@ -108,7 +113,7 @@ pub enum IfOffline {
 words!(IfOffline { "wait" => Wait, "skip" => Skip, "fail" => Fail });
 
 /// The host that an execution needs.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HostRequirement {
     /// The hosts to choose from; `None` for any node, if the task only sets `lost_after`.
     pub selector: Option<HostSelector>,
@@ -116,6 +121,23 @@ pub struct HostRequirement {
     pub if_offline: IfOffline,
     /// The capability that the action needs.
     pub work: Requirement,
+}
+
+/// Each execution finds its place in the queue by the requirement that it shares with others, which may have thousands of names.
+impl Ord for HostRequirement {
+    fn cmp(&self, other: &Self) -> Ordering {
+        if std::ptr::eq(self, other) {
+            return Ordering::Equal;
+        }
+        let Self { selector, if_offline, work } = self;
+        (selector, if_offline, work).cmp(&(&other.selector, &other.if_offline, &other.work))
+    }
+}
+
+impl PartialOrd for HostRequirement {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl HostRequirement {

@@ -7,9 +7,10 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::value::{Kind, compare_numbers, preview};
+use super::value::{Kind, preview};
 use super::{Expression, Node, Operator, Segment, Written};
-use crate::json::{Json, normalize_number};
+use crate::json::{Json, Number};
+use crate::limits::COMPARED_BYTES_MAX;
 use crate::timestamp::Timestamp;
 
 /// How many values an explanation shows.
@@ -49,24 +50,16 @@ impl Expression {
     #[must_use]
     pub fn explain(&self, values: &Json) -> String {
         let scope = Scope { values, payload: None };
-        let result = self.run(scope).and_then(|result| Ok((result.truth()?, result.reasons)));
-        let (holds, reasons) = match result {
-            Ok(decided) => decided,
-            Err(error) => return error,
-        };
+        let explanation =
+            self.run(scope).and_then(|result| Ok(scope.explain(result.truth()?, result.reasons)));
+        explanation.unwrap_or_else(|error| error)
+    }
 
-        let mut facts = Vec::new();
-        for fact in reasons.into_iter().filter_map(|node| scope.fact(node)) {
-            if facts.contains(&fact) {
-                continue;
-            }
-            if facts.len() == EXPLAINED_VALUES_MAX {
-                facts.push("…".into());
-                break;
-            }
-            facts.push(fact);
-        }
-        if facts.is_empty() { format!("the expression is always {holds}") } else { facts.join(", ") }
+    /// The [explanation](Self::explain) if the condition is false, from a single evaluation.
+    pub(crate) fn refute(&self, values: &Json) -> Result<Option<String>, String> {
+        let scope = Scope { values, payload: None };
+        let result = self.run(scope)?;
+        Ok((!result.truth()?).then(|| scope.explain(false, result.reasons)))
     }
 
     /// As [`Expression::evaluate`], for an event.
@@ -90,6 +83,16 @@ impl Expression {
             Err(_) => EVENT_COST_BYTES,
         };
         EVENT_COST_BYTES + self.cost_of_values(&bytes_at)
+    }
+
+    /// The bytes that evaluating all of these expressions reads; `None` if they exceed [`COMPARED_BYTES_MAX`].
+    pub(crate) fn compared_bytes(expressions: &[&Self], values: &Json) -> Option<usize> {
+        Scope { values, payload: None }.measure(expressions)
+    }
+
+    /// As [`Expression::compared_bytes`], for the payload of an event.
+    pub(crate) fn compared_bytes_of_event(expressions: &[&Self], payload: &Json) -> Option<usize> {
+        Scope { values: &Json::null(), payload: Some(payload) }.measure(expressions)
     }
 
     fn run<'a>(&'a self, scope: Scope<'a>) -> Result<Operand<'a>, String> {
@@ -148,6 +151,37 @@ impl<'a> Scope<'a> {
             value if Kind::of(value) == Kind::Null => Ok(false),
             value => Err(unreadable(path, parent.len(), value)),
         }
+    }
+
+    fn explain(self, holds: bool, reasons: Vec<&Node>) -> String {
+        let mut facts = Vec::new();
+        for fact in reasons.into_iter().filter_map(|node| self.fact(node)) {
+            if facts.contains(&fact) {
+                continue;
+            }
+            if facts.len() == EXPLAINED_VALUES_MAX {
+                facts.push("…".into());
+                break;
+            }
+            facts.push(fact);
+        }
+        if facts.is_empty() { format!("the expression is always {holds}") } else { facts.join(", ") }
+    }
+
+    /// Measuring a value visits all of it, so this ends at the first one that is beyond the limit.
+    fn measure(self, expressions: &[&Expression]) -> Option<usize> {
+        let mut bytes = 0;
+        for expression in expressions {
+            bytes += expression.cost(0);
+            for node in &expression.nodes {
+                let Node::Value(path) = node else { continue };
+                bytes += self.find(path).map_or(0, Json::size);
+                if bytes > COMPARED_BYTES_MAX {
+                    return None;
+                }
+            }
+        }
+        Some(bytes)
     }
 
     /// States what a node has read.
@@ -231,7 +265,7 @@ fn relate(operator: Operator, left: &Operand<'_>, right: &Operand<'_>) -> Result
 fn apply(operator: Operator, left: &Json, right: &Json) -> Option<bool> {
     let order = || match (left, right) {
         (Json::Text(left), Json::Text(right)) => Some(left.cmp(right)),
-        (Json::Plain(left), Json::Plain(right)) => compare_numbers(left, right),
+        (Json::Plain(left), Json::Plain(right)) => Some(Number::parse(left)?.compare(Number::parse(right)?)),
         _ => None,
     };
     match (operator, left, right) {
@@ -252,23 +286,18 @@ fn apply(operator: Operator, left: &Json, right: &Json) -> Option<bool> {
 
 /// Whether a list contains a scalar. Returns `None` if the list has only values of other types, `null` aside.
 fn is_element(wanted: &Json, elements: &[Json]) -> Option<bool> {
-    let number = |value: &Json| match value {
-        Json::Plain(text) => normalize_number(text),
-        _ => None,
+    let is_found = match wanted {
+        // `Json::equals` would read a long number again for each element.
+        Json::Plain(text) if let Some(wanted) = Number::parse(text) => elements.iter().any(|element| {
+            matches!(element, Json::Plain(text) if matches!(Number::parse(text), Some(it) if it.equals(&wanted)))
+        }),
+        _ => elements.contains(wanted),
     };
-    // `Json::equals` would normalize a long number again for each element.
-    let wanted_number = number(wanted);
-    let wanted_kind = Kind::of(wanted);
 
-    let mut has_same_kind = wanted_kind == Kind::Null;
-    let mut has_other_kind = false;
-    for element in elements {
-        if element == wanted || (wanted_number.is_some() && number(element) == wanted_number) {
-            return Some(true);
-        }
-        let kind = Kind::of(element);
-        has_same_kind |= kind == wanted_kind;
-        has_other_kind |= kind != wanted_kind && kind != Kind::Null;
+    let wanted_kind = Kind::of(wanted);
+    if is_found || wanted_kind == Kind::Null {
+        return Some(is_found);
     }
-    (has_same_kind || !has_other_kind).then_some(false)
+    let mut kinds = elements.iter().map(Kind::of).filter(|kind| *kind != Kind::Null).peekable();
+    (kinds.peek().is_none() || kinds.any(|kind| kind == wanted_kind)).then_some(false)
 }

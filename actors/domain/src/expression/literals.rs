@@ -2,7 +2,7 @@
 
 use super::is_word_character;
 use super::parser::{Parsed, Parser};
-use crate::json::{Json, normalize_number};
+use crate::json::{Json, Number};
 
 /// What follows `{{` in a reference, which only templates replace.
 const REFERENCE_ROOTS: [&str; 7] =
@@ -47,7 +47,7 @@ impl Parser<'_> {
         };
         let text = &rest[..rest.char_indices().find(is_end).map_or(rest.len(), |(at, _)| at)];
 
-        let Some(number) = Json::parse(text).filter(|_| normalize_number(text).is_some()) else {
+        let Some(number) = Json::parse(text).filter(|_| Number::parse(text).is_some()) else {
             let detail = "expected a number such as `3`, `-0.5` or `1e6`; a string needs quotes";
             return Err(self.error(self.at, detail));
         };

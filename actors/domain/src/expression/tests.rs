@@ -43,7 +43,8 @@ fn numbers_are_ordered_exactly() {
         9007199254740992 9007199254740993 1e400";
     for (i, left) in ascending.split(' ').enumerate() {
         for (j, right) in ascending.split(' ').enumerate() {
-            assert_eq!(value::compare_numbers(left, right), Some(i.cmp(&j)), "{left} {right}");
+            let [one, other] = [left, right].map(|text| crate::json::Number::parse(text).expect("a number"));
+            assert_eq!(one.compare(other), i.cmp(&j), "{left} {right}");
         }
     }
     assert_eq!(parsed("-0.0 >= 0").evaluate(&Json::null()), Ok(true));

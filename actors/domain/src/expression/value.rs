@@ -1,8 +1,6 @@
-//! The types of values, the exact order of numbers, and short forms of values for messages.
+//! The types of values, and short forms of values for messages.
 
-use std::cmp::Ordering;
-
-use crate::json::{Json, normalize_number, quoted};
+use crate::json::{Json, quoted};
 
 /// Bytes of a string, a number or a path that a message shows.
 const SHOWN_BYTES_MAX: usize = 80;
@@ -45,21 +43,6 @@ impl Kind {
             Self::Object => "an object",
         }
     }
-}
-
-/// Orders two JSON numbers exactly. Returns `None` if an exponent does not fit into 64 bits.
-pub(super) fn compare_numbers(left: &str, right: &str) -> Option<Ordering> {
-    // The sign, the position of the first digit, and the digits.
-    let key = |number: &str| {
-        let (is_negative, digits, exponent) = normalize_number(number)?;
-        let sign = if is_negative { -1 } else { i8::from(!digits.is_empty()) };
-        Some((sign, i128::from(exponent) + digits.len() as i128, digits))
-    };
-    let left = key(left)?;
-    let right = key(right)?;
-
-    let order = left.cmp(&right);
-    Some(if left.0 < 0 && right.0 < 0 { order.reverse() } else { order })
 }
 
 /// The beginning of a text, with an ellipsis if there is more.

@@ -128,6 +128,8 @@ pub(super) struct ApplyContext<'a> {
     earlier_records: usize,
     /// The units of [work](super::budget) of this command so far.
     pub(super) work: Cell<usize>,
+    /// Those units when its last start was recorded.
+    work_of_earlier_starts: usize,
     /// The stream that a task continues while it is being restored.
     pub(super) resumed_stream: Option<Stream>,
     /// Why enforced calendars do not apply to the executions that the request opens.
@@ -175,6 +177,7 @@ impl<'a> ApplyContext<'a> {
             records,
             earlier_records,
             work,
+            work_of_earlier_starts: 0,
             resumed_stream: None,
             override_reason: None,
         }
@@ -234,6 +237,7 @@ impl<'a> ApplyContext<'a> {
         );
         self.charge(RECORD_COST + record.body.len());
         self.replica.evolve_in(slot.flatten(), &record);
+        self.charge_hosts(&record.event);
         self.records.push(record);
     }
 
@@ -258,8 +262,10 @@ impl<'a> ApplyContext<'a> {
         is_metered: bool,
         events: impl IntoIterator<Item = Event>,
     ) {
-        let before = self.work.get();
+        let includes_decision = self.replica.supports(Capability::BoundedDecisions);
+        let before = if includes_decision { self.work_of_earlier_starts } else { self.work.get() };
         self.record_decision(tenant, events);
+        self.work_of_earlier_starts = self.work.get();
         if is_metered {
             self.charge_start(tenant, self.work.get() - before);
         }
@@ -395,7 +401,7 @@ impl<'a> ApplyContext<'a> {
             Request::RunTask { task } => self.run(*task, Way::Manual, &[None]),
             Request::ChangeOccurrence { task, at, change } => self.change_occurrence(*task, *at, *change),
             Request::CancelExecution { execution } => self.cancel(*execution),
-            Request::RetryExecution(reopening) => self.reopen(reopening),
+            Request::RetryExecution(reopening) => self.retry(reopening),
             Request::Fire(items) => self.fire(items, &[], FireKind::Due),
             Request::WaitsOver(waits) => self.waits_over(waits),
             JoinWorker { node, incarnation: id, slots, offers } => self.join(*node, *id, *slots, offers),

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use super::Replica;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
+use crate::event::Event;
 use crate::identifier::TenantId;
 use crate::limits::{UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX};
 use crate::task::state::Task;
@@ -22,13 +23,15 @@ pub(super) const RECORD_COST: usize = 256;
 pub(super) const JSON_BYTE_COST: usize = 4;
 /// The cost of examining one task, step or host.
 pub(super) const VISIT_COST: usize = 16;
+/// The cost of one label by which an execution selects hosts. Each search of the queue compares it several times.
+const HOST_LABEL_COST: usize = 8 * VISIT_COST;
 /// A prime, so that multiples of it reach every position among the waiting tenants.
 const ROTATION: u64 = 1_000_003;
 
 /// A kind of work with its own budget.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Work {
-    /// Fires, timers and manual starts of [metered](Task::is_metered) tasks.
+    /// Fires, timers, manual starts and retries of [metered](Replica::meters_starts_of) tasks.
     Starts,
     /// Matching events against their listeners.
     Events,
@@ -72,12 +75,41 @@ impl Replica {
     pub(super) fn is_metered(&self) -> bool {
         self.supports(Capability::Metering)
     }
+
+    /// Whether a start of a task may be left to a later entry: it decodes a large definition, or searches its hosts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn meters_starts_of(&self, task: &Task) -> bool {
+        task.is_metered()
+            || task.definition.size() > UNMETERED_DEFINITION_BYTES_MAX
+                && (task.rules.has_title || task.rules.is_workflow() || task.rules.selects_hosts())
+                && self.supports(Capability::BoundedDecisions)
+    }
 }
 
 impl ApplyContext<'_> {
     /// Counts work that leaves no record.
     pub(super) fn charge(&self, units: usize) {
         self.work.set(self.work.get().saturating_add(units));
+    }
+
+    /// Counts work that was free before [`Capability::BoundedDecisions`]. A charge changes which entry does what.
+    pub(super) fn charge_if_bounded(&self, units: usize) {
+        if self.replica.supports(Capability::BoundedDecisions) {
+            self.charge(units);
+        }
+    }
+
+    /// Counts the search among the hosts of an execution that an event has opened.
+    pub(super) fn charge_hosts(&self, event: &Event) {
+        if let Event::TaskScheduled { execution, .. } = event
+            && let Some(open) = self.replica.executions.get(execution)
+            && let Some(selector) = open.rules.requirement.host().and_then(|needs| needs.selector.as_ref())
+        {
+            self.charge_if_bounded(
+                VISIT_COST * selector.names.len() + HOST_LABEL_COST * selector.labels.len(),
+            );
+        }
     }
 
     pub(super) fn budget_left(&self, kind: Work) -> usize {
@@ -98,7 +130,7 @@ impl ApplyContext<'_> {
 
     /// Whether a task can start in this entry. A tenant gets half of the budget.
     pub(super) fn can_afford_start(&self, task: &Task) -> bool {
-        if !task.is_metered() || !self.replica.is_metered() {
+        if !self.replica.meters_starts_of(task) || !self.replica.is_metered() {
             return true;
         }
         let spent = self.replica.budget.starts.get(&task.tenant).copied().unwrap_or(0);

@@ -58,6 +58,21 @@ impl ApplyContext<'_> {
         Ok(Accepted::Execution { execution, status })
     }
 
+    /// As [`ApplyContext::reopen`], for a request that its proposer repeats in a later entry if this one is full.
+    pub(super) fn retry(&mut self, reopening: &Reopening) -> Result<Accepted, Rejection> {
+        let task = self.own_task(reopening.task)?;
+        if !self.replica.supports(Capability::BoundedDecisions) || !self.replica.meters_starts_of(task) {
+            return self.reopen(reopening);
+        }
+        if !self.can_afford_start(task) {
+            return Err(Rejection::Overdue { due: self.at });
+        }
+
+        let outcome = self.reopen(reopening);
+        self.charge_start(self.tenant, self.work.get());
+        outcome
+    }
+
     pub(super) fn reopen(&mut self, reopening: &Reopening) -> Result<Accepted, Rejection> {
         self.check_start(self.own_task(reopening.task)?, Way::Retry, 1)?;
         let id = reopening.execution;
@@ -68,7 +83,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::NoSuchExecution);
         }
         require_uncalled(reopening)?;
-        self.resumed_workflow(reopening)?;
+        self.check_resumable(reopening)?;
         let repeats_step = reopening.workflow.as_ref().is_some_and(|workflow| workflow.from.is_some());
         if reopening.status == Status::Succeeded && !repeats_step || !reopening.status.is_final() {
             return Err(Rejection::WrongStatus { status: reopening.status });
@@ -98,9 +113,7 @@ impl ApplyContext<'_> {
             cause: reopening.cause.clone(),
             binding: self.reopened_binding(task, reopening),
         };
-        if let Ok(Some(resumed)) = self.resumed_workflow(reopening) {
-            self.record(self.tenant, Event::Workflow(resumed, Since));
-        }
+        self.resume_workflow(reopening);
         self.record(self.tenant, event);
         self.admit_reopened(reopening.execution);
     }

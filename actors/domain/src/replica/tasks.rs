@@ -177,6 +177,7 @@ impl ApplyContext<'_> {
                 let next = if kind == FireKind::Due { item.next } else { task.next };
                 let mut events = self.decide_occurrence(task, next, fire);
 
+                self.charge_if_bounded(positions.get(index).map_or(0, |_| task.definition.size()));
                 // A skipped occurrence has the values too, because it can be retried.
                 if let Some(position) = positions.get(index)
                     && let Some(Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. }) =
@@ -240,7 +241,7 @@ impl ApplyContext<'_> {
             return;
         };
         events.iter().for_each(|event| settled.count(event));
-        let is_metered = self.replica.tasks.get(slot).is_some_and(Task::is_metered);
+        let is_metered = self.replica.tasks.get(slot).is_some_and(|task| self.replica.meters_starts_of(task));
         self.record_start(tenant, is_metered, events);
         self.pause_if_failing(slot);
     }

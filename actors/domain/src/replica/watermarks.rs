@@ -13,6 +13,7 @@ use super::accounts::size_of_value;
 use super::apply::ApplyContext;
 use super::budget::JSON_BYTE_COST;
 use super::parameters::title_of;
+use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence};
@@ -115,7 +116,15 @@ impl Replica {
         let is_latest = |task: &&Task| task.activity.extension.latest_run == Some(ended.id);
         let Some(task) = self.tasks.get(ended.slot).filter(is_latest) else { return };
         let Ok(definition) = ended.definition.open_definition() else { return };
-        let result = match self.workflow_run(ended.id).filter(|_| !definition.action.steps().is_empty()) {
+        let run = self.workflow_run(ended.id).filter(|_| !definition.action.steps().is_empty());
+        let is_too_long = self.supports(Capability::BoundedDecisions)
+            && run.is_some_and(|run| !run.can_read_results(&run.plan().read_by_next_run()));
+        if is_too_long {
+            let pointers = definition.parameters.values().filter_map(Parameter::previous_pointer);
+            let missing = pointers.map(|pointer| (pointer.to_owned(), Json::null())).collect();
+            return self.set_watermarks(ended.slot, parameters::sealed(missing));
+        }
+        let result = match run {
             Some(run) => run.result_for_next_run(),
             None => result.and_then(Sealed::text).and_then(Json::parse).unwrap_or_else(Json::null),
         };

@@ -10,6 +10,7 @@ use crate::codec::Since;
 use crate::expression::Expression;
 use crate::footprint::footprint;
 use crate::json::Json;
+use crate::limits::COMPARED_BYTES_MAX;
 use crate::timestamp::Timestamp;
 
 /// The events that make a task run.
@@ -75,9 +76,24 @@ impl Listening {
     /// The error of an expression, if that may be why an event matches none of the filters.
     #[must_use]
     pub fn filter_error(&self, name: &str, payload: &Json, published_at: Timestamp) -> Option<String> {
-        let mut expressions = self.all().filter(|it| *it.name == *name).flat_map(|it| &it.expression);
-        let error = expressions.find_map(|it| it.matches_event(name, payload, published_at).err())?;
+        if !self.can_compare(name, payload) {
+            return Some(format!(
+                "the filters of this task would compare more than {COMPARED_BYTES_MAX} bytes of the event; search a long \
+                 list less often"
+            ));
+        }
+        let error =
+            self.expressions_for(name).find_map(|it| it.matches_event(name, payload, published_at).err())?;
         self.first_match(name, payload, published_at).is_none().then_some(error)
+    }
+
+    fn expressions_for(&self, name: &str) -> impl Iterator<Item = &Expression> {
+        self.all().filter(move |it| *it.name == *name).flat_map(|it| &it.expression)
+    }
+
+    /// Whether its expressions stay within [`COMPARED_BYTES_MAX`] for an event. Otherwise the event does not match.
+    pub(crate) fn can_compare(&self, name: &str, payload: &Json) -> bool {
+        Expression::compared_bytes_of_event(&Vec::from_iter(self.expressions_for(name)), payload).is_some()
     }
 
     /// Whether any of the filters is an expression.

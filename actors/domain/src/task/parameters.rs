@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::sealed::Sealed;
-use crate::json::Json;
+use crate::json::{Json, Tokens};
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
 
 /// The start of a `from` that points into the result of the task's last successful run.
@@ -30,7 +30,10 @@ impl Parameter {
     /// Whether a value, as [`values`] writes it, equals its default.
     #[must_use]
     pub fn is_default(&self, value: &str) -> bool {
-        self.default.as_deref().and_then(Json::parse).is_some_and(|default| default.to_string() == value)
+        // Each parameter of a call may be compared with the same long default.
+        let default =
+            self.default.as_deref().filter(|default| Tokens::new(default).nth(value.len()).is_none());
+        default.and_then(Json::parse).is_some_and(|default| default.to_string() == value)
     }
 
     /// Its pointer within the previous result, if it comes from there.

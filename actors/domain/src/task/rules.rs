@@ -361,8 +361,7 @@ impl Rules {
         if let Requirement::Host(needs, _) = &mut rules.requirement
             && let Some(selector) = &mut Arc::make_mut(needs).selector
         {
-            selector.names =
-                names.iter().filter(|name| selector.matches(name, &selector.labels)).cloned().collect();
+            selector.names = names.iter().filter(|name| selector.allows_name(name)).cloned().collect();
             // Without names, every host would match.
             if selector.names.is_empty() {
                 selector.names.insert(NO_HOST.into());

@@ -121,24 +121,25 @@ impl Matrix {
     /// This matrix without some combinations.
     #[must_use]
     pub fn without(self, exclusions: &[Exclusion]) -> Self {
-        if exclusions.is_empty() || Defect::IgnoredExclusion.is_planted() {
+        if exclusions.is_empty() || self.combinations() == 0 || Defect::IgnoredExclusion.is_planted() {
             return self;
         }
 
-        // For each value of each axis, a bit for each exclusion that it is compatible with. Each value is compared only once.
+        // For each value of each axis, a bit for each exclusion that it is compatible with. Values are looked up, because
+        // comparing each with each exclusion would read a long one thousands of times.
         let exclusions = &exclusions[..exclusions.len().min(EXCLUSIONS_MAX)];
         let mut masks: Vec<Vec<u64>> = Vec::new();
         for (name, values) in &self.0 {
-            let wanted: Vec<Option<Json>> =
-                exclusions.iter().map(|it| Json::parse(it.get(&**name)?)).collect();
-            let mask = |value: &Sealed| {
-                let value = value.text().and_then(Json::parse);
-                let fits = |it: &Option<Json>| {
-                    it.as_ref().is_none_or(|it| value.as_ref().is_some_and(|value| value.equals(it)))
-                };
-                wanted.iter().enumerate().map(|(bit, it)| u64::from(fits(it)) << bit).sum()
-            };
-            masks.push(values.iter().map(mask).collect());
+            let mut of_any_value = 0;
+            let mut by_value: BTreeMap<String, u64> = BTreeMap::new();
+            for (bit, exclusion) in exclusions.iter().enumerate() {
+                match exclusion.get(&**name).and_then(|text| Json::parse(text)) {
+                    Some(wanted) => *by_value.entry(wanted.into_key()).or_default() |= 1 << bit,
+                    None => of_any_value |= 1 << bit,
+                }
+            }
+            let own_mask = |value: &Sealed| by_value.get(&Json::parse(value.text()?)?.into_key()).copied();
+            masks.push(values.iter().map(|value| of_any_value | own_mask(value).unwrap_or(0)).collect());
         }
 
         let is_excluded = |position: &u32| {

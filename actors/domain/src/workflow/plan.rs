@@ -83,8 +83,10 @@ impl Plan {
     pub fn of(definition: &Definition) -> Self {
         let mut steps: Vec<PlannedStep> = Vec::new();
         let rollout = definition.hosts.as_deref().filter(|_| definition.is_rollout()).cloned().map(Arc::new);
-        for step in definition.steps().iter() {
-            let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
+        let defined = definition.steps();
+        let mut positions: BTreeMap<&str, usize> = BTreeMap::new();
+        for step in defined.iter() {
+            let position = |name: &String| positions.get(name.as_str()).copied();
             let mut needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
             // Steps wait for the set-up by a rule of their own, because a retry that repeats it may keep them.
             let has_set_up = steps.first().is_some_and(PlannedStep::is_set_up);
@@ -93,10 +95,10 @@ impl Plan {
                 needs.retain(|need| steps[*need].step.is_finally);
                 needs.extend((0..steps.len()).filter(|earlier| !steps[*earlier].step.is_finally));
             }
-            let inherited = needs.iter().flat_map(|need| &steps[*need].ancestors);
-            let ancestors: BTreeSet<usize> = inherited.chain(&needs).copied().collect();
+            let ancestors = ancestors_of(&needs, &steps);
             let among_ancestors = |names: BTreeSet<&str>| -> BTreeSet<usize> {
-                ancestors.iter().copied().filter(|ancestor| names.contains(&*steps[*ancestor].name)).collect()
+                let named = names.into_iter().filter_map(|name| positions.get(name).copied());
+                named.filter(|position| ancestors.contains(position)).collect()
             };
             // Every text of the action is in its encoding, whichever fields actions gain.
             let encoded = codec::encode(&step.work);
@@ -136,6 +138,7 @@ impl Plan {
             if rollout.is_some() && !step.precedes_rollout() {
                 planned.extension.change(|extension| extension.rollout.clone_from(&rollout));
             }
+            positions.entry(&step.name).or_insert(steps.len());
             steps.push(PlannedStep {
                 step: planned,
                 each_host: definition.hosts_of(step).filter(|hosts| hosts.is_each()).cloned(),
@@ -221,6 +224,15 @@ impl Plan {
         })
     }
 
+    /// Those of `steps` of which a text with references reads more than the status.
+    pub(crate) fn read_results(&self, steps: &BTreeSet<usize>, text: &str) -> BTreeSet<usize> {
+        let names: BTreeSet<&str> = step_references(text)
+            .filter(|(_, rest)| !rest.starts_with(".status"))
+            .map(|(name, _)| name)
+            .collect();
+        steps.iter().copied().filter(|step| names.contains(&*self.steps[*step].name)).collect()
+    }
+
     /// The position of the step with this name.
     #[must_use]
     pub fn position(&self, name: &str) -> Option<usize> {
@@ -228,11 +240,30 @@ impl Plan {
     }
 }
 
-/// The names that follow `steps.` in a text. A false match only keeps a result that is not needed.
-fn referenced_steps(text: &str) -> BTreeSet<&str> {
+/// The needs of a step, and all that they need.
+fn ancestors_of(needs: &[usize], earlier: &[PlannedStep]) -> BTreeSet<usize> {
+    let mut is_ancestor = vec![false; earlier.len()];
+    let mut needs = needs.to_vec();
+    needs.sort_unstable();
+    // A need of a later need adds nothing, and most needs of a `finally` step are of that kind.
+    for need in needs.into_iter().rev() {
+        if !std::mem::replace(&mut is_ancestor[need], true) {
+            earlier[need].ancestors.iter().for_each(|ancestor| is_ancestor[*ancestor] = true);
+        }
+    }
+    (0..earlier.len()).filter(|position| is_ancestor[*position]).collect()
+}
+
+/// The names that follow `steps.` in a text, each with the rest of the text.
+fn step_references(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let ends_name = |char: char| !char.is_ascii_alphanumeric() && !matches!(char, '-' | '_');
     let after = text.match_indices("steps.").map(|(at, found)| &text[at + found.len()..]);
-    after.filter_map(|rest| rest.split(ends_name).next()).collect()
+    after.map(move |rest| rest.split_at(rest.find(ends_name).unwrap_or(rest.len())))
+}
+
+/// The steps that a text refers to. A false match only keeps a result that is not needed.
+fn referenced_steps(text: &str) -> BTreeSet<&str> {
+    step_references(text).map(|(name, _)| name).collect()
 }
 
 /// The parameters that a step for failures or clean-up does not mention in the text of its action, or in its matrix.

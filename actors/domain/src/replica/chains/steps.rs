@@ -143,7 +143,7 @@ impl ApplyContext<'_> {
                 self.require_enabled_owner(ended.task)?;
             }
         }
-        first.iter().try_for_each(|ended| self.resumed_workflow(ended).map(drop))?;
+        first.iter().try_for_each(|ended| self.check_resumable(ended))?;
         self.resume_run(id, Some(recalled), &first, &dropped);
         Ok(Accepted::Done)
     }

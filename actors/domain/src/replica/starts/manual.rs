@@ -35,7 +35,7 @@ impl ApplyContext<'_> {
                 })
             }
             StartRequest::Retry(reopening, reason) => {
-                self.overriding(Some(reason), &|step| step.reopen(reopening))
+                self.overriding(Some(reason), &|step| step.retry(reopening))
             }
             StartRequest::RetryRun(run, reason) => self.overriding(Some(reason), &|step| step.retry_run(run)),
             StartRequest::Override(id, reason) => {
@@ -75,9 +75,9 @@ impl ApplyContext<'_> {
     fn start_jobs(&mut self, id: TaskId, way: Way, jobs: &[NewJob]) -> Result<Vec<StartedJob>, Rejection> {
         let task = self.own_task(id)?;
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
-        let is_metered = task.is_metered();
+        let is_metered = self.replica.meters_starts_of(task);
         if way == Way::Bulk {
-            let starts_max = if task.takes_jobs() && !is_metered { STARTS_PER_COMMAND_MAX } else { 0 };
+            let starts_max = if task.takes_jobs() && !task.is_metered() { STARTS_PER_COMMAND_MAX } else { 0 };
             check_limit("bulk starts of this task in one request", jobs.len().max(1), starts_max)?;
         }
         if !self.can_afford_start(task) {

@@ -72,8 +72,9 @@ impl ApplyContext<'_> {
             return self.skip_if_blocked(task, events, task.next);
         }
 
-        let Some(matched) = task.rules.listens.as_ref().and_then(|it| it.first_match(name, payload, at))
-        else {
+        let is_bounded = self.replica.supports(Capability::BoundedDecisions);
+        let listens = task.rules.listens.as_ref().filter(|it| !is_bounded || it.can_compare(name, payload));
+        let Some(matched) = listens.and_then(|it| it.first_match(name, payload, at)) else {
             return Vec::new();
         };
 

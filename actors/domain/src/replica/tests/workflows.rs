@@ -1,5 +1,6 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
+mod bounds;
 mod joins;
 mod rollouts;
 mod split;

@@ -218,7 +218,7 @@ impl ApplyContext<'_> {
         if call.parameters.is_empty() {
             return Ok(None);
         }
-        let document = self.replica.values_of(step).map(|values| values.document).unwrap_or_default();
+        let document = self.document_for_call(step, call)?;
         let templates: usize = call.parameters.values().map(String::len).sum();
         self.charge(task.definition.size() + JSON_BYTE_COST * (document.len() + templates));
         let document = Json::parse(&document).unwrap_or_else(Json::null);

@@ -3,20 +3,19 @@
 //! Invariant: a step passes an approval only if that was granted, or if the approval's own expression is false and a join
 //! lies on every path between the two.
 
-use std::collections::BTreeSet;
-
 use super::moves::position;
 use super::run::WorkflowRun;
 use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::execution::state::Status;
+use crate::expression::Expression;
 use crate::extension::SkipReasonExtension;
 use crate::json::Json;
 use crate::planted::{self, Bug, Defect};
 use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::listening::has_values;
 use crate::task::trigger::AfterCondition;
-use crate::workflow::When;
+use crate::workflow::{PlannedStep, When};
 
 impl WorkflowRun {
     pub(super) fn allows_failure(&self, step: usize) -> bool {
@@ -54,9 +53,9 @@ impl WorkflowRun {
         if self.lacks_workspace() && self.plan.follows_set_up(step) && !planned.step.is_finally {
             return Ok(Some(SkipReason::Extension(SkipReasonExtension::NoWorkspace(Since))));
         }
-        if let Some(approval) = self.missing_approval(step, values)
+        if (!planned.step.is_finally || planted::has(Bug::SkippedFinally))
             && !planted::has(Bug::BypassedApproval)
-            && (!planned.step.is_finally || planted::has(Bug::SkippedFinally))
+            && let Some(approval) = self.missing_approval(step, values)
         {
             return Ok(Some(SkipReason::NotApproved {
                 step: self.plan.steps[approval].name.clone(),
@@ -75,12 +74,29 @@ impl WorkflowRun {
         }
 
         if let Some(expression) = &planned.step.extension.expression {
-            let holds = expression.evaluate(values).map_err(|error| format!("if: {error}"))?;
-            let reason = || SkipReasonExtension::ExpressionFalse(expression.explain(values).into(), Since);
-            return Ok((!holds).then(|| SkipReason::Extension(reason())));
+            let explanation = expression.refute(values).map_err(|error| format!("if: {error}"))?;
+            let reason = explanation.map(|it| SkipReasonExtension::ExpressionFalse(it.into(), Since));
+            return Ok(reason.map(SkipReason::Extension));
         }
         let expected = planned.step.condition.iter().map(|(pointer, value)| (&**pointer, &**value));
         Ok((!has_values(values, expected)).then_some(SkipReason::ValuesDiffer { since: Since }))
+    }
+
+    /// Every expression that [`reason_to_skip`](Self::reason_to_skip) may evaluate for a step.
+    pub(super) fn expressions_of_decision<'a>(&'a self, planned: &'a PlannedStep) -> Vec<&'a Expression> {
+        let steps = &self.plan.steps;
+        let may_be_waived = |it: &usize| {
+            !planned.step.is_finally
+                && steps[*it].is_conditional_approval()
+                && self.steps[*it].status == Some(Status::Skipped)
+        };
+        let approvals = planned.ancestors.iter().copied().filter(may_be_waived).map(|it| &steps[it]);
+        let foreseen = steps.iter().filter(|it| planned.is_set_up() && it.decision_reads.is_empty());
+        approvals
+            .chain([planned])
+            .chain(foreseen)
+            .filter_map(|it| it.step.extension.expression.as_ref())
+            .collect()
     }
 
     /// The first approval that keeps a step from running.
@@ -104,13 +120,13 @@ impl WorkflowRun {
     }
 
     fn is_reached_without_join(&self, approval: usize, step: usize) -> bool {
-        let mut reached = BTreeSet::from([approval]);
+        let mut is_reached = vec![false; step + 1];
+        is_reached[approval] = true;
         for (later, planned) in self.plan.steps.iter().enumerate().take(step + 1).skip(approval + 1) {
-            if !planned.step.extension.is_join && planned.needs.iter().any(|need| reached.contains(need)) {
-                reached.insert(later);
-            }
+            is_reached[later] =
+                !planned.step.extension.is_join && planned.needs.iter().any(|need| is_reached[*need]);
         }
-        reached.contains(&step)
+        is_reached[step]
     }
 
     fn unmet_when(&self, step: usize) -> Option<SkipReason> {

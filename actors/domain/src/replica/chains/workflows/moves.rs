@@ -82,6 +82,8 @@ impl ApplyContext<'_> {
         let Some(next) = run.next_move() else { return false };
         // Every record of a run searches its steps for the next move.
         self.charge(run.plan.steps.iter().map(|step| VISIT_COST + step.needs.len()).sum());
+        // A narrowed run chooses the hosts again for each of its executions.
+        self.charge_if_bounded(VISIT_COST * whole.options().hosts.as_ref().map_or(0, |names| names.len()));
         if let Move::Call(step) = next {
             let Some(call) = run.calls.get(&step).cloned() else { return false };
             self.continue_call(step, call);
@@ -111,7 +113,7 @@ impl ApplyContext<'_> {
 }
 
 /// The units of work to make a plan, whether or not another run already has it.
-fn planning_cost(plan: &Plan) -> usize {
+pub(super) fn planning_cost(plan: &Plan) -> usize {
     let cost = |step: &PlannedStep| {
         RECORD_COST + JSON_BYTE_COST * step.definition.size() + step.needs.len() * step.ancestors.len()
     };
@@ -175,7 +177,10 @@ impl Decider<'_, '_> {
 
     fn decide(&self, step: usize) -> Vec<Event> {
         let planned = &self.run.plan.steps[step];
-        let values = self.values(planned);
+        let values = match self.context.values_for_decision(self.whole, self.run, planned) {
+            Ok(values) => values,
+            Err(error) => return self.failed(step, None, error),
+        };
         match self.run.reason_to_skip(step, &values) {
             Ok(None) => {}
             Ok(Some(reason)) => return vec![self.skipped(step, None, reason)],
@@ -213,6 +218,9 @@ impl Decider<'_, '_> {
                             let bytes: usize = matrix.all_values().map(Sealed::size).sum();
                             let visits = planned.step.axes().count() * matrix.combinations() as usize;
                             self.context.charge((JSON_BYTE_COST + exclusions.len()) * bytes + visits);
+                            let excluded: usize =
+                                exclusions.iter().flat_map(|it| it.values()).map(String::len).sum();
+                            self.context.charge_if_bounded(2 * JSON_BYTE_COST * excluded);
                         }
                         matrix.without(exclusions)
                     },
@@ -264,7 +272,10 @@ impl Decider<'_, '_> {
         }
 
         let run = &self.run.for_host(item);
-        let mut values = Decider { run, ..*self }.values(&run.plan.steps[step]);
+        let mut values = match self.context.values_for_decision(self.whole, run, &run.plan.steps[step]) {
+            Ok(values) => values,
+            Err(error) => return self.failed(step, Some(item), error),
+        };
         if let Json::Object(fields) = &mut values {
             fields.insert(
                 "matrix".into(),
@@ -300,31 +311,6 @@ impl Decider<'_, '_> {
             }
             Err(error) => self.failed(step, None, error.to_string()),
         }
-    }
-
-    /// The values that a step's decision reads, after charging for all that it does with them.
-    fn values(&self, planned: &PlannedStep) -> Json {
-        let steps = &self.run.plan.steps;
-        let approvals =
-            planned.ancestors.iter().map(|it| &steps[*it]).filter(|it| it.is_conditional_approval());
-        let expressions: Vec<_> = approvals
-            .chain([planned])
-            .chain(steps.iter().filter(|_| planned.is_set_up()))
-            .filter_map(|it| it.step.extension.expression.as_ref())
-            .collect();
-        if planned.step.condition.is_empty() && planned.step.matrix.is_empty() && expressions.is_empty() {
-            return Json::null();
-        }
-
-        let (values, bytes) = self.replica.decision_values(self.whole, self.run, planned);
-        let expected: usize =
-            planned.step.condition.iter().map(|(pointer, value)| pointer.len() + value.len()).sum();
-        self.context.charge(JSON_BYTE_COST * (bytes + expected));
-        if !expressions.is_empty() {
-            let edges: usize = steps.iter().map(|step| step.needs.len()).sum();
-            self.context.charge(expressions.iter().map(|expression| expression.cost(bytes) + edges).sum());
-        }
-        values
     }
 
     /// The events of a step that fails before it has an attempt.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::moves::planning_cost;
 use crate::codec::Since;
 use crate::command::Reopening;
+use crate::event::Event;
 use crate::execution::state::Status;
 use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
@@ -13,40 +15,60 @@ use crate::workflow::split::SplitState;
 use crate::workflow::{KeptStep, Plan, RecalledWorkflow, WorkflowEvent, WorkflowRejection};
 
 impl ApplyContext<'_> {
-    /// The event that resumes an execution's workflow, if it ran as one.
+    /// The definition with which an execution's workflow resumes, if it ran as one.
     ///
     /// # Errors
     /// [`Rejection::Outdated`] if the task has changed since the proposer omitted its definition.
-    pub(in crate::replica) fn resumed_workflow(
-        &self,
-        reopening: &Reopening,
-    ) -> Result<Option<WorkflowEvent>, Rejection> {
+    fn resumed_definition<'a>(&'a self, reopening: &'a Reopening) -> Result<Option<&'a Sealed>, Rejection> {
         if reopening.execution.is_step() {
             return Err(Rejection::Workflow(WorkflowRejection::StepRetry, Since));
         }
         let Some(recalled) = &reopening.workflow else { return Ok(None) };
         let task = self.own_task(reopening.task)?;
         let current = Some(&task.definition).filter(|_| task.version == recalled.version);
-        let definition: &Sealed = current.or(recalled.definition.as_ref()).ok_or(Rejection::Outdated)?;
-        let plan = Plan::of_sealed(definition);
-        if plan.steps.is_empty()
-            || recalled.from.is_some_and(|from| usize::from(from.step) >= plan.steps.len())
-        {
-            return Err(Rejection::Workflow(WorkflowRejection::NoSuchStep, Since));
+        current.or(recalled.definition.as_ref()).ok_or(Rejection::Outdated).map(Some)
+    }
+
+    /// Rejects the retry of a workflow that cannot resume.
+    pub(in crate::replica) fn check_resumable(&self, reopening: &Reopening) -> Result<(), Rejection> {
+        let Some((definition, recalled)) =
+            self.resumed_definition(reopening)?.zip(reopening.workflow.as_ref())
+        else {
+            return Ok(());
+        };
+        check_first_step(recalled, definition.open_definition().map_or(0, |it| it.steps().len()))
+    }
+
+    /// Records that an execution's workflow resumes, if it ran as one.
+    pub(in crate::replica) fn resume_workflow(&mut self, reopening: &Reopening) {
+        let Some(recalled) = &reopening.workflow else { return };
+        let Ok(Some(definition)) = self.resumed_definition(reopening).map(|it| it.cloned()) else { return };
+        // While it is held here, the record finds it and does not plan again.
+        let plan = self.replica.workflows.plan_of(&definition);
+        if check_first_step(recalled, plan.steps.len()).is_err() {
+            return;
         }
+
+        self.charge_if_bounded(definition.size() + planning_cost(&plan));
         let first = reopening.binding.iter().flat_map(|binding| &binding.requesters);
         let own = self.client.map(|client| &client.subject);
         let requesters: BTreeSet<_> = recalled.requesters.iter().chain(first).chain(own).cloned().collect();
-        Ok(Some(WorkflowEvent::WorkflowResumed {
-            task: task.id,
+        let resumed = WorkflowEvent::WorkflowResumed {
+            task: reopening.task,
             run: reopening.execution,
             version: recalled.version,
-            definition: definition.clone(),
+            definition,
             kept: kept_steps(&plan, recalled),
             from: recalled.from,
             requesters: requesters.into_iter().collect(),
-        }))
+        };
+        self.record(self.tenant, Event::Workflow(resumed, Since));
     }
+}
+
+fn check_first_step(recalled: &RecalledWorkflow, steps: usize) -> Result<(), Rejection> {
+    let first = recalled.from.map_or(0, |from| usize::from(from.step));
+    if first < steps { Ok(()) } else { Err(Rejection::Workflow(WorkflowRejection::NoSuchStep, Since)) }
 }
 
 /// Everything that follows a repeated step is decided again, including approvals and clean-ups. A matrix that is

@@ -1,16 +1,21 @@
 //! The values that conditions, matrices and the templates of actions refer to.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::run::{StepState, WorkflowRun};
+use crate::capability::Capability;
 use crate::execution::state::{Execution, Occurrence, Status};
+use crate::expression::Expression;
 use crate::json::{Json, quoted};
-use crate::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use crate::limits::{COMPARED_BYTES_MAX, READ_RESULTS_BYTES_MAX, RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::replica::Replica;
+use crate::replica::apply::ApplyContext;
+use crate::replica::budget::JSON_BYTE_COST;
 use crate::task::parameters::Parameter;
 use crate::task::rules::Timing;
 use crate::task::sealed::Sealed;
-use crate::workflow::PlannedStep;
+use crate::workflow::{Axis, Call, PlannedStep};
 
 /// The values that an attempt's action may refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,18 +39,7 @@ impl Replica {
             let document = format!(r#"{{"parameters":{}}}"#, execution.parameters().unwrap_or("{}"));
             return Some(AttemptValues { document, parameters: definition.ok()?.parameters });
         };
-        let matrix = run.item_of(execution.occurrence);
-        let steps = match execution.occurrence {
-            Occurrence::Step { item: Some(item), .. } if planned.is_by_host() => {
-                run.for_host(item).steps_document(&planned.action_reads)
-            }
-            _ => run.steps_document(&planned.action_reads),
-        };
-        let document = format!(
-            r#"{{"parameters":{},"matrix":{},"steps":{steps}}}"#,
-            whole.parameters().unwrap_or("{}"),
-            matrix.as_deref().unwrap_or("{}"),
-        );
+        let document = run.attempt_document(whole, execution, planned, &planned.action_reads);
         let checked =
             run.plan.parameters.iter().filter(|(name, _)| !planned.unchecked_parameters.contains(*name));
         let parameters = checked.map(|(name, parameter)| (name.clone(), parameter.clone())).collect();
@@ -68,12 +62,13 @@ impl Replica {
     }
 
     /// The document into which a step's `if` and `matrix` point: the run's cause, with `parameters` and `steps`.
-    /// Also returns the bytes that were parsed.
-    pub(super) fn decision_values(
+    /// Of the results, it has those of `results`. Also returns the bytes that were parsed.
+    fn decision_values(
         &self,
         whole: &Execution,
         run: &WorkflowRun,
         planned: &PlannedStep,
+        results: &BTreeSet<usize>,
     ) -> (Json, usize) {
         let cause = self.cause_of(whole);
         let mut bytes = cause.as_ref().map_or(0, String::len);
@@ -85,7 +80,7 @@ impl Replica {
         if fields.is_empty() && whole.rules.listens.is_some() && whole.rules.timing == Timing::Recurring {
             fields.insert("event".into(), Json::Object(BTreeMap::new()));
         }
-        let steps = run.steps_document(&planned.decision_reads);
+        let steps = run.steps_document(&planned.decision_reads, results);
         for (name, text) in [("parameters", whole.parameters().unwrap_or("{}")), ("steps", &steps)] {
             bytes += text.len();
             fields.extend(Json::parse(text).map(|value| (name.to_owned(), value)));
@@ -94,7 +89,144 @@ impl Replica {
     }
 }
 
+impl ApplyContext<'_> {
+    /// The values that a step's decision reads, after charging for all that it does with them.
+    ///
+    /// # Errors
+    /// The limit that they exceed. The step then fails. The texts are stored in events.
+    pub(super) fn values_for_decision(
+        &self,
+        whole: &Execution,
+        run: &WorkflowRun,
+        planned: &PlannedStep,
+    ) -> Result<Json, String> {
+        if !self.replica.supports(Capability::BoundedDecisions) {
+            return Ok(self.legacy_values_for_decision(whole, run, planned));
+        }
+        let step = &planned.step;
+        let expressions = run.expressions_of_decision(planned);
+        if run.stops(planned) || step.condition.is_empty() && step.matrix.is_empty() && expressions.is_empty()
+        {
+            return Ok(Json::null());
+        }
+
+        let sources =
+            step.matrix.values().filter_map(|axis| if let Axis::From(it) = axis { Some(it) } else { None });
+        let mut references =
+            Vec::from_iter(step.condition.keys().chain(sources).map(|it| it.replace('/', ".")));
+        if !planned.decision_reads.is_empty() {
+            references.extend(expressions.iter().flat_map(|it| it.paths()).map(|path| path.join(".")));
+        }
+        let results = run.plan.read_results(&planned.decision_reads, &references.join(" "));
+        self.charge(expressions.iter().map(|it| JSON_BYTE_COST * it.cost(0)).sum());
+        self.check_read_results(run, &results)?;
+
+        let (values, bytes) = self.replica.decision_values(whole, run, planned, &results);
+        let expected: usize =
+            step.condition.iter().map(|(pointer, value)| pointer.len() + value.len() + bytes / 16).sum();
+        let edges: usize = run.plan.steps.iter().map(|step| step.needs.len()).sum();
+        let compared = Expression::compared_bytes(&expressions, &values);
+        self.charge(JSON_BYTE_COST * (bytes + expected) + edges * expressions.len());
+        self.charge(compared.unwrap_or(COMPARED_BYTES_MAX));
+        match compared {
+            Some(_) => Ok(values),
+            // Without values, no step is known to be skipped, so the workspace is prepared.
+            None if planned.is_set_up() => Ok(Json::null()),
+            None => Err(format!(
+                "if: the expressions of this step and of the skipped approvals before it compare more than \
+                 {COMPARED_BYTES_MAX} bytes of values; let an earlier step search the data and return the answer"
+            )),
+        }
+    }
+
+    /// It reads the results of all steps that are referred to, and charges an estimate.
+    fn legacy_values_for_decision(
+        &self,
+        whole: &Execution,
+        run: &WorkflowRun,
+        planned: &PlannedStep,
+    ) -> Json {
+        let steps = &run.plan.steps;
+        let approvals =
+            planned.ancestors.iter().map(|it| &steps[*it]).filter(|it| it.is_conditional_approval());
+        let expressions: Vec<_> = approvals
+            .chain([planned])
+            .chain(steps.iter().filter(|_| planned.is_set_up()))
+            .filter_map(|it| it.step.extension.expression.as_ref())
+            .collect();
+        if planned.step.condition.is_empty() && planned.step.matrix.is_empty() && expressions.is_empty() {
+            return Json::null();
+        }
+
+        let (values, bytes) = self.replica.decision_values(whole, run, planned, &planned.decision_reads);
+        let expected: usize =
+            planned.step.condition.iter().map(|(pointer, value)| pointer.len() + value.len()).sum();
+        self.charge(JSON_BYTE_COST * (bytes + expected));
+        if !expressions.is_empty() {
+            let edges: usize = steps.iter().map(|step| step.needs.len()).sum();
+            self.charge(expressions.iter().map(|expression| expression.cost(bytes) + edges).sum());
+        }
+        values
+    }
+
+    /// The [document](AttemptValues::document) from which the call of an open step takes its values.
+    pub(super) fn document_for_call(&self, step: &Execution, call: &Call) -> Result<String, String> {
+        let Some((whole, run, planned)) = self.replica.step_of(step) else { return Ok(String::new()) };
+        if !self.replica.supports(Capability::BoundedDecisions) {
+            return Ok(run.attempt_document(whole, step, planned, &planned.action_reads));
+        }
+
+        let templates = Vec::from_iter(call.parameters.values().map(String::as_str)).join(" ");
+        let results = run.plan.read_results(&planned.action_reads, &templates);
+        self.charge(templates.len());
+        self.check_read_results(&run.as_seen_by(step, planned), &results)?;
+        Ok(run.attempt_document(whole, step, planned, &results))
+    }
+
+    fn check_read_results(&self, run: &WorkflowRun, steps: &BTreeSet<usize>) -> Result<(), String> {
+        if run.can_read_results(steps) {
+            return Ok(());
+        }
+        self.charge(READ_RESULTS_BYTES_MAX);
+        Err(format!(
+            "the steps that this one refers to returned more than {READ_RESULTS_BYTES_MAX} bytes in total; store large \
+             data elsewhere and return its key"
+        ))
+    }
+}
+
 impl WorkflowRun {
+    /// Whether the results of these steps are within [`READ_RESULTS_BYTES_MAX`].
+    pub(in crate::replica) fn can_read_results(&self, steps: &BTreeSet<usize>) -> bool {
+        let left = |left: usize, step: &usize| left.checked_sub(self.steps[*step].result_size());
+        steps.iter().try_fold(READ_RESULTS_BYTES_MAX, left).is_some()
+    }
+
+    /// A step of a rollout sees only the steps of its own host.
+    fn as_seen_by(&self, step: &Execution, planned: &PlannedStep) -> Cow<'_, Self> {
+        match step.occurrence {
+            Occurrence::Step { item: Some(item), .. } if planned.is_by_host() => {
+                Cow::Owned(self.for_host(item))
+            }
+            _ => Cow::Borrowed(self),
+        }
+    }
+
+    fn attempt_document(
+        &self,
+        whole: &Execution,
+        step: &Execution,
+        planned: &PlannedStep,
+        results: &BTreeSet<usize>,
+    ) -> String {
+        format!(
+            r#"{{"parameters":{},"matrix":{},"steps":{}}}"#,
+            whole.parameters().unwrap_or("{}"),
+            self.item_of(step.occurrence).as_deref().unwrap_or("{}"),
+            self.as_seen_by(step, planned).steps_document(&planned.action_reads, results),
+        )
+    }
+
     /// The result of a called run: an object with the results of its steps, as many as fit. A task without steps has
     /// that of its action.
     pub(super) fn result(&self) -> Option<Sealed> {
@@ -109,6 +241,9 @@ impl WorkflowRun {
             .zip(&self.plan.steps)
             .filter(|(_, planned)| self.is_called && !planned.is_by_host())
         {
+            if bytes + state.result_size() > STEP_RESULTS_BYTES_MAX {
+                continue;
+            }
             let field = state.result().map(|result| format!("{}:{result}", quoted(&planned.name)));
             if let Some(field) = field.filter(|field| bytes + field.len() <= STEP_RESULTS_BYTES_MAX) {
                 bytes += field.len();
@@ -131,10 +266,12 @@ impl WorkflowRun {
         Json::Object(results)
     }
 
-    fn steps_document(&self, steps: &BTreeSet<usize>) -> String {
+    /// The status of each of `steps`, and the result of those that are among `results`.
+    fn steps_document(&self, steps: &BTreeSet<usize>, results: &BTreeSet<usize>) -> String {
         let entry = |step: &usize| {
             let state = &self.steps[*step];
-            let result = state.result().map(|result| format!(r#","result":{result}"#)).unwrap_or_default();
+            let result = results.contains(step).then(|| state.result()).flatten();
+            let result = result.map(|result| format!(r#","result":{result}"#)).unwrap_or_default();
             let name = quoted(&self.plan.steps[*step].name);
             Some(format!(r#"{name}:{{"status":"{}"{result}}}"#, state.status?.name()))
         };
@@ -143,6 +280,19 @@ impl WorkflowRun {
 }
 
 impl StepState {
+    /// The bytes of [`StepState::result`], without building it.
+    fn result_size(&self) -> usize {
+        if self.has_too_long_results() {
+            return 0;
+        }
+        let items = self.items.unwrap_or(1);
+        let mut bytes = "null".len() * items as usize;
+        for text in self.results.range(..items).filter_map(|(_, result)| result.text()) {
+            bytes = bytes + text.len() - "null".len();
+        }
+        bytes + self.items.map_or(0, |items| (items as usize + 1).max(2))
+    }
+
     fn result(&self) -> Option<String> {
         let of_item = |item: u32| self.results.get(&item).and_then(Sealed::text).unwrap_or("null");
         match self.items {
