@@ -1,20 +1,37 @@
 //! One tenant's largest inputs, beside another tenant's schedule. `.ci/long neighbours` runs this with an optimized build.
 
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
+use crate::harness::api::Api;
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
     await_count, await_status, every_second, executions, manual, noop, run, with,
 };
 use crate::harness::wait::millis;
 
+/// Each test measures lateness, so the other must not run beside it.
+static MACHINE: Mutex<()> = Mutex::new(());
+
 fn named(count: usize, value: &Value) -> Map<String, Value> {
     (0..count).map(|number| (format!("n{number}"), value.clone())).collect()
+}
+
+#[track_caller]
+fn assert_on_time(api: &Api, task: &str, late_ms_max: i64) {
+    let started = executions(api, task).into_iter().filter(|execution| !execution["started_at"].is_null());
+    let lateness: Vec<i64> = started
+        .map(|execution| millis(&execution["started_at"]) - millis(&execution["scheduled_at"]))
+        .collect();
+    println!("lateness in ms: {lateness:?}");
+    assert!(lateness.iter().all(|late| *late < late_ms_max), "{lateness:?}");
+    assert!(executions(api, task).iter().all(|execution| execution["status"] != "skipped"));
 }
 
 #[test]
 #[ignore = "long"]
 fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits() {
+    let _alone = MACHINE.lock();
     let cluster = Cluster::start(1);
     let [quiet, busy] =
         ["quiet", "busy"].map(|tenant| cluster.any().with_token(&cluster.mint("ada", tenant, &["admin"])));
@@ -49,12 +66,34 @@ fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits()
     assert!(busy.post(&format!("/api/runs/{large_run}/cancel"), &Value::Null).status < 300);
     await_status(&busy, &large_run, "cancelled");
     await_count(&quiet, &task, "succeeded", executions(&quiet, &task).len() + 1);
-    let started =
-        executions(&quiet, &task).into_iter().filter(|execution| !execution["started_at"].is_null());
-    let lateness: Vec<i64> = started
-        .map(|execution| millis(&execution["started_at"]) - millis(&execution["scheduled_at"]))
-        .collect();
-    println!("lateness in ms: {lateness:?}");
-    assert!(lateness.iter().all(|late| *late < 1_000), "{lateness:?}");
-    assert!(executions(&quiet, &task).iter().all(|execution| execution["status"] != "skipped"));
+    assert_on_time(&quiet, &task, 1_000);
+}
+
+/// With a workspace, the set-up must consider the conditions of all steps. Without one, each step is a large decision.
+#[test]
+#[ignore = "long"]
+fn a_task_stays_on_time_while_another_tenant_searches_a_long_list_in_every_step() {
+    let _alone = MACHINE.lock();
+    let cluster = Cluster::start(1);
+    let [quiet, busy] =
+        ["quiet", "busy"].map(|tenant| cluster.any().with_token(&cluster.mint("ada", tenant, &["admin"])));
+    let condition =
+        Vec::from_iter((1..=16).map(|number| format!("{number} in parameters.list"))).join(" || ");
+    let step = json!({ "if": condition, "action": { "type": "process", "program": "/bin/echo" } });
+    let parameters = json!({ "list": { "default": vec![0; 30_000] } });
+    let plain =
+        json!({ "name": "plain", "overlap": "allow", "parameters": parameters, "steps": named(140, &step) });
+    let with_workspace = with(plain.clone(), json!({ "name": "with a workspace", "workspace": true }));
+    let tasks = [with_workspace, plain].map(|task| busy.create_id(&task));
+
+    let task = quiet.create_id(&noop("every second", &every_second()));
+    await_count(&quiet, &task, "succeeded", 1);
+    // A run can end between two occurrences, so they are repeated.
+    let occurrences = executions(&quiet, &task).len() + 8;
+    while executions(&quiet, &task).len() < occurrences {
+        for large in &tasks {
+            await_status(&busy, &run(&busy, large), "succeeded");
+        }
+    }
+    assert_on_time(&quiet, &task, 250);
 }

@@ -20,7 +20,7 @@ fn digest(key: &str) -> Hash {
     Hash::of(key.as_bytes())
 }
 
-fn put(name: &str, key: &str, replaces: Option<(u32, &str)>) -> Request {
+pub(super) fn put(name: &str, key: &str, replaces: Option<(u32, &str)>) -> Request {
     let hook = Hook {
         verify: Verification::Github,
         event: "push".into(),
@@ -34,7 +34,7 @@ fn put(name: &str, key: &str, replaces: Option<(u32, &str)>) -> Request {
     Request::Hook(HookRequest::Put { name: name.into(), hook, credentials, replaces }, Since)
 }
 
-fn deliver(key: &str, id: &str, payload: &str) -> Request {
+pub(super) fn deliver(key: &str, id: &str, payload: &str) -> Request {
     let receipt = Receipt {
         delivery_id: Some(id.into()),
         sender_type: None,

@@ -19,6 +19,8 @@ mod chain_skips;
 mod chains;
 mod changing;
 mod clock_corrections;
+#[cfg(target_os = "linux")]
+mod cost;
 mod deadlines;
 mod deadlocks;
 mod drains;
