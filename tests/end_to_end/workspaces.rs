@@ -124,6 +124,26 @@ fn a_ref_is_a_branch_a_tag_or_a_commit_and_the_token_reaches_no_other_repository
 
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_token_in_the_url_is_in_neither_the_error_nor_the_output() {
+    let development = Development::start();
+    let api = development.api();
+    let repository = Repository::start();
+    let url = repository.url().replace("//", "//hunter2@");
+    let task = api.create_id(&json!({ "name": "build", "workspace": { "git": url }, "script": "true" }));
+
+    let id = run(&api, &task);
+    let failed = await_status(&api, &id, "failed");
+    assert!(text(&failed, "error").contains("cannot check out http://***:"), "{failed}");
+    let output = run_cli(&api, &["logs", &id], None);
+    assert!(
+        output.out.contains("Password for 'http://***") || output.err.contains("Password for 'http://***"),
+        "{output:?}"
+    );
+    assert!(!format!("{failed} {output:?}").contains("hunter2"), "{failed} {output:?}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_task_without_steps_reads_its_previous_result() {
     let development = Development::start();
     let api = development.api();

@@ -26,7 +26,7 @@ use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::schedules::occurrence_input::pause_request;
 use escapement_service::tasks::condition::TaskCondition;
-use escapement_service::tasks::redaction::conceal_definition_json;
+use escapement_service::tasks::redaction::conceal;
 use escapement_service::{TaskState, TaskView};
 use serde::Deserialize;
 use serde_json::Value;
@@ -272,9 +272,10 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let explained = service.schedule_service().explain(&visitor.caller, id, at, FIRES).await?;
     let last = runs(visitor, id, EXECUTIONS).await?;
     let summaries = service.workflow_service().step_summaries(&visitor.caller, &last).await?;
-    let mut definition = definition_json(&task.definition);
+    let mut masked = task.definition.clone();
+    conceal(&mut masked);
+    let definition = definition_json(&masked);
     let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
-    conceal_definition_json(&mut definition);
     let definition = Value::from(minimal_fields(&definition, &defaults()));
     let is_held = service.task_service().hold(&task) == Some(Hold::Paused);
     let effect =

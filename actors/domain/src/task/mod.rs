@@ -23,5 +23,7 @@ pub mod rules;
 pub mod script;
 pub mod sealed;
 pub mod state;
+#[doc(hidden)]
+pub mod texts;
 pub mod trigger;
 pub mod trigger_values;

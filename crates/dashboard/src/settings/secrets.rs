@@ -1,10 +1,10 @@
 //! The list of secrets and their form.
 
 use escapement_api::problem::Problem;
-use escapement_audit::definition_json;
 use escapement_domain::task::definition::Definition;
 use escapement_responses::access::Secret;
 use escapement_service::access::input::secret_change;
+use escapement_service::tasks::redaction::texts_with_secrets;
 use serde_json::{Value, json};
 
 use super::form::Control::{Labels, Lines};
@@ -26,8 +26,8 @@ impl Setting for Secrets {
         is_credential: false,
     };
     const IS_USED_BY: Option<fn(&Definition, &str) -> bool> = Some(|task, name| {
-        let task = definition_json(task);
-        escapement_security::secrets_named(&format!("{}{}", task["action"], task["env"])).contains(&name)
+        let texts = texts_with_secrets(&task.action);
+        texts.iter().any(|(_, text)| escapement_security::secrets_named(text).contains(&name))
     });
 
     fn sections(_visitor: &Visitor) -> Vec<Section> {

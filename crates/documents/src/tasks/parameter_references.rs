@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use escapement_domain::task::action::{Action, Operation};
+use escapement_domain::task::action::Action;
 use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE};
 use escapement_domain::template::run_references;
 use escapement_executor::{ValueReference, chooses_credential_host, value_references};
 use escapement_formats::json::{ValidationErrors, escaped, shown, suggestion};
@@ -14,21 +15,6 @@ use serde_json::Value;
 
 use super::parameter_commands;
 use super::text_warnings::invalid_secret;
-
-/// The fields of actions in which references are substituted.
-const SUBSTITUTED: [&str; 11] = [
-    "url",
-    "headers",
-    "body",
-    "args",
-    "env",
-    "stdin",
-    "payload",
-    "parameters",
-    "command",
-    "entrypoint",
-    "interpreter",
-];
 
 /// The names that an action may refer to.
 pub(super) struct ReferenceScope<'a> {
@@ -42,45 +28,14 @@ pub(super) struct ReferenceScope<'a> {
     pub(super) run: &'a [&'a str],
 }
 
-/// Checks the references of an action that is not a workflow. `pointer` leads to the action.
-pub(super) fn check_references(
+/// Checks what references could choose in an action that is not a workflow. `pointer` leads to the action.
+pub(super) fn check_action(
     action: &Action,
     scope: &ReferenceScope<'_>,
     pointer: &str,
     errors: &mut ValidationErrors,
 ) {
     super::script::check(action, scope, pointer, errors);
-    let document = super::action::document_with_inherited(action);
-    let is_backup = matches!(action, Action::Builtin { operation: Operation::Backup { .. }, .. });
-    for (name, value) in document.as_object().into_iter().flatten().filter(|(name, _)| *name != "script") {
-        let is_substituted = SUBSTITUTED.contains(&name.as_str()) && !is_backup;
-        let has_fixed_keys = matches!(name.as_str(), "headers" | "env");
-        visit_texts(value, &format!("{pointer}/{name}"), &mut |text, place, is_key| {
-            // A task in the older forms may mean it as text, and gets a warning.
-            if !scope.run.is_empty()
-                && let Some(detail) = invalid_secret(text)
-            {
-                errors.add(place, detail);
-            }
-            for (range, reference) in value_references(text).into_iter().chain(scope.run_references(text)) {
-                let checked = if !is_substituted {
-                    let what =
-                        if is_backup { "the parameters of a backup".into() } else { format!("`{name}`") };
-                    Err(format!("a value cannot choose {what}: write it out"))
-                } else if is_key && has_fixed_keys {
-                    Err(format!("a value cannot choose a name in `{name}`: write it out"))
-                } else if opens_secret(&text[..range.start]) {
-                    Err("a value cannot choose a secret or the audience of an ID token".to_owned())
-                } else {
-                    scope.check(reference)
-                };
-                if let Err(detail) = checked {
-                    errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
-                    break;
-                }
-            }
-        });
-    }
     match action {
         Action::Http(call) if chooses_credential_host(call) => errors.add(
             format!("{pointer}/url"),
@@ -123,6 +78,56 @@ fn opens_secret(text: &str) -> bool {
 impl ReferenceScope<'_> {
     fn run_references<'t>(&self, text: &'t str) -> Vec<(Range<usize>, ValueReference<'t>)> {
         if self.run.is_empty() { Vec::new() } else { run_references(text) }
+    }
+
+    /// Checks the references in a text of an action or a step.
+    pub(super) fn check_text(&self, text: &Text<'_>, errors: &mut ValidationErrors) {
+        // The workspace has its own scope, and a script its own messages.
+        if text.owner == WORKSPACE || text.field == "script" {
+            return;
+        }
+        let value = || match text.content {
+            Content::Json => serde_json::from_str(text.value).unwrap_or_default(),
+            _ => Value::from(text.value.as_str()),
+        };
+        let field = text.field.split('/').next().unwrap_or_default();
+        let fixed = match text.references {
+            References::Literal => return,
+            References::Recorded => return self.check_template(&value(), &text.pointer(), errors),
+            References::Refused if field == "parameters" => Some("the parameters of a backup".to_owned()),
+            References::Refused => Some(format!("`{field}`")),
+            References::Values | References::Secrets => None,
+        };
+
+        let pointer = text.pointer();
+        if let Slot::Entry(name) = text.slot {
+            self.check_string(name, Some(&format!("a name in `{field}`")), &pointer, errors);
+        }
+        visit_texts(&value(), &pointer, &mut |string, place, _| {
+            self.check_string(string, fixed.as_deref(), place, errors);
+        });
+    }
+
+    /// `fixed` describes the string if no value may stand in it.
+    fn check_string(&self, text: &str, fixed: Option<&str>, place: &str, errors: &mut ValidationErrors) {
+        // A task in the older forms may mean it as text, and gets a warning.
+        if !self.run.is_empty()
+            && let Some(detail) = invalid_secret(text)
+        {
+            errors.add(place, detail);
+        }
+        for (range, reference) in value_references(text).into_iter().chain(self.run_references(text)) {
+            let checked = if let Some(what) = fixed {
+                Err(format!("a value cannot choose {what}: write it out"))
+            } else if opens_secret(&text[..range.start]) {
+                Err("a value cannot choose a secret or the audience of an ID token".to_owned())
+            } else {
+                self.check(reference)
+            };
+            if let Err(detail) = checked {
+                return errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
+            }
+        }
     }
 
     /// Checks a title or a value of a call. The cluster substitutes their references, and records the result.

@@ -9,6 +9,7 @@ use escapement_domain::run_values;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::texts::References;
 use escapement_domain::task::trigger::Trigger;
 use escapement_executor::{ParameterSchema, check_schema_cost, count_patterns};
 use escapement_formats::json::{
@@ -19,7 +20,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::hosts::HOST_AXIS;
-use super::parameter_references::{ReferenceScope, check_references};
+use super::parameter_references::{ReferenceScope, check_action};
 use super::steps::placed_steps;
 use super::{TaskNames, predecessors, step_order};
 
@@ -145,21 +146,30 @@ pub(super) fn check(
             None => {}
         }
     }
+    let mut templates = Vec::new();
+    definition.visit_texts(&mut |text| {
+        if text.owner.is_empty() && text.references == References::Recorded {
+            templates.push((text.pointer(), Value::from(text.value.as_str())));
+        }
+    });
+
     let (parameters, steps) = (&definition.parameters, definition.action.steps());
     let mut run = if definition.has_run_references() { run_values::NAMES.to_vec() } else { Vec::new() };
     run.retain(|name| *name != "number" || definition.offline.is_none());
     run.retain(|name| *name != "commit" || definition.workspace().is_some_and(|it| it.git.is_some()));
     let run = &run[..];
-    if let Some(title) = &definition.title {
+    for (place, template) in templates {
         let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new(), run };
-        scope.check_template(&title.as_str().into(), &task.pointer_to("title"), errors);
+        scope.check_template(&template, &format!("{}{place}", task.pointer), errors);
     }
     if steps.is_empty() {
         let on_each_host = definition.runs_on_each_host();
         if !parameters.is_empty() || on_each_host || !run.is_empty() {
             let axes = Vec::from_iter(on_each_host.then_some(HOST_AXIS));
             let scope = ReferenceScope { parameters, axes, ancestors: Vec::new(), run };
-            check_references(&definition.action, &scope, &task.pointer_to("action"), errors);
+            let place = task.pointer_to("action");
+            definition.action.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
+            check_action(&definition.action, &scope, &place, errors);
         }
         return;
     }
@@ -172,16 +182,9 @@ pub(super) fn check(
             ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
             run,
         };
+        step.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
         if let Some(action) = step.action() {
-            check_references(action, &scope, &format!("{place}/action"), errors);
-        }
-        for (name, value) in step.call().iter().flat_map(|call| &call.parameters) {
-            let value = serde_json::from_str(value).unwrap_or_default();
-            scope.check_template(
-                &value,
-                &format!("{place}/call/parameters/{}", escapement_formats::json::escaped(name)),
-                errors,
-            );
+            check_action(action, &scope, &format!("{place}/action"), errors);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::texts::References;
 use escapement_domain::template::{run_references, value_references};
 use escapement_domain::workflow::{Step, StepWork, Workspace, WorkspaceUse};
 use escapement_formats::json::{Encode, Field, Shape, ValidationErrors, read, request_body, shown};
@@ -177,9 +178,11 @@ pub(super) fn check(
         ancestors: Vec::new(),
         run: &["id"],
     };
-    for (name, text) in [("git", &workspace.git), ("ref", &workspace.reference)] {
-        scope.check_template(&text.as_deref().into(), &format!("{place}/{name}"), errors);
-    }
+    workspace.clone().visit_texts(&mut |text| {
+        if text.references == References::Recorded {
+            scope.check_template(&text.value.as_str().into(), &format!("{place}/{}", text.field), errors);
+        }
+    });
     let is_on_nodes = definition.hosts.is_none()
         && (steps.is_empty()
             || steps.iter().any(|(_, step)| step.workspace().is_some() && step.hosts.is_none()));

@@ -11,6 +11,7 @@ use std::ops::Range;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
+use escapement_domain::task::texts::repository_user;
 use escapement_domain::template::run_references;
 use escapement_domain::workflow::Workspace;
 use escapement_security::{Reference, references};
@@ -72,6 +73,8 @@ pub(super) struct Substitution<'a> {
     token_values: BTreeMap<String, String>,
     /// The names of the secrets that may be part of the host, which the URL parser converts to lower case.
     in_authority: Vec<String>,
+    /// `USER@HOST` of the repository. The user alone may be a common word, such as the name of an organization.
+    repository_user: Option<String>,
     values_bytes: usize,
     substituted_bytes: usize,
     in_url: bool,
@@ -93,6 +96,7 @@ impl<'a> Substitution<'a> {
             secret_values: BTreeMap::new(),
             token_values: BTreeMap::new(),
             in_authority: Vec::new(),
+            repository_user: None,
             values_bytes: 0,
             substituted_bytes: 0,
             in_url: false,
@@ -137,6 +141,9 @@ impl<'a> Substitution<'a> {
     }
 
     pub(super) fn apply_to_workspace(&mut self, workspace: &mut Workspace) -> Result<(), Refusal> {
+        let user = workspace.git.as_deref().and_then(repository_user);
+        self.repository_user = user.map(|(user, host)| format!("{user}@{host}"));
+
         let mut apply = || {
             if let Some(url) = workspace.git.as_mut().filter(|url| url.contains("{{")) {
                 self.apply(url, Place::UrlScheme)?;
@@ -314,6 +321,7 @@ impl<'a> Substitution<'a> {
         let hosts = self.in_authority.iter().filter_map(|name| self.secret_values.get(name));
         let hosts: Vec<String> = hosts.map(|value| value.to_ascii_lowercase()).collect();
         let values = self.secret_values.values().chain(self.token_values.values()).chain(&hosts);
+        let values = values.chain(&self.repository_user);
         SecretUse { mask: Mask::of(values.map(String::as_str)), in_url: self.in_url }
     }
 }

@@ -2,16 +2,22 @@
 
 use std::sync::Arc;
 
+use escapement_domain::codec::Since;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
-use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
+use escapement_domain::sparse_box::SparseBox;
+use escapement_domain::task::action::{
+    Action, Completion, ContainerAction, HttpAction, ProcessAction, ProcessLimits,
+};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::inputs;
+use escapement_domain::task::texts::References;
 use escapement_domain::task::trigger::Trigger;
 use serde_json::{Value, json};
 
-use super::SecretSource;
 use super::substitution::{Refusal, Substitution};
+use super::{IdTokenSource, SecretSource};
+use crate::fixtures::order;
 
 fn substituted(mut action: Action, parameters: Option<Value>) -> Result<Action, Refusal> {
     let secrets: SecretSource = Arc::new(|_, _| Ok("{{parameters.a}}!".to_owned()));
@@ -120,5 +126,48 @@ fn a_value_that_is_missing_or_does_not_fit_fails_the_inputs() {
     ] {
         let refusal = substituted(action, Some(values.clone())).expect_err(expected);
         assert!(refusal.class == FailureClass::Inputs && refusal.error.contains(expected), "{refusal:?}");
+    }
+}
+
+#[test]
+fn secrets_are_substituted_in_exactly_the_texts_that_are_checked_for_them() {
+    let some = || Some(String::new());
+    let list = || vec![String::new()];
+    let env = || [("A".to_owned(), String::new())].into();
+    let process = ProcessAction {
+        program: String::new(),
+        args: list(),
+        env: env(),
+        stdin: some(),
+        limits: ProcessLimits::default(),
+        user: some(),
+        directory: some(),
+        artifacts: list(),
+        junit: some(),
+        kill_grace: None,
+        extension: SparseBox::NONE,
+    };
+    let container = ContainerAction {
+        command: list(),
+        entrypoint: list(),
+        env: env(),
+        artifacts: list(),
+        junit: some(),
+        ..ContainerAction::default()
+    };
+    let queue = Action::Queue { queue: String::new(), payload: some() };
+    for mut action in
+        [call("", ("A", ""), ""), Action::Process(process), Action::Container(container, Since), queue]
+    {
+        action.change_extension(|it| it.workspace.get_or_insert_default().token = some());
+        action.visit_texts("", &mut |text| *text.value = r#""{{secrets.a}}""#.into());
+
+        let secrets: SecretSource = Arc::new(|_, _| Ok("value".to_owned()));
+        let id_tokens: IdTokenSource = Arc::new(|_, _| Ok(String::new()));
+        let order = order(action.clone());
+        assert!(super::substitute(&mut action, &order, &secrets, &|_| Ok(()), &id_tokens).is_ok());
+        action.visit_texts("", &mut |text| {
+            assert_eq!(text.value.contains("value"), text.references == References::Secrets, "{text:?}");
+        });
     }
 }

@@ -106,7 +106,7 @@ impl ChangeService<'_> {
                     .find_task(caller.tenant(), *id)
                     .map_or(task.lineage.owner.clone(), |it| it.owner);
                 if caller.may_change_task(OwnedTask::written(&owner, &definition)).is_err() {
-                    conceal(&mut definition.action);
+                    conceal(&mut definition);
                 }
                 definition_json(&definition)
             }

@@ -19,7 +19,7 @@ use super::SecretService;
 use crate::access::owner_grant::granted_labels;
 use crate::caller::Caller;
 use crate::tasks::authorship::{key_of, label_limit};
-use crate::tasks::redaction::texts;
+use crate::tasks::redaction::texts_with_secrets;
 
 /// Maximum errors listed for one request, since a body can name thousands of secrets.
 const REFUSALS_MAX: usize = 20;
@@ -139,7 +139,8 @@ impl SecretService<'_> {
         action: &Action,
         pointer: &str,
     ) -> Vec<ValidationError> {
-        let places = texts(action).into_iter().map(|(place, text)| (format!("{pointer}{place}"), text));
+        let texts = texts_with_secrets(action);
+        let places = texts.iter().map(|(place, text)| (format!("{pointer}{place}"), text.as_str()));
         self.refusals(tenant, user, places)
     }
 
@@ -191,7 +192,8 @@ impl SecretService<'_> {
     /// Whether a stored task would be allowed to use all of its secrets now.
     pub(crate) fn may_use_its_secrets(self, tenant: &str, owner: &str, stored: &Definition) -> bool {
         let author = stored.author.as_deref();
-        let mut names = texts(&stored.action).into_iter().flat_map(|(_, text)| secrets_named(text));
+        let texts = texts_with_secrets(&stored.action);
+        let mut names = texts.iter().flat_map(|(_, text)| secrets_named(text));
         names.all(|name| {
             self.deps.machine.read(|replica| check_stored(replica, tenant, owner, author, name)).is_ok()
         })

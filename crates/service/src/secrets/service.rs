@@ -24,7 +24,7 @@ use crate::access::input::secret_name;
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 use crate::tasks::hosts::host_warnings;
-use crate::tasks::redaction::{plaintext_warnings, texts};
+use crate::tasks::redaction::{plaintext_warnings, texts_with_secrets};
 
 /// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be
 /// long.
@@ -188,8 +188,8 @@ impl<'a> SecretService<'a> {
         found.extend(self.task_service().requester_warning(caller, definition));
         found.extend(self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica)));
         let most = found.len() + MISSING_SECRET_WARNINGS_MAX;
-        for (pointer, text) in texts(&definition.action) {
-            for name in secrets_named(text) {
+        for (pointer, text) in texts_with_secrets(&definition.action) {
+            for name in secrets_named(&text) {
                 if found.len() < most && self.find_secret(caller, name).is_none() {
                     found.push(format!(
                         "{pointer}: there is no secret `{name}` yet; no attempt can start without it"

@@ -19,7 +19,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal, Reference, references};
 
 use super::TaskService;
-use super::redaction::texts;
+use super::redaction::texts_with_secrets;
 use crate::access::owner_grant::with_owner_grant;
 use crate::access::steps::StepUse;
 use crate::caller::Caller;
@@ -149,7 +149,7 @@ pub(crate) fn may_use_secrets(action: &Action) -> bool {
 pub(crate) fn borrowed_identity(owner: &str, action: &Action, pointer: &str) -> Option<ValidationError> {
     let requests_token =
         |text: &str| references(text).iter().any(|(_, found)| matches!(found, Reference::IdToken(_)));
-    let (place, _) = texts(action).into_iter().find(|(_, text)| requests_token(text))?;
+    let (place, _) = texts_with_secrets(action).into_iter().find(|(_, text)| requests_token(text))?;
     let detail = format!(
         "a grant or an API key with a label limit cannot request an id_token in the name of the task's owner `{owner}`"
     );

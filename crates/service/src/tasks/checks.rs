@@ -208,7 +208,7 @@ impl<'a> TaskService<'a> {
             .map_err(invalid)?;
         self.keep_holds(original, task, &mut checked, pointer).map_err(invalid)?;
         let present = task.definition.open_definition()?;
-        restore(&mut checked.definition.action, &present.action);
+        restore(&mut checked.definition, &present);
         self.start_service().update_authors(original, &task.owner, &present, &mut checked.definition);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
             |mut errors| {

@@ -11,7 +11,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::references;
 
 use super::TaskService;
-use super::redaction::texts;
+use super::redaction::texts_with_secrets;
 use crate::caller::Caller;
 
 /// The open loan of a task.
@@ -39,8 +39,8 @@ impl TaskService<'_> {
             return Ok(());
         }
         let mut errors = Vec::new();
-        for (place, text) in texts(&definition.action) {
-            if !references(text).is_empty() {
+        for (place, text) in texts_with_secrets(&definition.action) {
+            if !references(&text).is_empty() {
                 let detail = "secrets and `id_token` are not allowed with `offline`, because the host stores the \
                               action on its disk; let the job read its credentials from a file on the host";
                 errors.push(ValidationError { pointer: format!("{pointer}{place}"), detail: detail.into() });

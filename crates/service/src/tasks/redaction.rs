@@ -2,14 +2,16 @@
 //! to use secrets.
 //!
 //! Credentials are recognised by the names of headers, variables, fields and options, and in URLs. The API and the
-//! differences that the command line prints use the same rules.
+//! differences that the command line prints use the same rules. The [walk](escapement_domain::task::texts) decides which
+//! texts are searched.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use escapement_documents::tasks::placed_actions;
+use escapement_documents::tasks::definition_json;
+use escapement_domain::event::Event;
 use escapement_domain::task::action::Action;
-use escapement_domain::workflow::{Axis, StepWork};
-use escapement_formats::json::escaped;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE, repository_user};
 use escapement_security::references;
 use reqwest::Url;
 use serde_json::Value;
@@ -47,18 +49,6 @@ pub fn is_credential_name(name: &str) -> bool {
     is_secret_header(name)
         || is_secret_variable(&name.replace('-', "_"))
         || name.eq_ignore_ascii_case("apikey")
-}
-
-/// An action's map of named values: its field name, the map, and a test for sensitive names.
-type NamedValues<'a> = (&'static str, &'a BTreeMap<String, String>, fn(&str) -> bool);
-
-fn named_values(action: &Action) -> Option<NamedValues<'_>> {
-    match action {
-        Action::Http(call) => Some(("headers", &call.headers, is_secret_header)),
-        Action::Process(program) => Some(("env", &program.env, is_secret_variable)),
-        Action::Container(container, _) => Some(("env", &container.env, is_secret_variable)),
-        Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => None,
-    }
 }
 
 /// Whether a value is plaintext. A reference to a secret is not.
@@ -118,6 +108,13 @@ fn hide_words(text: &str) -> String {
     shown
 }
 
+fn hide_url(url: &str) -> String {
+    match hidden_url(url).as_deref().and_then(|url| url.split_once('@')) {
+        Some((user, rest)) => format!("{user}@{}", hide_words(rest)),
+        None => hide_words(url),
+    }
+}
+
 fn hide_text(text: &str, is_credential: bool) -> String {
     let is_template = text.starts_with("{{") && text.find("}}") == Some(text.len() - 2);
     if is_credential && is_plaintext(text) && !is_template { HIDDEN.into() } else { hide_words(text) }
@@ -141,143 +138,99 @@ fn hide_value(value: &mut Value, is_credential: bool) {
     }
 }
 
-/// How a string of an action is searched for credentials. The flag says that its name suggests one.
-#[derive(Clone, Copy)]
-enum Content {
-    Url,
-    Text(bool),
-    Json(bool),
+/// A text of a definition, with what its surroundings say about it.
+struct Searched<'a> {
+    text: Text<'a>,
+    /// The option before an argument, if that suggests a credential.
+    option: Option<String>,
 }
 
-impl Content {
-    /// The string with its credentials masked, if it has any.
-    fn masked(self, text: &str) -> Option<String> {
-        let masked = match self {
-            Self::Url => match hidden_url(text).as_deref().and_then(|url| url.split_once('@')) {
-                Some((user, rest)) => format!("{user}@{}", hide_words(rest)),
-                None => hide_words(text),
-            },
-            Self::Text(is_credential) => hide_text(text, is_credential),
-            Self::Json(is_credential) => {
+impl Searched<'_> {
+    /// Its pointer. That of an argument has the option before it, but no position.
+    fn place(&self) -> String {
+        let Text { owner, field, slot, .. } = self.text;
+        match (slot, &self.option) {
+            (Slot::Item(_), Some(option)) => format!("{owner}/{field} ({option})"),
+            (Slot::Item(_), None) => format!("{owner}/{field}"),
+            (Slot::Whole | Slot::Entry(_), _) => self.text.pointer(),
+        }
+    }
+
+    /// A value in this place with its credentials masked, if it has any.
+    fn masked(&self, value: &str) -> Option<String> {
+        let is_credential =
+            self.option.is_some() || matches!(self.text.slot, Slot::Entry(name) if is_credential_name(name));
+        let masked = match self.text.content {
+            Content::Public => return None,
+            Content::Url => hide_url(value),
+            Content::Repository => {
+                let (user, _) = repository_user(value)?;
+                value.replacen(&format!("//{user}@"), &format!("//{HIDDEN}@"), 1)
+            }
+            Content::Words => hide_text(value, is_credential),
+            Content::Json => {
                 // JSON with a number that is out of range cannot be searched.
-                let mut value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(HIDDEN));
+                let mut value = serde_json::from_str(value).unwrap_or_else(|_| Value::from(HIDDEN));
                 hide_value(&mut value, is_credential);
                 value.to_string()
             }
         };
-        (masked != self.canonical(text)).then_some(masked)
+        (masked != self.canonical(value)).then_some(masked)
     }
 
     /// A client may send JSON back in another spelling.
-    fn canonical(self, text: &str) -> String {
-        match self {
-            Self::Json(_) if let Ok(value) = serde_json::from_str::<Value>(text) => value.to_string(),
-            _ => text.to_owned(),
+    fn canonical(&self, value: &str) -> String {
+        match self.text.content {
+            Content::Json if let Ok(value) = serde_json::from_str::<Value>(value) => value.to_string(),
+            _ => value.to_owned(),
         }
     }
 }
 
-/// Receives a string with its place. That of an argument has the option before it, but no position.
-type Visitor<'a> = &'a mut dyn FnMut(&str, Content, &mut String);
-
-/// Visits every string of an action and of its steps that can hold a credential.
-fn visit(action: &mut Action, place: &str, visitor: Visitor<'_>) {
-    let mut field =
-        |name: &str, content: Content, text: &mut String| visitor(&format!("{place}/{name}"), content, text);
-    action.change_extension(|extension| {
-        extension
-            .script
-            .iter_mut()
-            .for_each(|script| field("script", Content::Text(false), &mut script.text));
-    });
-    match action {
-        Action::Http(call) => {
-            field("url", Content::Url, &mut call.url);
-            call.body.iter_mut().for_each(|body| field("body", Content::Json(false), body));
-            visit_named("headers", &mut call.headers, Content::Text, &mut field);
+/// A visitor of the texts that can hold a credential.
+fn searching(mut visit: impl FnMut(Searched<'_>)) -> impl FnMut(Text<'_>) {
+    let mut next_option = None;
+    move |text| {
+        let option = next_option.take().filter(|_| matches!(text.slot, Slot::Item(1..)));
+        if matches!(text.slot, Slot::Item(_)) && precedes_credential(text.value) {
+            next_option = Some(text.value.clone());
         }
-        Action::Process(program) => {
-            visit_arguments("args", &mut program.args, &mut field);
-            program.stdin.iter_mut().for_each(|stdin| field("stdin", Content::Text(false), stdin));
-            visit_named("env", &mut program.env, Content::Text, &mut field);
-        }
-        Action::Container(container, _) => {
-            visit_arguments("entrypoint", &mut container.entrypoint, &mut field);
-            visit_arguments("command", &mut container.command, &mut field);
-            visit_named("env", &mut container.env, Content::Text, &mut field);
-            if let Some(template) = container.kubernetes.as_mut().and_then(|job| job.template.as_mut()) {
-                field("kubernetes/template", Content::Json(false), template);
-            }
-        }
-        Action::Queue { payload, .. } => {
-            payload.iter_mut().for_each(|it| field("payload", Content::Json(false), it))
-        }
-        Action::Builtin { parameters, .. } => {
-            parameters.iter_mut().for_each(|it| field("parameters", Content::Json(false), it))
-        }
-        Action::Workflow { steps, .. } => {
-            for step in steps {
-                let within = |part: &str| format!("steps/{}/{part}", step.name);
-                visit_named(&within("if"), &mut step.condition, Content::Json, &mut field);
-                let axes = step.matrix.iter_mut().filter_map(|(name, axis)| match axis {
-                    Axis::Values(values) => Some((name, values)),
-                    Axis::From(_) => None,
-                });
-                visit_named(&within("matrix"), axes, Content::Json, &mut field);
-                step.extension.change(|extension| {
-                    for (index, values) in extension.exclude.iter_mut().enumerate() {
-                        visit_named(&within(&format!("exclude/{index}")), values, Content::Json, &mut field);
-                    }
-                });
-                match &mut step.work {
-                    StepWork::Action(action) => visit(action, &within("action"), &mut field),
-                    StepWork::Call(call, _) => visit_named(
-                        &within("call/parameters"),
-                        &mut call.parameters,
-                        Content::Json,
-                        &mut field,
-                    ),
-                    StepWork::Approval(_) => {}
-                }
-            }
+        if text.content != Content::Public {
+            visit(Searched { text, option });
         }
     }
 }
 
-fn visit_named<'a>(
-    field: &str,
-    values: impl IntoIterator<Item = (&'a String, &'a mut String)>,
-    content: fn(bool) -> Content,
-    visitor: Visitor<'_>,
-) {
-    for (name, value) in values {
-        visitor(&format!("{field}/{}", escaped(name)), content(is_credential_name(name)), value);
-    }
-}
-
-fn visit_arguments(field: &str, arguments: &mut [String], visitor: Visitor<'_>) {
-    let mut option: Option<String> = None;
-    for argument in arguments {
-        let next = precedes_credential(argument).then(|| format!("{field} ({argument})"));
-        visitor(option.as_deref().unwrap_or(field), Content::Text(option.is_some()), argument);
-        option = next;
-    }
-}
-
-/// Masks the plaintext credentials of an action and of its steps.
-pub(crate) fn conceal(action: &mut Action) {
-    visit(action, "", &mut |_, content, text| {
-        if let Some(masked) = content.masked(text) {
-            *text = masked;
+/// Masks the plaintext credentials of a definition.
+#[doc(hidden)]
+pub fn conceal(definition: &mut Definition) {
+    definition.visit_texts(&mut searching(|found| {
+        if let Some(masked) = found.masked(found.text.value) {
+            *found.text.value = masked;
         }
-    });
+    }));
 }
 
-/// Like `conceal`, for an action in an event's JSON.
+/// Masks the definition in the JSON data of an event.
+#[doc(hidden)]
+pub fn conceal_event(event: &Event, data: &mut Value) {
+    let Some(shown) = data.get_mut("definition") else { return };
+    match event {
+        Event::TaskCreated { definition, .. } | Event::TaskUpdated { definition, .. }
+            if let Ok(mut definition) = definition.open_definition() =>
+        {
+            conceal(&mut definition);
+            *shown = definition_json(&definition);
+        }
+        _ => conceal_definition_json(shown),
+    }
+}
+
+/// Masks the credentials in every field of an action's JSON.
 pub fn conceal_json(action: &mut Value) {
     for (name, value) in action.as_object_mut().into_iter().flatten() {
         match (name.as_str(), value) {
-            ("url", Value::String(url)) => *url = Content::Url.masked(url).unwrap_or_else(|| url.clone()),
+            ("url", Value::String(url)) => *url = hide_url(url),
             ("steps", Value::Object(steps)) => steps.values_mut().for_each(conceal_json),
             ("action", action) => conceal_json(action),
             (_, value) => conceal_value(value),
@@ -287,8 +240,7 @@ pub fn conceal_json(action: &mut Value) {
 
 /// Like [`conceal_json`], for a whole definition.
 pub fn conceal_definition_json(definition: &mut Value) {
-    definition.get_mut("action").into_iter().for_each(conceal_json);
-    definition.get_mut("env").into_iter().for_each(conceal_value);
+    conceal_json(definition);
 }
 
 /// Masks the values of fields, options and assignments whose names suggest a credential, in any document.
@@ -296,121 +248,145 @@ pub fn conceal_value(document: &mut Value) {
     hide_value(document, false);
 }
 
-/// Restores masked strings that a client sent back unchanged, from the stored action. Steps are matched by name.
-pub(crate) fn restore(action: &mut Action, present: &Action) {
+/// Restores masked strings that a client sent back unchanged, from the stored definition. Steps are matched by name.
+pub(crate) fn restore(definition: &mut Definition, present: &Definition) {
     let mut stored: BTreeMap<(String, String), VecDeque<String>> = BTreeMap::new();
-    visit(&mut present.clone(), "", &mut |place, content, text| {
+    present.clone().visit_texts(&mut searching(|found| {
+        let value = &*found.text.value;
         // A header or variable may have been masked when it was exported, and refer to a secret by now.
-        let is_named = place.contains("/headers/") || place.contains("/env/");
-        for masked in content.masked(text).into_iter().chain(is_named.then(|| HIDDEN.into())) {
-            stored.entry((place.to_owned(), masked)).or_default().push_back(text.clone());
+        for masked in found.masked(value).into_iter().chain(is_named(&found.text).then(|| HIDDEN.into())) {
+            stored.entry((found.place(), masked)).or_default().push_back(value.clone());
         }
         // Earlier releases masked only the password.
-        if let Content::Url = content
-            && let Some(masked) = hidden_url(text)
+        if found.text.content == Content::Url
+            && let Some(masked) = hidden_url(value)
         {
-            stored.insert((place.to_owned(), masked), [text.clone()].into());
+            stored.insert((found.place(), masked), [value.clone()].into());
         }
-    });
+    }));
 
-    visit(action, "", &mut |place, content, text| {
-        if text.contains(HIDDEN)
-            && let Some(original) =
-                stored.get_mut(&(place.to_owned(), content.canonical(text))).and_then(VecDeque::pop_front)
+    definition.visit_texts(&mut searching(|found| {
+        if found.text.value.contains(HIDDEN)
+            && let Some(originals) = stored.get_mut(&(found.place(), found.canonical(found.text.value)))
         {
-            *text = original;
+            // A new step gets a copy of the workspace too.
+            let original = if found.text.owner == WORKSPACE {
+                originals.front().cloned()
+            } else {
+                originals.pop_front()
+            };
+            if let Some(original) = original {
+                *found.text.value = original;
+            }
         }
-    });
+    }));
+}
+
+/// Whether a text is the value of a header or a variable.
+fn is_named(text: &Text<'_>) -> bool {
+    text.content == Content::Words && matches!(text.slot, Slot::Entry(_))
 }
 
 /// Returns a warning for each plaintext credential in a header, variable or URL, for each mask that was saved, and
 /// for a secret in a payload.
 #[must_use]
 pub fn plaintext_warnings(action: &Action) -> Vec<String> {
-    let mut warnings: Vec<String> =
-        placed_actions(action).flat_map(|(place, action)| plaintext_warnings_at(&place, action)).collect();
-
-    visit(&mut action.clone(), "/action", &mut |place, content, text| {
-        // Asterisks are a mask only where other text would be masked.
-        const PROBE: &str = "mask-probe";
-        let masks = text.matches(HIDDEN).count();
-        if masks > 0
-            && content
-                .masked(&text.replace(HIDDEN, PROBE))
-                .is_some_and(|it| it.matches(PROBE).count() < masks)
-        {
-            warnings.push(format!("{place}: `{HIDDEN}` was saved in place of a credential; write the value, or {{{{secrets.NAME}}}}"));
-        }
-    });
+    let has_git_token = action.leaves().any(|leaf| leaf.workspace().is_some_and(|it| it.token.is_some()));
+    let mut warnings = Vec::new();
+    let mut of_workspace = BTreeSet::new();
+    action.clone().visit_texts(
+        "/action",
+        &mut searching(|found| {
+            let plaintext = plaintext_warning(&found.text, has_git_token);
+            for warning in plaintext.into_iter().chain(mask_warning(&found)) {
+                if found.text.owner != WORKSPACE || of_workspace.insert(warning.clone()) {
+                    warnings.push(warning);
+                }
+            }
+        }),
+    );
     warnings
 }
 
-fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
-    let advice = |pointer: String| {
-        format!(
-            "{pointer}: this value is stored in plain text, in the task and in its events; store it \
-             encrypted with `escapement secret put NAME` and refer to it as {{{{secrets.NAME}}}}"
-        )
-    };
-    let url = match action {
-        Action::Http(call) if hidden_url(&call.url).is_some() => Some(advice(format!("{place}/url"))),
-        _ => None,
-    };
-    let named = named_values(action).into_iter().flat_map(|(part, values, is_secret)| {
-        let secret = values.iter().filter(move |(name, value)| is_secret(name) && is_plaintext(value));
+fn plaintext_warning(text: &Text<'_>, has_git_token: bool) -> Option<String> {
+    const ADVICE: &str = "this value is stored in plain text, in the task and in its events; store it encrypted with \
+                          `escapement secret put NAME` and refer to it as {{secrets.NAME}}";
+    let value = text.value.as_str();
+    let detail = match (text.content, text.slot) {
+        (Content::Url, _) if hidden_url(value).is_some() => ADVICE,
+        (Content::Repository, _)
+            if !has_git_token && repository_user(value).is_some_and(|(user, _)| user != HIDDEN) =>
+        {
+            "the user in this URL is stored in plain text, in the task, in its events and in each checkout; if it is a \
+             token, store it encrypted with `escapement secret put NAME` and write `token: \"{{secrets.NAME}}\"`"
+        }
         // A misspelt reference has its own warning.
-        let secret = secret.filter(|(_, value)| !value.starts_with("{{secrets."));
-        secret.map(move |(name, _)| advice(format!("{place}/{part}/{}", escaped(name))))
-    });
-    let has_reference =
-        matches!(action, Action::Queue { payload: Some(payload), .. } if !references(payload).is_empty());
-    let payload = has_reference.then(|| {
-        format!("{place}/payload: external workers receive this unchanged: secrets are only substituted in http, process and container actions")
-    });
-    url.into_iter().chain(named).chain(payload).collect()
+        (Content::Words, Slot::Entry(name)) if is_plaintext(value) && !value.starts_with("{{secrets.") => {
+            let is_secret = if text.field == "headers" { is_secret_header } else { is_secret_variable };
+            is_secret(name).then_some(ADVICE)?
+        }
+        _ if text.field == "payload" && !references(value).is_empty() => {
+            "external workers receive this unchanged: secrets are only substituted in http, process and container actions"
+        }
+        _ => return None,
+    };
+    Some(format!("{}: {detail}", text.pointer()))
 }
 
-/// The strings of an action and of its steps that may refer to secrets, each with its JSON Pointer.
-pub(crate) fn texts(action: &Action) -> Vec<(String, &str)> {
-    let mut texts: Vec<_> =
-        placed_actions(action).flat_map(|(place, action)| texts_at(&place, action)).collect();
-    let token = action.leaves().find_map(|leaf| leaf.workspace()?.token.as_deref());
-    texts.extend(token.map(|token| ("/workspace/token".to_owned(), token)));
-    texts
+fn mask_warning(found: &Searched<'_>) -> Option<String> {
+    // Asterisks are a mask only where other text would be masked.
+    const PROBE: &str = "mask-probe";
+    let value = &*found.text.value;
+    let masks = Some(value.matches(HIDDEN).count()).filter(|masks| *masks > 0)?;
+    let masked = found.masked(&value.replace(HIDDEN, PROBE))?;
+    (masked.matches(PROBE).count() < masks).then(|| {
+        let place = found.place();
+        format!(
+            "{place}: `{HIDDEN}` was saved in place of a credential; write the value, or {{{{secrets.NAME}}}}"
+        )
+    })
 }
 
-fn texts_at<'a>(place: &str, action: &'a Action) -> Vec<(String, &'a str)> {
+/// The strings of an action and of its steps that get secrets or ID tokens, each with its JSON Pointer.
+#[doc(hidden)]
+#[must_use]
+pub fn texts_with_secrets(action: &Action) -> Vec<(String, String)> {
     let mut texts = Vec::new();
-    match action {
-        Action::Http(call) => {
-            texts.push((format!("{place}/url"), call.url.as_str()));
-            texts.extend(call.body.as_deref().map(|body| (format!("{place}/body"), body)));
+    let mut of_workspace = BTreeSet::new();
+    action.clone().visit_texts("/action", &mut |text| {
+        if text.references == References::Secrets
+            && text.value.contains("{{")
+            && (text.owner != WORKSPACE || of_workspace.insert(text.value.clone()))
+        {
+            texts.push((text.pointer(), std::mem::take(text.value)));
         }
-        Action::Process(program) => {
-            let args = program.args.iter().enumerate();
-            texts.extend(args.map(|(at, text)| (format!("{place}/args/{at}"), text.as_str())));
-            texts.extend(program.stdin.as_deref().map(|stdin| (format!("{place}/stdin"), stdin)));
-        }
-        Action::Container(container, _) => {
-            for (field, words) in [("entrypoint", &container.entrypoint), ("command", &container.command)] {
-                let words = words.iter().enumerate();
-                texts.extend(words.map(|(at, text)| (format!("{place}/{field}/{at}"), text.as_str())));
-            }
-        }
-        Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
-    }
-    if let Some((part, values, _)) = named_values(action) {
-        let place = |name: &str| format!("{place}/{part}/{}", escaped(name));
-        texts.extend(values.iter().map(|(name, value)| (place(name), value.as_str())));
-    }
+    });
     texts
 }
 
 #[cfg(test)]
 mod tests {
     use escapement_domain::task::action::{HttpAction, ProcessAction};
+    use escapement_domain::task::trigger::Trigger;
+    use escapement_domain::workflow::{Step, StepWork};
 
     use super::*;
+
+    fn task(action: Action) -> Definition {
+        Definition::new("t", Trigger::Manual, action)
+    }
+
+    fn concealed(action: Action) -> Action {
+        let mut definition = task(action);
+        conceal(&mut definition);
+        definition.action
+    }
+
+    fn restored(sent: Action, stored: &Action) -> Action {
+        let mut definition = task(sent);
+        restore(&mut definition, &task(stored.clone()));
+        definition.action
+    }
 
     fn call(url: &str, headers: &[(&str, &str)]) -> Action {
         let headers = headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
@@ -426,12 +402,10 @@ mod tests {
             "https://u:pw@h/x",
             &[("X-Api-Key", "k"), ("authorization", "Bearer {{secrets.t}}"), ("X-A", "a")],
         );
-        let mut seen = written.clone();
-        conceal(&mut seen);
+        let seen = concealed(written.clone());
         let expected = [("X-Api-Key", "***"), ("authorization", "Bearer {{secrets.t}}"), ("X-A", "a")];
         assert_eq!(seen, call("https://u:***@h/x", &expected));
-        restore(&mut seen, &written);
-        assert_eq!(seen, written);
+        assert_eq!(restored(seen, &written), written);
         let reported = plaintext_warnings(&written);
         assert_eq!(reported.len(), 2, "{reported:?}");
         assert!(
@@ -447,8 +421,7 @@ mod tests {
         for (name, value) in [("PGPASSWORD", "x"), ("ci_token", "y"), ("TOKENS", "z"), ("API_KEY", "")] {
             program.env.insert(name.into(), value.into());
         }
-        let mut action = Action::Process(program);
-        conceal(&mut action);
+        let action = concealed(Action::Process(program));
         let Action::Process(ProcessAction { env, .. }) = action else { panic!("a program") };
         assert_eq!(env.values().collect::<Vec<_>>(), ["", "***", "z", "***"]);
     }
@@ -460,10 +433,37 @@ mod tests {
             Action::Process(ProcessAction { args, ..ProcessAction::new("/bin/sh") })
         };
         let stored = program(&["--token", "a", "--password", "b", "TOKEN=c run"]);
-        let mut sent = program(&["*** hi", "--password", "***", "--token", "***", "TOKEN=*** walk"]);
-        restore(&mut sent, &stored);
+        let sent = program(&["*** hi", "--password", "***", "--token", "***", "TOKEN=*** walk"]);
+        let sent = restored(sent, &stored);
         assert_eq!(sent, program(&["*** hi", "--password", "b", "--token", "a", "TOKEN=*** walk"]));
         assert_eq!(plaintext_warnings(&sent).len(), 1);
+    }
+
+    #[test]
+    fn the_user_of_a_repository_is_masked_reported_once_and_restored_in_a_new_step() {
+        let workflow = |url: &str, names: &[&str]| {
+            let mut action = Action::Process(ProcessAction::new("/bin/true"));
+            action.change_extension(|it| it.workspace.get_or_insert_default().git = Some(url.into()));
+            let steps = names.iter().map(|name| Step::new(*name, StepWork::Action(action.clone())));
+            Action::Workflow { steps: steps.collect(), since: escapement_domain::codec::Since }
+        };
+        let url = "https://tok3n@h/{{parameters.a}}@b";
+        let masked = "https://***@h/{{parameters.a}}@b";
+        let stored = workflow(url, &["a", "b"]);
+        assert_eq!(concealed(stored.clone()), workflow(masked, &["a", "b"]));
+        assert!(
+            matches!(&plaintext_warnings(&stored)[..], [it] if it.starts_with("/workspace/git: the user"))
+        );
+        assert_eq!(restored(workflow(masked, &["a", "b", "c"]), &stored), workflow(url, &["a", "b", "c"]));
+
+        let diverted = workflow("https://***@other/r", &["a", "b"]);
+        assert_eq!(restored(diverted.clone(), &stored), diverted);
+        assert!(
+            matches!(&plaintext_warnings(&diverted)[..], [it] if it.contains("in place of a credential"))
+        );
+        for url in ["ssh://git@h/r", "git@h:r", "https://h/@scope/r"] {
+            assert_eq!(concealed(workflow(url, &["a"])), workflow(url, &["a"]));
+        }
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl<'a> TaskService<'a> {
         for version in (1..=newest).rev().take(limit) {
             let Some(mut known) = self.stored_version(task.tenant, id, head, version)? else { break };
             if !sees_secrets {
-                conceal(&mut known.definition.action);
+                conceal(&mut known.definition);
             }
             found.push(known);
         }

@@ -97,7 +97,7 @@ impl TaskService<'_> {
         };
         let mut definition = task.definition.open_definition()?;
         if caller.may_change_task(task).is_err() {
-            conceal(&mut definition.action);
+            conceal(&mut definition);
         }
         Ok(TaskView {
             id: task.id,

@@ -5,7 +5,7 @@ use actix_web::{Error, HttpResponse};
 use escapement_audit::json::AuditEvent;
 use escapement_domain::record::Record;
 use escapement_responses::audit::event::{Event, ServerSentEvent};
-use escapement_service::tasks::redaction::conceal_definition_json;
+use escapement_service::tasks::redaction::conceal_event;
 use escapement_service::{EventFeed, FeedFilter};
 use futures::stream;
 
@@ -80,9 +80,8 @@ pub(crate) async fn stream(call: Call) -> Result<HttpResponse, Problem> {
 
 fn event(feed: &EventFeed, record: &Record) -> String {
     let mut output = AuditEvent::of(record, feed.tenant());
-    if let Some(definition) = output.data.pointer_mut("/definition").filter(|_| !feed.may_see_secrets(record))
-    {
-        conceal_definition_json(definition);
+    if output.data.get("definition").is_some() && !feed.may_see_secrets(record) {
+        conceal_event(&record.event, &mut output.data);
     }
     let seq = output.seq;
     let kind = output.kind;

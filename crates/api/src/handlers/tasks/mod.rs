@@ -23,7 +23,7 @@ use escapement_responses::schedules::explanation::{Explanation, Fires};
 use escapement_responses::tasks::task::{Task, UpcomingFire};
 use escapement_responses::workers::StartedExecutions;
 use escapement_service::schedules::occurrence_input::{PauseBody, pause_request};
-use escapement_service::tasks::redaction::conceal_definition_json;
+use escapement_service::tasks::redaction::conceal_event;
 use escapement_service::{TaskFilter, TaskState, TaskView};
 
 use super::executions::summarized_response;
@@ -402,8 +402,8 @@ pub(crate) async fn events(call: Call) -> HandlerResult {
     let sees_secrets = call.service.audit_service().may_see_secrets(&caller, id);
     let to_response = |record| {
         let mut event = AuditEvent::of(record, caller.tenant());
-        if let Some(definition) = event.data.pointer_mut("/definition").filter(|_| !sees_secrets) {
-            conceal_definition_json(definition);
+        if !sees_secrets {
+            conceal_event(&record.event, &mut event.data);
         }
         event.into()
     };

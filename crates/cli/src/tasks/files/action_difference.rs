@@ -14,7 +14,7 @@ pub(crate) fn definition_difference(before: &Value, after: &Value) -> Vec<String
         fields.retain(|name, value| name != "action" && name != "env" && !value.is_null());
         fields.into()
     };
-    let mut lines = yaml::difference(&without_action(before), &without_action(after));
+    let mut lines = concealed_difference(&without_action(before), &without_action(after));
     lines.extend(env_difference(&before["env"], &after["env"]));
     lines.extend(action_difference(&before["action"], &after["action"]));
     lines
@@ -37,12 +37,18 @@ pub(crate) fn action_difference(before: &Value, after: &Value) -> Vec<String> {
 }
 
 fn concealed_difference(before: &Value, after: &Value) -> Vec<String> {
+    let [old, new] = concealed(before, after);
+    yaml::difference(&old, &new)
+}
+
+/// Two versions of a document without their credentials.
+pub(super) fn concealed(before: &Value, after: &Value) -> [Value; 2] {
     let mut old = before.clone();
     let mut new = after.clone();
     conceal_value(&mut old);
     conceal_value(&mut new);
     mark_hidden_changes([before, after, &old], &mut new);
-    yaml::difference(&old, &new)
+    [old, new]
 }
 
 /// Keeps a change visible although both of its values are hidden.
@@ -81,6 +87,13 @@ fn mark_hidden_lines([before, after, old]: [&str; 3], new: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_credential_is_hidden_outside_the_action_too() {
+        let task = |token: &str| json!({ "workspace": { "git": format!("https://{token}@h/r") } });
+        let lines = definition_difference(&task("hunter2"), &task("hunter3")).join("\n");
+        assert!(!lines.contains("hunter") && lines.contains("https://***@h/r (changed)"), "{lines}");
+    }
 
     #[test]
     fn a_changed_credential_is_reported_without_its_value() {

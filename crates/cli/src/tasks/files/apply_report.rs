@@ -13,7 +13,7 @@ use escapement_formats::yaml;
 use escapement_service::hooks::input::{blind_approval, may_publish};
 use serde_json::{Value, json};
 
-use super::action_difference::{action_difference, env_difference};
+use super::action_difference::{action_difference, concealed, env_difference};
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::export_portability::steps_of;
@@ -77,7 +77,11 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
                             let changed = yaml::difference(&minimal(&field.before), &minimal(&field.after));
                             lines.extend(changed.iter().map(|line| format!("        {line}")));
                         }
-                        _ => lines.push(format!("          {}", difference(field))),
+                        _ => {
+                            let [before, after] = concealed(&field.before, &field.after);
+                            let shown = FieldChange { field: field.field.clone(), before, after };
+                            lines.push(format!("          {}", difference(&shown)));
+                        }
                     }
                 }
             }

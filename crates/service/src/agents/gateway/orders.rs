@@ -13,7 +13,7 @@ use escapement_domain::replica::Replica;
 use escapement_security::{Reference, references};
 
 use crate::agents::AgentService;
-use crate::tasks::redaction::texts;
+use crate::tasks::redaction::texts_with_secrets;
 use crate::{secret_guard, secret_source};
 
 /// Bytes of one encoded order.
@@ -85,7 +85,8 @@ impl AgentService<'_> {
         let (guard, source) =
             (secret_guard(machine.clone()), secret_source(machine.clone(), self.vault().clone()));
         let (mut secrets, mut id_tokens, mut bytes) = (Resolved::new(), Resolved::new(), 0);
-        for (_, reference) in texts(&order.action).into_iter().flat_map(|(_, text)| references(text)) {
+        let texts = texts_with_secrets(&order.action);
+        for (_, reference) in texts.iter().flat_map(|(_, text)| references(text)) {
             let (resolved, key, value) = match reference {
                 Reference::Secret(name) if !secrets.contains_key(name) => {
                     (&mut secrets, name, guard(order, name).and_then(|()| source(&order.tenant, name)))
