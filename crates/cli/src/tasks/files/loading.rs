@@ -130,7 +130,7 @@ impl Loader {
             }
         }
         if let Some(variables) = &mut scope.variables {
-            variables.resolve(&mut self.overrides, &mut self.errors);
+            variables.resolve(file.text.len(), &mut self.overrides, &mut self.errors);
         }
 
         // Alone, an empty `calendars` is a change to a task.

@@ -89,6 +89,29 @@ fn each_mistake_is_reported_once_with_its_position() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn nested_variables_are_refused_before_they_take_much_memory() {
+    // In each of these, `@` is a reference to the previous variable.
+    let files = |_: &mut escapement_cost::Generator| {
+        let file = |shape: &str| {
+            let line = |n| format!("  v{}: {}\n", n + 1, shape.replace('@', &format!("'{{{{vars.v{n}}}}}'")));
+            format!("vars:\n  v0: 1\n{}", (0..40).map(line).collect::<String>())
+        };
+        ["[@, @]", "[[[@]], [[@]]]", "{a: @, b: @}", "{a: {a: @}, b: [@]}"].map(file).join("\0")
+    };
+    escapement_cost::check(
+        escapement_cost::Budget { million_instructions: None, mebibytes: 100 },
+        files,
+        |files| {
+            for file in files.split('\0') {
+                let errors = load("f", file, &[]).errors;
+                assert!(matches!(&errors[..], [error] if error.contains("more than 64 MiB")), "{errors:?}");
+            }
+        },
+    );
+}
+
+#[test]
 fn a_whole_reference_keeps_its_type_unless_the_field_takes_text() {
     let text = "
 vars: {port: 80, version: 1.10, hosts: [a], tag: x, url: 'http://{{vars.tag}}:{{vars.port}}', retries: }

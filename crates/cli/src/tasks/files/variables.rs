@@ -17,8 +17,13 @@ use super::loading::read_file;
 use super::manifest_syntax::{Syntax, parse};
 use super::origin::Origin;
 
-/// How much the references in one file may expand to, in bytes. Variables that repeat each other grow exponentially.
-const EXPANSION_BYTES_MAX: usize = 64 << 20;
+/// The memory that the references in one file may expand to. Variables that repeat each other grow exponentially.
+const EXPANSION_BYTES_BASE: usize = 64 << 20;
+/// What each byte of the file adds to that, because a file with many tasks has many references.
+const EXPANSION_BYTES_PER_BYTE: usize = 200;
+const EXPANSION_BYTES_MAX: usize = 1 << 30;
+/// The entries for which a `BTreeMap` allocates at once. Its nodes are at least half full.
+const MAP_NODE_ENTRIES: usize = 12;
 
 /// Values for the variables that definition files declare.
 #[derive(Clone, Debug, Default, Args)]
@@ -147,6 +152,22 @@ pub(super) struct Variables {
     /// The variables that have no usable value, which has been reported.
     broken: BTreeSet<String>,
     expanded_bytes: usize,
+    expanded_bytes_max: usize,
+}
+
+/// The memory of a copy of a value. For small lists and mappings, that is up to a hundred times their text.
+fn memory_of(value: &Value) -> usize {
+    let heap = match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(memory_of).sum(),
+        Value::Object(fields) => {
+            let nodes = fields.len().div_ceil(MAP_NODE_ENTRIES / 2);
+            let contents: usize = fields.iter().map(|(key, value)| key.len() + memory_of(value)).sum();
+            nodes * MAP_NODE_ENTRIES * size_of::<(String, Value)>() + contents
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+    };
+    size_of::<Value>() + heap
 }
 
 /// The references `{{vars.NAME}}` in a text, with their names.
@@ -205,8 +226,12 @@ impl Variables {
         }
     }
 
-    /// Gives each variable its final value.
-    pub(super) fn resolve(&mut self, overrides: &mut Overrides, errors: &mut Vec<String>) {
+    /// Gives each variable of a file its final value.
+    pub(super) fn resolve(&mut self, file_bytes: usize, overrides: &mut Overrides, errors: &mut Vec<String>) {
+        let allowed =
+            EXPANSION_BYTES_BASE.saturating_add(file_bytes.saturating_mul(EXPANSION_BYTES_PER_BYTE));
+        self.expanded_bytes_max = allowed.min(EXPANSION_BYTES_MAX);
+
         let mut pending = Vec::new();
         for (name, declared) in std::mem::take(&mut self.values) {
             overrides.declared.insert(name.clone());
@@ -295,7 +320,7 @@ impl Variables {
 
     /// Looks up a reference. The error has no text if its cause has been reported.
     fn get(&mut self, name: &str, reference: &str) -> Result<&Variable, Option<String>> {
-        if self.broken.contains(name) || self.expanded_bytes > EXPANSION_BYTES_MAX {
+        if self.broken.contains(name) || self.expanded_bytes > self.expanded_bytes_max {
             return Err(None);
         }
         let Some(variable) = self.values.get(name) else {
@@ -304,12 +329,12 @@ impl Variables {
             return Err(Some(format!("`{}` is not a variable of this file; {advice}", shown(reference))));
         };
 
-        self.expanded_bytes +=
-            variable.text.as_ref().map_or_else(|| variable.value.to_string().len(), String::len);
-        if self.expanded_bytes > EXPANSION_BYTES_MAX {
+        // This precedes the copy, so the limit is never exceeded.
+        self.expanded_bytes += memory_of(&variable.value).max(variable.text.as_ref().map_or(0, String::len));
+        if self.expanded_bytes > self.expanded_bytes_max {
             return Err(Some(format!(
-                "the variables of this file expand to more than {} MiB",
-                EXPANSION_BYTES_MAX >> 20
+                "the variables of this file expand to more than {} MiB of memory",
+                self.expanded_bytes_max >> 20
             )));
         }
         Ok(variable)
