@@ -8,6 +8,7 @@ use escapement_formats::json::ValidationError;
 
 use super::Service;
 use super::caller::Caller;
+use crate::access::visibility::named_tasks;
 use crate::error::ServiceError;
 
 /// The result of a command, and its log index.
@@ -74,7 +75,17 @@ impl Service {
             None => self.deps.leader.submit(Submission { client, intent }).await?,
             Some(_) => Box::pin(self.shard_service().submit_on_shard(Submission { client, intent })).await?,
         };
-        let accepted = response.outcome?;
+        let accepted = match response.outcome {
+            Ok(accepted) => accepted,
+            Err(mut rejection) => {
+                if caller.is_limited() && named_tasks(&mut rejection).is_some() {
+                    // This node must know the labels of every task that the rejection names.
+                    self.await_applied(response.index).await?;
+                    self.access_service().remove_hidden_tasks(caller, &mut rejection);
+                }
+                return Err(rejection.into());
+            }
+        };
         self.await_applied(response.index).await?;
         Ok(Committed { index: response.index, accepted })
     }

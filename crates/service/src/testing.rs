@@ -1,13 +1,17 @@
 //! An in-memory node for tests, with the real state, read models and leader front end, over a log that
 //! applies each proposal immediately. Only the clock, the log and the connection to the leader are faked.
 
+mod files;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::intent::{self, Heartbeat, Intent, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::intent::{
+    self, AgentBatch, AgentBatchReply, Heartbeat, Intent, Renewal, Renewed, Submission, SubmitError,
+};
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log, NoopObserver, UnlimitedDisk};
 use escapement_actors::projection::Projections;
@@ -37,6 +41,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};
 use crate::cluster::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
 use crate::notifications::{Channel, DeliveryError, Message, Messenger};
@@ -145,6 +150,7 @@ impl Log for TestLog {
 
 struct TestLeader {
     router: TaskRouter,
+    log: Arc<TestLog>,
     machine: Arc<Machine>,
     link: Arc<Mutex<LeaderLink>>,
 }
@@ -165,6 +171,10 @@ impl Leader for TestLeader {
 
     fn report(&self, report: Report) -> BoxFuture<'static, Result<CommandResponse, SubmitError>> {
         self.router.report(report)
+    }
+
+    fn sync_agents(&self, batch: AgentBatch) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+        files::commit(&self.log, batch)
     }
 
     fn renew(&self, _: Renewal) -> BoxFuture<'static, Result<Renewed, SubmitError>> {
@@ -281,6 +291,7 @@ impl Cluster for TestCluster {
 /// Lines that attempts wrote.
 #[derive(Default)]
 pub struct TestOutputs {
+    /// The lines of each attempt of any execution, whose id replaces `{execution}`.
     pub lines: Mutex<BTreeMap<u32, Vec<&'static str>>>,
 }
 
@@ -302,7 +313,7 @@ impl Outputs for TestOutputs {
             attempt: query.attempt,
             at: NOW,
             stream: LineStream::Stdout,
-            text: (*text).to_owned(),
+            text: text.replace("{execution}", &query.execution.to_string()),
         };
         let places = page.iter().map(|(line, _)| place(*line)).collect();
         let page = OutputPage { lines: page.iter().map(|(_, text)| line(text)).collect(), places, next };
@@ -342,6 +353,7 @@ pub struct TestNode {
     log: Arc<TestLog>,
     link: Arc<Mutex<LeaderLink>>,
     reports: AtomicU64,
+    artifacts: MemoryArtifacts,
 }
 
 impl TestNode {
@@ -397,6 +409,7 @@ impl TestNode {
         router.pair_leases_from(queues.clone());
         let cluster = Arc::<TestCluster>::default();
         let outputs = Arc::<TestOutputs>::default();
+        let artifacts = MemoryArtifacts::default();
         let messages = Arc::<TestMessenger>::default();
         let own_clock = Arc::new(OwnClock { leaders: clock.clone(), ahead: AtomicI64::new(0) });
         let service = Service::new(ServiceDependencies {
@@ -404,12 +417,17 @@ impl TestNode {
             machine: machine.clone(),
             queues,
             log: log.clone(),
-            leader: Arc::new(TestLeader { router, machine: machine.clone(), link: link.clone() }),
+            leader: Arc::new(TestLeader {
+                router,
+                log: log.clone(),
+                machine: machine.clone(),
+                link: link.clone(),
+            }),
             clock: own_clock.clone(),
             entropy: Arc::new(Counting(AtomicU64::new(1))),
             callbacks: Arc::new(NoTargets),
             read_models: Arc::new(projections.clone()),
-            outputs: outputs.clone(),
+            outputs: Arc::new(OutputsWithArtifacts(outputs.clone(), artifacts.clone())),
             cluster: cluster.clone(),
             rules: ProcessRules::default(),
             vault: Vault::parse(&"k".repeat(32)).expect("a key"),
@@ -423,6 +441,7 @@ impl TestNode {
             projections,
             cluster,
             outputs,
+            artifacts,
             messages,
             clock,
             own_clock,

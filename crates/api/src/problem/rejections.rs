@@ -57,7 +57,13 @@ impl From<Rejection> for Problem {
             Rejection::VersionMismatch { current } => Self::version_mismatch(*current),
             Rejection::MissingTasks { .. } => unprocessable("no_such_task", "No such task"),
             Rejection::ChainCycle { .. } => unprocessable("chain_cycle", "Dependency cycle"),
-            Rejection::TaskAwaited { .. } => conflict("task_awaited", "Task has dependents"),
+            Rejection::TaskAwaited { tasks } => Self {
+                detail: match tasks.is_empty() {
+                    true => "other tasks depend on this task, and you may not read them".into(),
+                    false => detail.clone(),
+                },
+                ..conflict("task_awaited", "Task has dependents")
+            },
             Rejection::NoSuchRun => conflict("run_ended", "Run ended"),
             Rejection::Workflow(rejection, _) => match rejection {
                 WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),

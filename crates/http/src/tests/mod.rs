@@ -87,6 +87,8 @@ pub(crate) struct ApiRequest<'a> {
     path: &'a str,
     headers: Vec<(&'a str, String)>,
     body: Option<Vec<u8>>,
+    /// Whether a response that is a stream has an end.
+    is_finite: bool,
 }
 
 /// A response.
@@ -188,7 +190,11 @@ impl Api {
         let headers = response.headers().clone();
         // A stream has no end to wait for.
         let streams = headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream");
-        let body = if streams { web::Bytes::new() } else { test::read_body(response).await };
+        let body = if streams && !send_as_admin.is_finite {
+            web::Bytes::new()
+        } else {
+            test::read_body(response).await
+        };
         Reply { status, headers, text: String::from_utf8_lossy(&body).into_owned() }
     }
 
@@ -214,7 +220,7 @@ impl Api {
 
 impl<'a> ApiRequest<'a> {
     pub(crate) fn of(method: Method, path: &'a str) -> Self {
-        Self { method, path, headers: Vec::new(), body: None }
+        Self { method, path, headers: Vec::new(), body: None, is_finite: false }
     }
 
     pub(crate) fn header(mut self, name: &'a str, value: &str) -> Self {

@@ -12,7 +12,7 @@ pub(crate) mod steps;
 pub mod task_rights;
 pub(crate) mod tenants;
 pub(crate) mod users;
-mod visibility;
+pub(crate) mod visibility;
 
 crate::feature::feature_service! {
     /// API keys, grants, revoked tokens, disabled users and tenants.

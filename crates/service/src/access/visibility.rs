@@ -3,6 +3,7 @@
 use escapement_boxed::boxed;
 use escapement_documents::tasks::TaskNames;
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::response::Rejection;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::{Requirement, Rules};
@@ -14,7 +15,24 @@ use super::AccessService;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 
+/// The tasks in a rejection that the request did not name.
+pub(crate) fn named_tasks(rejection: &mut Rejection) -> Option<&mut Vec<TaskId>> {
+    match rejection {
+        Rejection::TaskAwaited { tasks } | Rejection::ChainCycle { tasks } => Some(tasks),
+        Rejection::ChangeRefused { cause, .. } => named_tasks(cause),
+        _ => None,
+    }
+}
+
 impl<'a> AccessService<'a> {
+    /// Leaves the hidden tasks out of a rejection. A task that does not exist is one that the request would have created.
+    pub(crate) fn remove_hidden_tasks(self, caller: &Caller, rejection: &mut Rejection) {
+        let Some(tasks) = named_tasks(rejection) else { return };
+        tasks.retain(|id| {
+            self.task_service().find_task(caller.tenant(), *id).is_none_or(|it| caller.reaches(&it))
+        });
+    }
+
     /// Whether a task is in the caller's scope. A deleted task's labels are unknown, so it is outside any
     /// limited scope.
     pub(crate) fn reaches_task(self, caller: &Caller, task: TaskId) -> bool {

@@ -16,6 +16,8 @@ use crate::read_models::EventQuery;
 
 /// The pages of events that one request reads.
 const PAGES_MAX: usize = 100;
+/// The events before the response to a start that are searched for its task.
+const COMMAND_EVENTS_MAX: usize = 4_000;
 
 /// The result of a search for a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +27,7 @@ pub enum StartSearch {
     Found(ExecutionId),
     /// None was accepted in the range.
     Absent,
-    /// None was found, but events of the range may have been pruned.
+    /// None was found, but events of the range may have been pruned, or its task is hidden from the caller.
     Unknown,
     /// The search continues after this sequence.
     Unfinished(u64),
@@ -56,12 +58,43 @@ impl<'a> ExecutionService<'a> {
         // After a stale read, the client would start the job twice.
         self.await_history(Consistency::Linearizable).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(StartSearch::Absent) };
-        self.offload(caller.tenant(), move |it| it.execution_service().search_start(tenant, &key, range))
-            .await
+        let reader = caller.clone();
+        self.offload(caller.tenant(), move |it| {
+            it.execution_service().search_start(&reader, tenant, &key, range)
+        })
+        .await
+    }
+
+    /// Whether the caller may see the execution that the event at `sequence` has accepted.
+    fn reaches_start(
+        self,
+        caller: &Caller,
+        tenant: TenantId,
+        execution: ExecutionId,
+        sequence: u64,
+    ) -> Result<bool, ServiceError> {
+        if !caller.is_limited() {
+            return Ok(true);
+        }
+        let history = &self.deps.read_models;
+        let task = match history.execution(tenant, execution)? {
+            Some(row) => Some(row.task),
+            // The execution was pruned. The events of a command precede its response.
+            None => {
+                let after = sequence.saturating_sub(COMMAND_EVENTS_MAX as u64);
+                let page = history
+                    .events(tenant, &EventQuery { after, limit: COMMAND_EVENTS_MAX, from: None, to: None })?;
+                let mut own =
+                    page.records.iter().filter(|record| record.event.execution() == Some(execution));
+                own.find_map(|record| record.event.task())
+            }
+        };
+        Ok(task.is_some_and(|task| self.access_service().reaches_task(caller, task)))
     }
 
     fn search_start(
         self,
+        caller: &Caller,
         tenant: TenantId,
         key: &str,
         mut range: EventQuery,
@@ -69,8 +102,13 @@ impl<'a> ExecutionService<'a> {
         let history = &self.deps.read_models;
         for _ in 0..PAGES_MAX {
             let page = history.events(tenant, &range)?;
-            if let Some(execution) = page.records.iter().find_map(|record| started_with(&record.event, key)) {
-                return Ok(StartSearch::Found(execution));
+            let mut records = page.records.iter();
+            if let Some((execution, sequence)) =
+                records.find_map(|record| Some((started_with(&record.event, key)?, record.header.sequence)))
+            {
+                // The task may have been visible at the start. After `Absent`, the client would start the job twice.
+                let is_visible = self.reaches_start(caller, tenant, execution, sequence)?;
+                return Ok(if is_visible { StartSearch::Found(execution) } else { StartSearch::Unknown });
             }
             if let Some(next) = page.next {
                 range.after = next;

@@ -84,13 +84,13 @@ impl PlannedState<'_> {
         ValidationError { pointer: pointer.unwrap_or_default(), detail }
     }
 
-    /// The task's name if the caller may see it, otherwise its id.
+    /// The task's name, if the caller may see it.
     fn name(&self, task: TaskId) -> String {
         let written = self.changes.get(&task).and_then(|(_, change)| change.definition());
         let present = self.present(task).filter(|task| self.caller.reaches(task));
         let present = present.and_then(|task| task.definition.header().ok()).map(|heading| heading.name);
         let name = written.map(|definition| definition.name.as_str()).or(present);
-        name.map_or_else(|| task.to_string(), |name| format!("`{name}`"))
+        name.map_or_else(|| "a task that you may not read".into(), |name| format!("`{name}`"))
     }
 
     /// Reports a cycle at the first written task in it. The existing state has no cycles, so there is one.

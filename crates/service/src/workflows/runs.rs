@@ -197,10 +197,10 @@ impl<'a> WorkflowService<'a> {
                     .is_ok(),
             };
             if !is_allowed {
-                let name =
-                    self.access_service().visible_name(caller, task).unwrap_or_else(|| task.to_string());
+                let name = self.access_service().visible_name(caller, task);
+                let named = name.map_or_else(|| "a task".into(), |name| format!("the task `{name}`"));
                 let reason = format!(
-                    "the run includes the task `{name}`, which you may not operate: ask an operator, or use `escapement \
+                    "the run includes {named}, which you may not operate: ask an operator, or use `escapement \
                      execution cancel` or `execution retry` on the executions of your own tasks"
                 );
                 return Err(ServiceError::Forbidden { reason });

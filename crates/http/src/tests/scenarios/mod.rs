@@ -28,6 +28,7 @@ mod tenants;
 mod timers;
 mod triggers;
 mod undo;
+mod visibility;
 mod workflows;
 
 use std::rc::Rc;

@@ -1,0 +1,92 @@
+//! The output and the files that external workers deliver to a test node, in memory.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use escapement_actors::intent::{AgentBatch, AgentBatchReply, SubmitError};
+use escapement_actors::ports::{
+    ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock as _,
+};
+use escapement_domain::codec::Since;
+use escapement_domain::command::{Command, Origin, Request};
+use escapement_domain::identifier::{ExecutionId, NodeId};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+use futures::stream::BoxStream;
+use parking_lot::Mutex;
+
+use super::{TestLog, TestNode, TestOutputs, WORKER};
+use crate::agents::gateway::GatewayDependencies;
+use crate::read_models::{HistoryError, OutputPage, OutputQuery, Outputs};
+
+#[derive(Clone, Default)]
+pub(super) struct MemoryArtifacts(Arc<Mutex<BTreeMap<ArtifactKey, Vec<u8>>>>);
+
+struct Writer(MemoryArtifacts, ArtifactKey);
+
+impl ArtifactStore for MemoryArtifacts {
+    fn create(&self, key: ArtifactKey) -> Box<dyn ArtifactWriter> {
+        self.0.lock().insert(key, Vec::new());
+        Box::new(Writer(self.clone(), key))
+    }
+
+    fn read(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
+        let from = usize::try_from(range.offset).expect("a small file");
+        let bytes = self.0.lock().get(&range.key).map(|all| all[from..][..range.bytes as usize].to_vec());
+        ready(bytes.ok_or(ArtifactReadError::Gone(range.node))).boxed()
+    }
+}
+
+impl ArtifactWriter for Writer {
+    fn write(&mut self, bytes: Vec<u8>) -> BoxFuture<'_, io::Result<()>> {
+        let Self(MemoryArtifacts(stored), key) = self;
+        stored.lock().entry(*key).or_default().extend(bytes);
+        ready(Ok(())).boxed()
+    }
+
+    fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
+        ready(Ok(())).boxed()
+    }
+}
+
+pub(super) struct OutputsWithArtifacts(pub(super) Arc<TestOutputs>, pub(super) MemoryArtifacts);
+
+impl Outputs for OutputsWithArtifacts {
+    fn read(&self, query: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>> {
+        self.0.read(query)
+    }
+
+    fn growth(&self, execution: ExecutionId, node: NodeId) -> BoxStream<'static, ()> {
+        self.0.growth(execution, node)
+    }
+
+    fn read_artifacts(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
+        self.1.read(range)
+    }
+}
+
+/// Commits the requests of a batch, which say where output is stored.
+pub(super) fn commit(
+    log: &TestLog,
+    batch: AgentBatch,
+) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+    for request in batch.requests {
+        let request = Request::Agent(request, Since);
+        log.append(Command { stamp: log.clock.now().into(), origin: Origin::Scheduler, request }.encode());
+    }
+    ready(Ok(AgentBatchReply { index: log.machine.applied(), given_up: Vec::new(), uncommitted: None }))
+        .boxed()
+}
+
+impl TestNode {
+    /// Starts accepting the output and the files of external workers. Must be called in a `LocalSet`.
+    #[doc(hidden)]
+    pub fn accept_uploads(&self) {
+        self.service.agent_service().start_gateway(GatewayDependencies {
+            node: WORKER.0,
+            output: self.projections.output().clone(),
+            artifacts: Some(Arc::new(self.artifacts.clone())),
+        });
+    }
+}
