@@ -251,6 +251,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_user_of_a_repository_is_masked_only_before_its_host() {
+        let mut action = Action::Process(ProcessAction::new("git"));
+        action.change_extension(|it| {
+            it.workspace.get_or_insert_default().git = Some("https://acme@h:8/acme".into())
+        });
+        let order = order(action.clone());
+        let used =
+            substitute(&mut action, &order, &secrets(), &|_| Ok(()), &id_tokens()).expect("substituted");
+        assert_eq!(
+            used.mask.text("Password for 'https://acme@h:8/acme'".into()),
+            "Password for 'https://***:8/acme'"
+        );
+    }
+
     #[tokio::test]
     async fn an_id_token_is_issued_for_the_attempt_and_masked() {
         let injector = SecretInjector {

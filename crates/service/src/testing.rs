@@ -35,9 +35,8 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken, ProcessRules};
 use escapement_security::{Principal, Role, Vault};
 use escapement_store::{MemoryFiles, MemoryStorage};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -45,7 +44,6 @@ use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};
 use crate::cluster::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
 use crate::notifications::{Channel, DeliveryError, Message, Messenger};
-use crate::read_models::{HistoryError, LineStream, OutputLine, OutputPage, OutputQuery, Outputs};
 use crate::workers::callbacks::CallbackRouter;
 
 /// 2026-03-01T12:00:00Z, when every test begins.
@@ -293,36 +291,6 @@ impl Cluster for TestCluster {
 pub struct TestOutputs {
     /// The lines of each attempt of any execution, whose id replaces `{execution}`.
     pub lines: Mutex<BTreeMap<u32, Vec<&'static str>>>,
-}
-
-impl Outputs for TestOutputs {
-    fn read(&self, query: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>> {
-        let lines = self.lines.lock();
-        let Some(written) = lines.get(&query.attempt) else {
-            return async { Err(HistoryError::Elsewhere) }.boxed();
-        };
-        let skip = query.after.map_or(0, |after| after.line as usize + 1);
-        let place = |line: usize| crate::read_models::OutputCursor {
-            attempt: query.attempt,
-            pack: 0,
-            line: u32::try_from(line).expect("few lines"),
-        };
-        let page: Vec<_> = written.iter().enumerate().skip(skip).take(query.limit).collect();
-        let next = page.last().map(|(line, _)| *line).filter(|last| last + 1 < written.len()).map(place);
-        let line = |text: &&str| OutputLine {
-            attempt: query.attempt,
-            at: NOW,
-            stream: LineStream::Stdout,
-            text: text.replace("{execution}", &query.execution.to_string()),
-        };
-        let places = page.iter().map(|(line, _)| place(*line)).collect();
-        let page = OutputPage { lines: page.iter().map(|(_, text)| line(text)).collect(), places, next };
-        async move { Ok(page) }.boxed()
-    }
-
-    fn growth(&self, _: ExecutionId, _: NodeId) -> BoxStream<'static, ()> {
-        futures::stream::pending().boxed()
-    }
 }
 
 /// Records sent messages, and rejects them while `refuses` is set.

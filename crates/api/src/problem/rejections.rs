@@ -14,9 +14,19 @@ use escapement_responses::problem::Subcode;
 
 use super::Problem;
 
+fn detail_of(rejection: &Rejection) -> String {
+    match rejection {
+        // The service leaves out the tasks that are hidden from the caller.
+        Rejection::TaskAwaited { tasks } if tasks.is_empty() => {
+            "other tasks depend on this task, and you may not read them".into()
+        }
+        _ => rejection.to_string(),
+    }
+}
+
 impl From<Rejection> for Problem {
     fn from(rejection: Rejection) -> Self {
-        let detail = rejection.to_string();
+        let detail = detail_of(&rejection);
         let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, &*detail);
         let unprocessable = |code, title| Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, &*detail);
         match &rejection {
@@ -57,13 +67,7 @@ impl From<Rejection> for Problem {
             Rejection::VersionMismatch { current } => Self::version_mismatch(*current),
             Rejection::MissingTasks { .. } => unprocessable("no_such_task", "No such task"),
             Rejection::ChainCycle { .. } => unprocessable("chain_cycle", "Dependency cycle"),
-            Rejection::TaskAwaited { tasks } => Self {
-                detail: match tasks.is_empty() {
-                    true => "other tasks depend on this task, and you may not read them".into(),
-                    false => detail.clone(),
-                },
-                ..conflict("task_awaited", "Task has dependents")
-            },
+            Rejection::TaskAwaited { .. } => conflict("task_awaited", "Task has dependents"),
             Rejection::NoSuchRun => conflict("run_ended", "Run ended"),
             Rejection::Workflow(rejection, _) => match rejection {
                 WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),

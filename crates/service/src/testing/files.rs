@@ -11,14 +11,16 @@ use escapement_actors::ports::{
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::{ExecutionId, NodeId};
-use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 
-use super::{TestLog, TestNode, TestOutputs, WORKER};
+use super::{NOW, TestLog, TestNode, TestOutputs, WORKER};
 use crate::agents::gateway::GatewayDependencies;
-use crate::read_models::{HistoryError, OutputPage, OutputQuery, Outputs};
+use crate::read_models::{
+    HistoryError, LineStream, OutputCursor, OutputLine, OutputPage, OutputQuery, Outputs,
+};
 
 #[derive(Clone, Default)]
 pub(super) struct MemoryArtifacts(Arc<Mutex<BTreeMap<ArtifactKey, Vec<u8>>>>);
@@ -47,6 +49,36 @@ impl ArtifactWriter for Writer {
 
     fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
         ready(Ok(())).boxed()
+    }
+}
+
+impl Outputs for TestOutputs {
+    fn read(&self, query: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>> {
+        let lines = self.lines.lock();
+        let Some(written) = lines.get(&query.attempt) else {
+            return async { Err(HistoryError::Elsewhere) }.boxed();
+        };
+        let skip = query.after.map_or(0, |after| after.line as usize + 1);
+        let place = |line: usize| OutputCursor {
+            attempt: query.attempt,
+            pack: 0,
+            line: u32::try_from(line).expect("few lines"),
+        };
+        let page: Vec<_> = written.iter().enumerate().skip(skip).take(query.limit).collect();
+        let next = page.last().map(|(line, _)| *line).filter(|last| last + 1 < written.len()).map(place);
+        let line = |text: &&str| OutputLine {
+            attempt: query.attempt,
+            at: NOW,
+            stream: LineStream::Stdout,
+            text: text.replace("{execution}", &query.execution.to_string()),
+        };
+        let places = page.iter().map(|(line, _)| place(*line)).collect();
+        let page = OutputPage { lines: page.iter().map(|(_, text)| line(text)).collect(), places, next };
+        async move { Ok(page) }.boxed()
+    }
+
+    fn growth(&self, _: ExecutionId, _: NodeId) -> BoxStream<'static, ()> {
+        futures::stream::pending().boxed()
     }
 }
 

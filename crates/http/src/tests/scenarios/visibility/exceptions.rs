@@ -1,6 +1,9 @@
 //! What a caller may learn about a hidden task. The manual prints this list.
 
-use self::Fact::*;
+use self::Fact::{
+    Argument, Artifact, Description, Error, ExecutionId, Key, Label, Name, Output, Owner, Parameter, Payload,
+    Requester, Result, Step, TaskId, TestCase, Title,
+};
 
 /// How a hidden task is connected with what the caller may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

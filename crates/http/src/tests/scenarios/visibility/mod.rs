@@ -198,3 +198,20 @@ fn every_described_operation_is_among_the_routes_that_are_called() {
         assert!(routed.contains(&*text(operation, "operationId")), "{operation}");
     }
 }
+
+#[test]
+fn a_start_whose_task_became_hidden_is_not_reported_as_absent() {
+    let admin = Client::start();
+    let key = admin.key("limited", "editor", qa());
+    let task = key.create_id(&with(queued("job", "work"), qa()));
+    let started =
+        key.send_with("POST", &format!("/api/scheduled-tasks/{task}/run"), &[("Idempotency-Key", "k")], None);
+    let find = || {
+        let found = key.get(&format!("/api/starts?idempotency_key=k&from={}", instant(-1)));
+        json!([found["execution_id"], found["certain"]])
+    };
+    assert_eq!(find(), json!([started.expect(202)["id"], true]));
+
+    replace(&admin, &task, &queued("job", "work"));
+    assert_eq!(find(), json!([null, false]));
+}
