@@ -135,18 +135,26 @@ impl DecisionChecker<'_> {
                 self.definition.overlap == Overlap::Skip && self.attempts.iter().any(|it| ran_in(it, decided))
             }
             SkipReason::Missed => {
-                self.is_missed(at, next, decided.1 + CLOCK_OFFSET_MAX_MS) || self.lacks_order(at)
+                self.is_missed(at, next, decided.1 + CLOCK_OFFSET_MAX_MS) || self.lacks_order(at, decided.1)
             }
             _ => false,
         };
         (!is_justified).then_some("was skipped for a reason that is not true")
     }
 
-    /// Whether the host may first have received the loan after an update, and so without the lent action.
-    fn lacks_order(&self, at: Timestamp) -> bool {
+    /// Whether the host may have received the loan after an update, and so without the lent action: for the first time, or
+    /// again after its ledger was damaged.
+    fn lacks_order(&self, at: Timestamp, decided: i64) -> bool {
+        let damage = self
+            .evidence
+            .host_outages
+            .iter()
+            .filter(|it| it.is_damage && witnessed_host(it.host).as_ref() == Some(&self.loan.host));
+        let lost_at = damage.map(|it| it.until).filter(|until| until.cast_signed() <= decided).max();
+        let mut starts = self.loan.occurrences.iter().filter_map(|it| self.start_of(it));
         self.is_updated
             && Some(at) <= self.loan.recalled_at
-            && self.loan.occurrences.iter().all(|it| self.start_of(it).is_none())
+            && starts.all(|start| lost_at.is_some_and(|lost_at| start.started <= lost_at))
     }
 
     /// Only a stopped agent and a lack of slots excuse a late decision. A partition does not.
