@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 /// The entries that a node creates in its data directory.
-const NODE_FILES: [&str; 21] = [
+const NODE_FILES: [&str; 22] = [
     "LOCK",
     "identity",
     "raft-log",
@@ -32,6 +32,7 @@ const NODE_FILES: [&str; 21] = [
     "repairs",
     "scrub.json",
     "admin.token",
+    super::spare_space::SPARE,
 ];
 /// The permission bits of group and others.
 const OTHERS: u32 = 0o077;

@@ -17,7 +17,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use super::disk::snapshot_bytes;
 use super::host::HOST;
 
-const SPARE: &str = "spare";
+pub(super) const SPARE: &str = "spare";
 /// The working directories of programs, in the directory of a node and in that of its host.
 const WORK: &str = "work";
 /// A start needs this many bytes, but at most this fraction of the disk, and room for a snapshot.
