@@ -167,7 +167,9 @@ fn a_reported_failure_is_retried_with_a_new_token() {
     let development = Development::start();
     let target = Target::start();
     let api = development.api();
-    let id = run(&api, &api.create_id(&retried(callback_task(&target, 202))));
+    // The response must be read before the next attempt starts, also on a busy machine.
+    let retry = json!({ "retry": { "max_attempts": 2, "initial_delay": "2s", "jitter": 0 } });
+    let id = run(&api, &api.create_id(&with(callback_task(&target, 202), retry)));
     let first = await_call(&target, &id, 1);
     let failed = json!({ "outcome": "failed", "error": "2 of 3", "failed_items": ["b"] });
     assert_eq!(report(&first, "complete", failed).expect(200)["status"], "retrying");
