@@ -6,6 +6,7 @@
 mod json_cursor;
 mod place;
 mod substitution;
+mod url_credentials;
 #[cfg(test)]
 mod value_tests;
 mod values;
@@ -101,6 +102,7 @@ pub(crate) fn substitute(
     id_tokens: &IdTokenSource,
 ) -> Result<SecretUse, AttemptFailure> {
     let id_token = |audience: &str| id_tokens(order, audience);
+    let written = url_credentials::written_in(action);
     let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
     let done = values.map_err(Refusal::of_value).and_then(|values| {
         let mut substitution = Substitution::new(&order.tenant, secrets, &id_token)
@@ -116,7 +118,7 @@ pub(crate) fn substitute(
             substitution.apply_to_workspace(&mut workspace)?;
             action.change_extension(|extension| extension.workspace = Some(workspace));
         }
-        Ok(substitution.finish())
+        Ok(substitution.finish(&written))
     });
     done.map_err(|Refusal { class, error }| failure(class, error))
 }

@@ -15,7 +15,7 @@ use super::json_cursor::JsonCursor;
 pub(super) const NOT_IN_XML: &str = "a control character, which an XML body cannot hold";
 /// Characters to encode in a query, a form, a user name or a password: all but the unreserved characters (RFC
 /// 3986, 2.3).
-const IN_QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(super) const IN_QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// Characters to encode in a path. A secret may consist of several segments.
 const IN_PATH: AsciiSet =
     IN_QUERY.remove(b'/').remove(b':').remove(b'@').remove(b'+').remove(b',').remove(b'=');

@@ -11,7 +11,6 @@ use std::ops::Range;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
-use escapement_domain::task::texts::repository_user;
 use escapement_domain::template::run_references;
 use escapement_domain::workflow::Workspace;
 use escapement_security::{Reference, references};
@@ -73,8 +72,6 @@ pub(super) struct Substitution<'a> {
     token_values: BTreeMap<String, String>,
     /// The names of the secrets that may be part of the host, which the URL parser converts to lower case.
     in_authority: Vec<String>,
-    /// `USER@HOST` of the repository. The user alone may be a common word, such as the name of an organization.
-    repository_user: Option<String>,
     values_bytes: usize,
     substituted_bytes: usize,
     in_url: bool,
@@ -96,7 +93,6 @@ impl<'a> Substitution<'a> {
             secret_values: BTreeMap::new(),
             token_values: BTreeMap::new(),
             in_authority: Vec::new(),
-            repository_user: None,
             values_bytes: 0,
             substituted_bytes: 0,
             in_url: false,
@@ -141,9 +137,6 @@ impl<'a> Substitution<'a> {
     }
 
     pub(super) fn apply_to_workspace(&mut self, workspace: &mut Workspace) -> Result<(), Refusal> {
-        let user = workspace.git.as_deref().and_then(repository_user);
-        self.repository_user = user.map(|(user, host)| format!("{user}@{host}"));
-
         let mut apply = || {
             if let Some(url) = workspace.git.as_mut().filter(|url| url.contains("{{")) {
                 self.apply(url, Place::UrlScheme)?;
@@ -315,13 +308,14 @@ impl<'a> Substitution<'a> {
         Ok(&values[key])
     }
 
-    pub(super) fn finish(mut self) -> SecretUse {
+    /// `written` has the credentials that are written in the action, which are masked like its secrets.
+    pub(super) fn finish(mut self, written: &[String]) -> SecretUse {
         self.in_authority.sort();
         self.in_authority.dedup();
         let hosts = self.in_authority.iter().filter_map(|name| self.secret_values.get(name));
         let hosts: Vec<String> = hosts.map(|value| value.to_ascii_lowercase()).collect();
         let values = self.secret_values.values().chain(self.token_values.values()).chain(&hosts);
-        let values = values.chain(&self.repository_user);
+        let values = values.chain(written);
         SecretUse { mask: Mask::of(values.map(String::as_str)), in_url: self.in_url }
     }
 }
@@ -358,7 +352,7 @@ mod tests {
         });
         let id_token = |_: &str| Ok("a/token".to_owned());
         let mut substitution = Substitution::new("acme", &secrets, &id_token);
-        let outcome = substitution.apply_to_call(action).map(|()| substitution.finish());
+        let outcome = substitution.apply_to_call(action).map(|()| substitution.finish(&[]));
         (outcome.map_err(|refusal| refusal.error), count.load(Ordering::Relaxed))
     }
 

@@ -115,6 +115,15 @@ fn hide_url(url: &str) -> String {
     }
 }
 
+/// A repository's path has no query, so whatever one holds can only be a credential.
+fn hide_repository(url: &str) -> String {
+    let shown = url.split_once('?').map_or_else(|| url.to_owned(), |(path, _)| format!("{path}?{HIDDEN}"));
+    match repository_user(url) {
+        Some((user, _)) => shown.replacen(&format!("//{user}@"), &format!("//{HIDDEN}@"), 1),
+        None => shown,
+    }
+}
+
 fn hide_text(text: &str, is_credential: bool) -> String {
     let is_template = text.starts_with("{{") && text.find("}}") == Some(text.len() - 2);
     if is_credential && is_plaintext(text) && !is_template { HIDDEN.into() } else { hide_words(text) }
@@ -163,10 +172,7 @@ impl Searched<'_> {
         let masked = match self.text.content {
             Content::Public => return None,
             Content::Url => hide_url(value),
-            Content::Repository => {
-                let (user, _) = repository_user(value)?;
-                value.replacen(&format!("//{user}@"), &format!("//{HIDDEN}@"), 1)
-            }
+            Content::Repository => hide_repository(value),
             Content::Words => hide_text(value, is_credential),
             Content::Json => {
                 // JSON with a number that is out of range cannot be searched.
