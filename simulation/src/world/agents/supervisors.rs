@@ -194,8 +194,9 @@ impl HostSupervisors {
     fn finish(&self, id: AttemptId, how: Ended, outcome: Option<AttemptOutcome>) {
         let finished_at = self.context.wall();
         self.with_running(id, |entry| {
-            // The cluster records a timeout for it.
-            entry.guard.end(if entry.is_stuck { Ended::Failed } else { how });
+            // The cluster records a timeout for a stuck attempt, unless the reboot that it awaits comes first.
+            let is_timed_out = entry.is_stuck && how != Ended::Succeeded;
+            entry.guard.end(if is_timed_out { Ended::Failed } else { how });
             entry.kill.cancel();
             entry.end = Some(outcome.map_or(AgentEnd::Lost, |outcome| {
                 AgentEnd::Finished(Box::new(AttemptResult { finished_at, outcome, ..entry.result.clone() }))
