@@ -190,6 +190,9 @@ capabilities! {
     /// A decision reads a bounded amount of values, and the starts of all large workflows are metered.
     #[doc(hidden)]
     BoundedDecisions = 25,
+    /// A task is rewound to the time of a clock correction, however much later its turn comes.
+    #[doc(hidden)]
+    GaplessRewinds = 25,
 }
 
 impl Capability {

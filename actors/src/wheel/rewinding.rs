@@ -81,5 +81,6 @@ fn item(
     timetable: &Timetable,
     now: Timestamp,
 ) -> SetBack {
-    SetBack { slot: task.slot, revision: replica.revision(task), next: plan::set_back(task, timetable, now) }
+    let next = plan::set_back(task, timetable, replica.rewind_point(task, now));
+    SetBack { slot: task.slot, revision: replica.revision(task), next }
 }

@@ -26,7 +26,7 @@ pub enum CorrectionEvent {
         slot: u32,
         /// The task.
         task: TaskId,
-        /// The first future instant that has not run.
+        /// The first instant after the correction that has not run.
         next: Option<Timestamp>,
         /// The format version that added this variant.
         since: Since<10>,
@@ -64,6 +64,13 @@ pub enum ShardCheck {
 }
 
 impl CorrectionEvent {
+    /// The time to which a task is rewound by an event at `at`. Its `next` instant may already be due.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rewound_to(next: Option<Timestamp>, at: Timestamp) -> Timestamp {
+        next.map_or(at, |next| at.min(Timestamp(next.0 - 1)))
+    }
+
     /// The name of the event.
     pub(super) fn name(&self) -> &'static str {
         match self {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::SetBack;
 use crate::event::{CorrectionEvent, Event};
@@ -21,6 +22,7 @@ use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::task::sealed::Sealed;
+use crate::task::state::Task;
 use crate::timestamp::{LogTime, Span, Timestamp};
 
 /// How often logged time went back, and the last time that it did.
@@ -51,7 +53,14 @@ impl ApplyContext<'_> {
         for item in items {
             let Some(task) = self.replica.tasks.get(item.slot) else { continue };
             let tenant = task.tenant;
-            if let Some(event) = task_rules::set_back(task, self.replica.revision(task), item, self.at) {
+            if !task.is_ahead(self.at) {
+                continue;
+            }
+
+            // The task may have fired the proposed instant since, which leaves its revision unchanged.
+            let is_unsettled = task.settled > self.at || item.next.is_some_and(|next| next > task.settled);
+            let to = if is_unsettled { self.replica.rewind_point(task, self.at) } else { self.at };
+            if let Some(event) = task_rules::set_back(task, self.replica.revision(task), item, to) {
                 self.record(tenant, event);
             }
         }
@@ -72,6 +81,16 @@ impl Replica {
         self.corrections
     }
 
+    /// The time after which a task that is ahead is due again. That is the time of the correction, so that a
+    /// task that is rewound a moment later loses no occurrence.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rewind_point(&self, task: &Task, now: Timestamp) -> Timestamp {
+        // The wrong clock explains no timestamp after `from`.
+        let is_waiting = now < self.corrections.from && task.next.is_none_or(|next| next > now);
+        if is_waiting && self.supports(Capability::GaplessRewinds) { self.corrections.to } else { now }
+    }
+
     pub(super) fn evolve_correction(&mut self, record: &Record, what: &CorrectionEvent) {
         match what {
             CorrectionEvent::Clock { from, to, .. } => {
@@ -88,7 +107,8 @@ impl Replica {
                 self.revisions += 1;
                 let revision = self.revisions;
                 if let Some(task) = self.tasks.get_mut(*slot) {
-                    task.set_back(record.header.at);
+                    let changed = next.filter(|_| *next != task.next);
+                    task.set_back(CorrectionEvent::rewound_to(changed, record.header.at));
                     task.next = *next;
                     task.revision = revision;
                 }

@@ -303,7 +303,9 @@ impl TaskTimeline {
             }
             Event::TaskOccurrenceChanged { at, change, .. } => self.change(*at, *change),
             Event::TaskReplanned { before, next, .. } => self.replan(*before, *next, scope.range),
-            Event::Corrected(CorrectionEvent::Task { .. }) => self.set_back(&record.header, scope.range),
+            Event::Corrected(CorrectionEvent::Task { next, .. }) => {
+                self.set_back(&record.header, *next, scope.range);
+            }
             _ => {}
         }
     }
@@ -393,10 +395,10 @@ impl TaskTimeline {
         }
     }
 
-    /// Rewinds after the clock was ahead: skipped occurrences after the record's time are due again, and
+    /// Rewinds after the clock was ahead: skipped occurrences after the correction are due again, and
     /// those that ran do not run again.
-    fn set_back(&mut self, header: &RecordHeader, range: Range) {
-        let now = header.at;
+    fn set_back(&mut self, header: &RecordHeader, next: Option<Timestamp>, range: Range) {
+        let now = CorrectionEvent::rewound_to(next, header.at);
         for passed in self.queried.passed.values_mut() {
             passed.last = passed.last.min(now);
         }

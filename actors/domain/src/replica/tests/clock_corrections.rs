@@ -42,7 +42,7 @@ impl World {
         let ahead = self.replica.tasks().iter().filter(|task| task.is_ahead(now));
         let items = ahead.map(|task| {
             let timetable = Timetable::of(task, Vec::new()).expect("valid");
-            let next = plan::set_back(task, &timetable, now);
+            let next = plan::set_back(task, &timetable, self.replica.rewind_point(task, now));
             SetBack { slot: task.slot, revision: self.replica.revision(task), next }
         });
         let items: Vec<SetBack> = items.collect();
@@ -98,6 +98,28 @@ fn skipped_instants_run_and_early_ones_do_not_run_again() {
             (right / MINUTE + 1..=until / MINUTE).map(|minute| minute * MINUTE).collect();
         ran.retain(|at| (right + 1..=until).contains(at));
         assert!(ran == expected, "{policy:?}: {} of {} ran", ran.len(), expected.len());
+    }
+}
+
+#[test]
+fn a_task_that_is_rewound_after_its_next_instant_still_runs_it() {
+    for (format, is_run) in [(crate::codec::VERSION, true), (24, false)] {
+        let mut world = in_format(format, || World::with_worker(1_000));
+        let task = world.create(1, &every_minute(MisfirePolicy::RunAll), Some(FIRST));
+        world.live(task, FIRST + MINUTE);
+        world.now += DAY;
+        world.live(task, world.now + MINUTE);
+
+        let due = FIRST + 5 * MINUTE;
+        world.now = due - 1;
+        world.now_known(Request::CorrectClock { to: Timestamp(world.now), since: Since });
+        world.now = due + 5_000;
+        world.now_known(Request::DrainNode { node: NodeId(9), drained: true });
+        world.rewind_tasks();
+
+        let ran = world.live(task, due + 2 * MINUTE);
+        assert_eq!(ran.iter().filter(|at| **at == due).count(), usize::from(is_run), "{format}: {ran:?}");
+        assert!(ran.contains(&(due + MINUTE)), "{format}: {ran:?}");
     }
 }
 
