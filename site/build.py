@@ -4,9 +4,12 @@
 The navigation comes from `docs/README.md`: a heading is a part, the first link of a list item is a chapter, and its
 other links are nested in that chapter. A folder, or its README, brings along its pages that are not listed.
 The site has the layout of the repository. Every other file that a page links to becomes a page too.
+
+`site/redirects.txt` keeps the addresses of removed pages working.
 """
 
 import argparse
+import json
 import os
 import re
 import shutil
@@ -18,6 +21,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 DOCS = ROOT / "docs"
 CONTENTS = DOCS / "README.md"
+REDIRECTS = ROOT / "site" / "redirects.txt"
 IMAGES = {".png", ".svg"}
 # Code is matched too, so that nothing in it is taken for a link.
 CODE_OR_LINK = re.compile(r"^ *```.*?^ *```|`[^`\n]*`|\]\((?!\w+:)(?P<path>[^)#\s]+)", re.M | re.S)
@@ -107,6 +111,57 @@ def summary(copied: set[Path]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def read_redirects() -> dict[str, str]:
+    """The new address of each old one. Both are relative to `docs`, and can end in an anchor."""
+    redirects: dict[str, str] = {}
+    for number, line in enumerate(REDIRECTS.read_text().splitlines(), start=1):
+        # A `#` inside a word begins an anchor, not a comment.
+        words = re.sub(r"(^|\s)#.*", "", line).split()
+        if not words:
+            continue
+
+        place = f"{REDIRECTS.relative_to(ROOT)}:{number}"
+        if len(words) != 2 or not all(re.fullmatch(r"[^#/][^#]*\.md(#.+)?", word) for word in words):
+            sys.exit(f"{place}: expected `OLD.md NEW.md`, each relative to docs/ and with an optional #anchor")
+        old, new = words
+        old_page = old.partition("#")[0]
+        new_page = new.partition("#")[0]
+
+        if old in redirects:
+            sys.exit(f"{place}: {old} already redirects to {redirects[old]}")
+        if (DOCS / old_page).exists():
+            sys.exit(f"{place}: docs/{old_page} still exists: delete the page, or this line")
+        if not (DOCS / new_page).is_file():
+            sys.exit(f"{place}: the target docs/{new_page} is missing")
+        if old != old_page and old_page not in redirects:
+            sys.exit(f"{place}: a line for {old_page} without an anchor must come first")
+        redirects[old] = new
+    return redirects
+
+
+def url_of(address: str) -> str:
+    """The path on the site of an address that is relative to `docs`."""
+    return os.path.normpath("/docs/" + re.sub(r"\.md(?=#|$)", ".html", address))
+
+
+def redirect_table(redirects: dict[str, str]) -> str:
+    """The redirects in mdBook's format. mdBook passes an anchor on unchanged, unless it has an entry of its own."""
+    lines = ["", "[output.html.redirect]"]
+    for old, new in redirects.items():
+        # A relative target also works from the file system, and below a prefix.
+        target = os.path.relpath(url_of(new), os.path.dirname(url_of(old)))
+        lines.append(f"{json.dumps(url_of(old))} = {json.dumps(target)}")
+    return "\n".join(lines) + "\n"
+
+
+def check_redirect_anchors(redirects: dict[str, str], site: Path) -> None:
+    """Checks the anchors that redirects lead to. They are in a script, where lychee does not look."""
+    for old, new in redirects.items():
+        page, _, anchor = url_of(new).partition("#")
+        if anchor and f'id="{anchor}"' not in (site / page.lstrip("/")).read_text():
+            sys.exit(f"{REDIRECTS.relative_to(ROOT)}: {old} redirects to {new}, but that anchor is missing")
+
+
 def run(tool: str, *arguments: str | Path) -> None:
     if not shutil.which(tool):
         sys.exit(f"{tool} is missing: install it, for example with `cargo install {tool}`")
@@ -117,6 +172,7 @@ def run(tool: str, *arguments: str | Path) -> None:
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
     site = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "site"
+    redirects = read_redirects()
     with tempfile.TemporaryDirectory(prefix="escapement-site-") as scratch:
         shutil.copytree(ROOT / "site", scratch, dirs_exist_ok=True)
         book = Path(scratch, "src")
@@ -124,8 +180,11 @@ def main() -> None:
         for page in [ROOT / "README.md", *DOCS.rglob("*.md")]:
             copy_with_links(page, book, copied)
         (book / "SUMMARY.md").write_text(summary(copied))
+        with Path(scratch, "book.toml").open("a") as settings:
+            settings.write(redirect_table(redirects))
         run("mdbook", "build", scratch, "--dest-dir", site)
 
+    check_redirect_anchors(redirects, site)
     # With a pattern, lychee also reads hidden and ignored folders.
     run("lychee", "--offline", "--include-fragments", "--no-progress", "--root-dir", site, f"{site}/**/*.html")
     print(f"open {site}/index.html")
