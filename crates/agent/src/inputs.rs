@@ -3,19 +3,18 @@
 //! The supervisor requests them, and the agent copies them into the attempt's directory and writes their list
 //! last. If the agent restarts meanwhile, the supervisor repeats its request.
 //!
-//! Nodes and agents differ only in how they send one request. It is repeated here while the cluster is unavailable, and the
+//! Nodes and agents differ only in how they send one request. It is repeated while the cluster is unavailable, and the
 //! attempt's timeout ends that.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
 use escapement_domain::agent::protocol::AttemptId;
 use escapement_domain::identifier::ExecutionId;
-use escapement_executor::{ArtifactExchange, InputArtifact};
+use escapement_executor::{ArtifactExchange, InputArtifact, retry_input};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -28,7 +27,6 @@ use super::journal::{AttemptFiles, PRIVATE, create_directory};
 use super::spool::ArtifactSpool;
 
 const LIST: &str = "list";
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Lists the artifacts that an attempt takes as inputs, or says why it cannot.
 pub type InputSource =
@@ -57,16 +55,8 @@ pub(crate) async fn retrying<T, F>(request: impl Fn() -> F) -> Result<T, String>
 where
     F: Future<Output = Result<T, RequestError>>,
 {
-    loop {
-        match request().await {
-            Ok(response) => return Ok(response),
-            Err(RequestError::Refused { reason, .. }) => return Err(reason),
-            Err(RequestError::Unavailable(error)) => {
-                tracing::warn!(error, "cannot fetch the artifacts of earlier steps; will retry");
-            }
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
+    let response = retry_input(request, |error| matches!(error, RequestError::Unavailable(_))).await;
+    response.map_err(|error| error.to_string())
 }
 
 /// An artifact whose content is in the file that is named after its index in the list.
@@ -92,7 +82,12 @@ pub(crate) async fn stage(source: InputSource, id: AttemptId, directory: PathBuf
             for InputArtifact { path, executable, link, is_optional, content } in inputs {
                 let copied = copy(content, &directory.join(list.len().to_string())).await;
                 let error = copied.err().map(|error| error.to_string());
+                // The attempt fails at this file, and each further one could wait for the same node.
+                let is_last = error.is_some() && !is_optional;
                 list.push(Staged { path, executable, link, is_optional, error });
+                if is_last {
+                    break;
+                }
             }
             Ok(list)
         }

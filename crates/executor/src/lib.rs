@@ -25,6 +25,7 @@ mod egress;
 mod file_rules;
 mod files;
 mod http;
+mod input_retry;
 mod items;
 pub mod junit;
 mod launcher;
@@ -62,16 +63,18 @@ use escapement_domain::limits::ERROR_BYTES_MAX;
 pub use file_rules::{FileRules, NO_SANDBOX_FACT, Sandbox};
 pub use files::{AttemptFiles, FileContent};
 pub use http::{HttpExecutor, Route};
+#[doc(hidden)]
+pub use input_retry::retry_input;
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
 pub use parameters::{
     ParameterSchema, check_schema_cost, check_values, count_patterns, is_quick_to_check, with_checked_values,
 };
-#[doc(hidden)]
-pub use process::WORKSPACES_FACT;
 pub use process::{
     ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor, run_of_workspace,
 };
+#[doc(hidden)]
+pub use process::WORKSPACES_FACT;
 pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};

@@ -12,7 +12,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::workflow::{Plan, When};
-use escapement_executor::{ArtifactExchange, InputArtifact};
+use escapement_executor::{ArtifactExchange, InputArtifact, retry_input};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
@@ -142,12 +142,18 @@ impl InputFinder<'_> {
         let views = self.views(step, &plan).await?;
         let executions = self.service.execution_service();
         let handles_failures = self.runs_after_failures(execution);
-        let input = |Input { view, is_optional }: &Input| InputArtifact {
-            path: view.path_in_run(),
-            executable: view.artifact.executable,
-            link: view.artifact.link.as_deref().map(str::to_owned),
-            is_optional: *is_optional || handles_failures,
-            content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
+        let input = |Input { view, is_optional }: &Input| {
+            let is_optional = *is_optional || handles_failures;
+            // Waiting for each of many files could use up the timeout of a clean-up.
+            let content =
+                if is_optional { executions.artifact_content(view) } else { executions.input_content(view) };
+            InputArtifact {
+                path: view.path_in_run(),
+                executable: view.artifact.executable,
+                link: view.artifact.link.as_deref().map(str::to_owned),
+                is_optional,
+                content: content.map_err(|error| error.to_string()).boxed(),
+            }
         };
         // Older agents get no links, and request files by their position.
         let (links, files): (Vec<_>, Vec<_>) =
@@ -232,7 +238,8 @@ impl ArtifactExchange for NodeExchange {
     fn inputs<'a>(&'a self, order: &'a AttemptOrder) -> BoxFuture<'a, Result<Vec<InputArtifact>, String>> {
         Box::pin(async move {
             let finder = InputFinder { service: &self.service, cache: &self.cache };
-            let inputs = finder.inputs_and_plan(order.execution).await;
+            // It fails only if the history cannot be read, for which an agent repeats its request too.
+            let inputs = retry_input(|| finder.inputs_and_plan(order.execution), |_| true).await;
             inputs.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))
         })
     }

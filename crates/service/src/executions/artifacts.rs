@@ -4,6 +4,7 @@
 //! log. Does not contain: storage, or which files an attempt keeps.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
@@ -12,6 +13,7 @@ use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::record::Hash;
+use escapement_executor::retry_input;
 use escapement_formats::json::shown;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -25,6 +27,8 @@ use crate::read_models::{AttemptRow, ExecutionRow, HistoryError};
 
 /// Chunks of one file that are requested at once. They share a connection with the node's lease renewals.
 const CHUNKS_IN_FLIGHT: usize = 2;
+/// How long a step waits for the node that has one of its inputs. That node may never return.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The content of an artifact. It ends with an error unless it matches the digest in the log.
 pub type ArtifactContent = BoxStream<'static, Result<Bytes, ArtifactReadError>>;
@@ -288,6 +292,18 @@ impl<'a> ExecutionService<'a> {
         })
     }
 
+    /// As [`Self::artifact_content`], but waits for a node that is unreachable. Every worker and host gets its inputs this way.
+    pub(super) fn input_content(self, view: &ArtifactView) -> ArtifactContent {
+        let service = self.0.clone();
+        view.content(move |range| {
+            let service = service.clone();
+            async move {
+                let now = || service.clock().monotonic();
+                read_with_retries(|| service.shard_service().read_artifacts(range), now).await
+            }
+        })
+    }
+
     /// Reads a whole artifact into memory. The caller checks permissions and the size.
     ///
     /// # Errors
@@ -297,6 +313,14 @@ impl<'a> ExecutionService<'a> {
         let chunks: Vec<Bytes> = self.artifact_content(view).try_collect().await?;
         Ok(chunks.concat())
     }
+}
+
+async fn read_with_retries<F: Future<Output = Result<Vec<u8>, ArtifactReadError>>>(
+    read: impl Fn() -> F,
+    now: impl Fn() -> Duration,
+) -> Result<Vec<u8>, ArtifactReadError> {
+    let deadline = now() + UNREACHABLE_TIMEOUT;
+    retry_input(read, |error| matches!(error, ArtifactReadError::Unreachable(_)) && now() < deadline).await
 }
 
 #[cfg(test)]
@@ -313,6 +337,28 @@ mod tests {
             assert!(range.offset % chunk + u64::from(range.bytes) <= chunk, "{range:?}");
             let from = usize::try_from(range.offset).expect("small");
             ready(Ok(stored[from..from + range.bytes as usize].to_vec()))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_input_is_read_again_only_while_its_node_may_return() {
+        let [unreachable, gone] =
+            [ArtifactReadError::Unreachable, ArtifactReadError::Gone].map(|it| it(NodeId(2)));
+        for (error, failures, expected) in [
+            (&unreachable, 6, Ok(vec![7])),
+            (&unreachable, 60, Err(unreachable.clone())),
+            (&gone, 1, Err(gone.clone())),
+        ] {
+            // Each read takes a second.
+            let reads = std::cell::Cell::new(0);
+            let read = || {
+                ready(if reads.replace(reads.get() + 1) < failures {
+                    Err(error.clone())
+                } else {
+                    Ok(vec![7])
+                })
+            };
+            assert_eq!(read_with_retries(read, || Duration::from_secs(reads.get())).await, expected);
         }
     }
 
