@@ -13,6 +13,7 @@ mod discovery;
 mod disk;
 mod environment;
 mod erasing;
+mod eviction;
 mod failure_log;
 mod history_limit;
 mod host;

@@ -45,6 +45,7 @@ use super::cluster_log::log_cluster_changes;
 use super::demo::Demo;
 use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
+use super::eviction::{Eviction, start_evicting};
 use super::host::NodeHost;
 use super::keys::{data_keys, key_change_recorder, watch_token_keys};
 use super::log_compaction::LogCompaction;
@@ -127,7 +128,7 @@ pub(crate) fn run_dev_with_config(
     keep_files_private();
     let node = config.node(NodeId(1))?.clone();
     let directory = DataDirectory::open(&node.data, &config.cluster, node.id.0)?;
-    let removed = make_room(&node.data);
+    let evictions = make_room(&node.data);
     create_secret(&options.data.join("jwt.key"), random_secret(&SystemEntropy).as_bytes())
         .map_err(system("cannot write the token signing key"))?;
     create_secret(&options.data.join("master.key"), random_secret(&SystemEntropy).as_bytes())
@@ -152,7 +153,7 @@ pub(crate) fn run_dev_with_config(
     let once = Some(OnceLink { code, token });
     let membership = Membership::Alone;
     let plan = StartupPlan { config, node, directory, keys, vault, membership, greeting, once, source: None };
-    run(plan, &removed, demo)
+    run(plan, &evictions, demo)
 }
 
 /// Runs a cluster node until it is signalled to stop.
@@ -177,7 +178,7 @@ pub fn run_server(options: &ServerOptions) -> Result<(), RunError> {
     std::fs::create_dir_all(&node.data).map_err(system("cannot create the data directory"))?;
     keep_files_private();
     let directory = DataDirectory::open(&node.data, &config.cluster, node.id.0)?;
-    let removed = make_room(&node.data);
+    let evictions = make_room(&node.data);
     let membership = if options.join { Membership::Join } else { Membership::Together };
     let scheme = if config.tls.api.is_some() { "https" } else { "http" };
     let greeting =
@@ -185,7 +186,7 @@ pub fn run_server(options: &ServerOptions) -> Result<(), RunError> {
     let source = Some(options.config.clone());
     run(
         StartupPlan { config, node, directory, keys, vault, membership, greeting, once: None, source },
-        &removed,
+        &evictions,
         None,
     )
 }
@@ -215,14 +216,12 @@ struct StartupPlan {
     source: Option<PathBuf>,
 }
 
-/// `removed` has the directories that gave way to this start.
-fn run(plan: StartupPlan, removed: &[PathBuf], demo: Option<Demo>) -> Result<(), RunError> {
+/// `evictions` has the files that gave way to this start.
+fn run(plan: StartupPlan, evictions: &[Eviction], demo: Option<Demo>) -> Result<(), RunError> {
     allocator::configure();
     let listener = escapement_http::listen(plan.node.listen.0).map_err(listen_error(plan.node.listen.0))?;
     start_logging(plan.config.telemetry.log_format, &plan.config.telemetry.level)?;
-    for directory in removed {
-        tracing::warn!(directory = %directory.display(), "the disk was too full to start: removed the files of a program");
-    }
+    evictions.iter().for_each(|eviction| eviction.log(None));
     let zone_data = ZoneSources::of_node(plan.config.zone_data.as_deref());
     adopt_newest_zone_data(&zone_data);
     take_all_descriptors();
@@ -444,6 +443,7 @@ fn spawn_background_tasks(
     actix_web::rt::spawn(
         LogCompaction::new(node, &node_config.data, timer.disk_space.clone(), &log_options(config)).run(),
     );
+    start_evicting(node_config.data.clone(), &node.machine, timer.disk_space.clone());
     actix_web::rt::spawn(keep_spare_space(node_config.data.clone(), timer.disk_space.clone()));
     actix_web::rt::spawn(
         Repairs::of(&node_config.data).keep_submitting(node.service.clone(), node_config.id),

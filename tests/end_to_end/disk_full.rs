@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -169,28 +170,61 @@ fn a_node_starts_on_a_disk_without_free_space() {
     let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
     let mut cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
     let api = cluster.any();
-    let task = api.create_id(&failing_in_workspace("build", 4));
-    await_status(&api, &run(&api, &task), "failed");
-    let workspaces = || fs::read_dir(disk.path("data/host/workspaces")).expect("a directory").flatten();
-    let files = workspaces().next().expect("it is kept").path().join("files");
+    until("the spare space is held", || disk.path("data/spare").metadata().is_ok_and(|it| it.blocks() > 0));
 
-    // With the workspace out of reach, only the spare space can help.
+    // No program has files, so only the spare space can help.
     cluster.kill(1);
-    fs::rename(files.parent().expect("a workspace"), disk.path("aside")).expect("moved");
     disk.fill(0);
     cluster.restart(1);
     cluster.await_ready();
 
-    // That is used up, and now the workspace takes everything.
-    cluster.kill(1);
-    fs::rename(disk.path("aside"), files.parent().expect("a workspace")).expect("moved");
+    // That is used up, and now a program that outlives the node takes everything.
     fs::remove_file(disk.path("ballast")).expect("removed");
-    disk.fill(0);
-    fs::rename(disk.path("ballast"), files.join("ballast")).expect("moved");
+    until("work resumes", || api.post("/api/scheduled-tasks", &noop("first", &manual())).status == 201);
+    let gate = cluster.scratch_dir().join("gate");
+    let line = format!(
+        "exec 3>big; until test -e {}; do sleep 0.02; done; while test -e big; do cat /dev/zero >&3 2>&- || sleep 0.02; done",
+        gate.display()
+    );
+    let fields = json!({ "workspace": true, "retry": { "max_attempts": 1 } });
+    let writer = run(&api, &api.create_id(&with(script("writer", &manual(), &line), fields)));
+    until("the program runs", || {
+        let workspaces = fs::read_dir(disk.path("data/host/workspaces"));
+        workspaces.into_iter().flatten().flatten().any(|entry| entry.path().join("files/big").exists())
+    });
+    cluster.kill(1);
+    fs::write(gate, "").expect("written");
+    until("the disk is full", || rustix::fs::statvfs(disk.path("")).expect("mounted").f_bavail == 0);
     cluster.restart(1);
     cluster.await_ready();
-    assert_eq!(workspaces().count(), 0);
+
+    let error = text(&await_status(&api, &writer, "failed"), "error");
+    assert!(error.contains("killed: its files were removed for lack of disk space"), "{error}");
     await_status(&api, &run(&api, &api.create_id(&noop("next", &manual()))), "succeeded");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_running_program_is_killed_before_its_files_stop_the_node() {
+    let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
+    let cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let api = cluster.any();
+    until("the spare space is held", || disk.path("data/spare").exists());
+
+    // This leaves less than the reserve of 6.4 MiB.
+    let line = "head -c $(($(stat -f -c '%a * %S' .) - 5000000)) /dev/zero > big; sleep 600";
+    for (name, workspace) in [("plain", false), ("shared", true)] {
+        let mut fields = json!({ "retry": { "max_attempts": 1 } });
+        if workspace {
+            fields["workspace"] = json!(true);
+        }
+        let id = run(&api, &api.create_id(&with(script(name, &manual(), line), fields)));
+        let error = text(&await_status(&api, &id, "failed"), "error");
+        assert!(error.contains("lack of disk space"), "{error}");
+        until("work resumes", || {
+            api.post("/api/scheduled-tasks", &noop(&format!("after-{name}"), &manual())).status == 201
+        });
+    }
 }
 
 #[test]

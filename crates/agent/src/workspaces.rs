@@ -5,6 +5,7 @@
 //! day, or until the disk is near its reserve.
 //!
 //! Invariant: a workspace is removed only after a response has said that its run has ended, however long the host was cut off.
+//! Does not contain: the eviction by which a node empties the workspaces of open runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};

@@ -74,7 +74,7 @@ pub use process::{
     ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor, run_of_workspace,
 };
 #[doc(hidden)]
-pub use process::WORKSPACES_FACT;
+pub use process::{WORKSPACES_FACT, evict, execution_of_directory, is_evicted};
 pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};

@@ -13,6 +13,7 @@ mod checkout;
 mod commits;
 mod end;
 mod environment;
+mod eviction;
 mod fork_client;
 mod pattern;
 mod program;
@@ -22,6 +23,7 @@ mod workspace_directory;
 
 use std::io;
 use std::num::NonZero;
+use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -55,14 +57,16 @@ pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{Prepared, receive};
 use end::{Stopped, Written, end, note_move};
 pub(crate) use environment::own_variables;
+use eviction::UsedDirectories;
+pub use eviction::{evict, is_evicted};
 use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
 pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
 use program::Program;
 pub(super) use rules::ResolvedRules;
-#[doc(hidden)]
-pub use workspace_directory::WORKSPACES_FACT;
 pub use workspace_directory::run_of_workspace;
+#[doc(hidden)]
+pub use workspace_directory::{WORKSPACES_FACT, execution_of_directory};
 
 /// Grace period after the SIGTERM on timeout.
 const GRACE_AT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,9 +80,6 @@ const GRACE_FOR_ARTIFACTS: Duration = Duration::from_secs(12);
 /// Maximum concurrent program starts per CPU. A thousand simultaneous starts would starve the node until it
 /// lost its lease, and all the attempts with it.
 const STARTING_PER_PROCESSOR: usize = 2;
-
-/// Maximum number of killed processes listed by name.
-const LISTED_MAX: usize = 5;
 
 /// How to start this program's launcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -323,6 +324,9 @@ impl Inner {
             () = tokio::time::sleep(time_left()) => None,
         };
         let (files, start_permit, guardian) = match ready {
+            Some(Ok(_)) if UsedDirectories::of(program).are_evicted() => {
+                return eviction::killed(transcript).into();
+            }
             Some(Ok(ready)) => ready,
             Some(Err(error)) => return refuse(error),
             None => {
@@ -428,9 +432,10 @@ impl Attempt {
         let mut copied = false;
         let mut stopped = None;
         let mut written = Written::default();
-        let mut usage = None;
         let mut alarm = Box::pin(tokio::time::sleep(left));
         let mut splitting = Box::pin(splitter.serve(order, transcript));
+        let directories = UsedDirectories::of(program);
+        let mut is_evicted = false;
         let last = loop {
             tokio::select! {
                 biased;
@@ -444,17 +449,9 @@ impl Attempt {
                         // The stop request arrived after the program had exited.
                         stopped = stopped.map(|_| Stopped::AfterExit);
                     }
-                    Some(GuardianMessage::Left(killed)) => transcript.system(leftovers_message(&killed)),
-                    Some(GuardianMessage::ContainerLeft(error)) => {
-                        tracing::warn!("{error}");
-                        transcript.system(error);
-                    }
-                    Some(GuardianMessage::Used(used)) => usage = Some(used),
-                    Some(GuardianMessage::FailedItems(text)) => written.read_failed_items(text, transcript),
-                    Some(GuardianMessage::Result(text)) => written.read_result(text, order, transcript),
-                    Some(GuardianMessage::FailedLine(line)) => written.failed_line = Some(line),
-                    Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => transcript.note_codes(&pipeline, xargs),
-                    last => break last,
+                    other => if let ControlFlow::Break(last) = written.receive(other, order, transcript) {
+                        break last;
+                    },
                 },
                 () = cancel.cancelled(), if stopped.is_none() => {
                     alarm.set(tokio::time::sleep(self.stop(Stopped::Cancelled, &mut stopped, transcript).await));
@@ -466,6 +463,10 @@ impl Attempt {
                     let why = Stopped::TimedOut(order.timeout);
                     alarm.set(tokio::time::sleep(self.stop(why, &mut stopped, transcript).await));
                 }
+                () = directories.until_evicted(), if !is_evicted => {
+                    is_evicted = true;
+                    self.send_stop(Duration::ZERO).await;
+                }
                 _ = &mut copying, if !copied => copied = true,
                 () = &mut splitting => {}
             }
@@ -474,7 +475,7 @@ impl Attempt {
         if last.is_none() {
             self.kill();
         }
-        let writer = writer.filter(|_| last.as_ref().is_some_and(GuardianMessage::is_exit));
+        let writer = writer.filter(|_| !is_evicted && last.as_ref().is_some_and(GuardianMessage::is_exit));
         // No process holds the pipes any more, so they reach EOF soon.
         if !copied && tokio::time::timeout(GUARDIAN_MARGIN, copying).await.is_err() {
             transcript.system("the output pipes stayed open after the program exited");
@@ -483,7 +484,8 @@ impl Attempt {
         written.note_skipped_work(&order.action, transcript);
         program.explain_exit(last.as_ref(), transcript);
         let items = written.retry_items(order);
-        let mut finished = Finished { usage, ..end(stopped, last, written, transcript).into() };
+        let mut finished =
+            Finished { usage: written.usage, ..end(stopped, last, written, transcript).into() };
         if let Some(writer) = writer {
             let mut files = AttemptFiles::new(writer, transcript);
             if let Some(pattern) = order.action.junit().filter(|_| !splitter.is_idle()) {
@@ -501,6 +503,9 @@ impl Attempt {
             files.finish(&mut finished, items).await;
         }
         splitter.judge(&mut finished.end, order, transcript);
+        if is_evicted || directories.are_evicted() {
+            finished.end = eviction::killed(transcript);
+        }
         self.reap().await;
         finished
     }
@@ -540,12 +545,16 @@ impl Attempt {
         if why != Stopped::AfterExit {
             transcript.interrupt();
         }
+        self.send_stop(grace).await;
+        grace + GUARDIAN_MARGIN
+    }
+
+    async fn send_stop(&mut self, grace: Duration) {
         // If the write fails, the guardian is dead or hung. Either is detected soon.
         if let Ok(mut line) = serde_json::to_vec(&Stop { grace_ms: millis(grace) }) {
             line.push(b'\n');
             let _ = self.to_guardian.write_all(&line).await;
         }
-        grace + GUARDIAN_MARGIN
     }
 
     /// Kills the process group and the guardian, if the guardian failed to clean up.
@@ -568,17 +577,6 @@ pub(crate) fn parse_file<T>(
     transcript: &Transcript,
 ) -> Result<T, String> {
     parse(&text).map_err(|error| parse(&transcript.mask().text(text)).err().unwrap_or(error))
-}
-
-/// The message for leftover processes that were killed after their program exited.
-fn leftovers_message(killed: &[String]) -> String {
-    let others = killed.len().saturating_sub(LISTED_MAX);
-    let others = if others > 0 { format!(" and {others} more") } else { String::new() };
-    let named = killed[..killed.len().min(LISTED_MAX)].join(", ");
-    format!(
-        "killed processes that were still running after the program exited: {named}{others}; start \
-         long-lived processes another way, such as with `systemd-run`"
-    )
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -1,7 +1,10 @@
 //! Converts a program's exit into the outcome of its attempt.
 
+use std::ops::ControlFlow;
+
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
 use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::execution::usage::Usage;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 
@@ -13,6 +16,8 @@ use super::parse_file;
 
 /// SIGKILL.
 const KILLED: i32 = 9;
+/// Maximum number of killed processes listed by name.
+const LISTED_MAX: usize = 5;
 
 /// Why a program was asked to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,18 +29,42 @@ pub(super) enum Stopped {
     AfterExit,
 }
 
-/// What a program has written to its attempt's files.
+/// What a program has written to its attempt's files, and what it has used.
 #[derive(Default)]
 pub(super) struct Written {
     /// `Some` if it has a valid file of them.
     pub(super) failed_items: Option<Option<String>>,
     pub(super) failed_line: Option<u32>,
+    pub(super) usage: Option<Usage>,
     result: Option<String>,
     /// Whether a script's result could not be stored.
     is_result_lost: bool,
 }
 
 impl Written {
+    /// Records a report of the guardian. Anything else is its final message.
+    pub(super) fn receive(
+        &mut self,
+        message: Option<GuardianMessage>,
+        order: &AttemptOrder,
+        transcript: &Transcript,
+    ) -> ControlFlow<Option<GuardianMessage>> {
+        match message {
+            Some(GuardianMessage::Left(killed)) => transcript.system(leftovers_message(&killed)),
+            Some(GuardianMessage::ContainerLeft(error)) => {
+                tracing::warn!("{error}");
+                transcript.system(error);
+            }
+            Some(GuardianMessage::Used(used)) => self.usage = Some(used),
+            Some(GuardianMessage::FailedItems(text)) => self.read_failed_items(text, transcript),
+            Some(GuardianMessage::Result(text)) => self.read_result(text, order, transcript),
+            Some(GuardianMessage::FailedLine(line)) => self.failed_line = Some(line),
+            Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => transcript.note_codes(&pipeline, xargs),
+            last => return ControlFlow::Break(last),
+        }
+        ControlFlow::Continue(())
+    }
+
     pub(super) fn retry_items<'a>(&self, order: &'a AttemptOrder) -> RetryItems<'a> {
         RetryItems {
             given: order.retry_items.as_deref(),
@@ -62,14 +91,14 @@ impl Written {
         }
     }
 
-    pub(super) fn read_failed_items(&mut self, text: String, transcript: &Transcript) {
+    fn read_failed_items(&mut self, text: String, transcript: &Transcript) {
         match parse_file(items::of_file, text, transcript) {
             Ok(items) => self.failed_items = Some(items),
             Err(error) => transcript.system(format!("failed items not stored: {error}")),
         }
     }
 
-    pub(super) fn read_result(&mut self, text: String, order: &AttemptOrder, transcript: &Transcript) {
+    fn read_result(&mut self, text: String, order: &AttemptOrder, transcript: &Transcript) {
         let is_script = order.action.script().is_some();
         let parse = |text: &str| items::result_of_program(text, order.result_bytes_max, is_script);
         match parse_file(parse, text, transcript) {
@@ -142,6 +171,17 @@ pub(super) fn end(
         _ if class == FailureClass::ExitCode(0) => AttemptEnd::Succeeded { result },
         _ => AttemptEnd::Failed(AttemptFailure { result, failed_items, ..failure(class, message) }),
     }
+}
+
+/// The message for leftover processes that were killed after their program exited.
+fn leftovers_message(killed: &[String]) -> String {
+    let others = killed.len().saturating_sub(LISTED_MAX);
+    let others = if others > 0 { format!(" and {others} more") } else { String::new() };
+    let named = killed[..killed.len().min(LISTED_MAX)].join(", ");
+    format!(
+        "killed processes that were still running after the program exited: {named}{others}; start \
+         long-lived processes another way, such as with `systemd-run`"
+    )
 }
 
 /// Adds the likely cause to a failure: a path that the program has resolved itself does not follow the data directory.

@@ -3,6 +3,7 @@
 mod artifacts;
 mod commits;
 mod containers;
+mod eviction;
 mod fork_server;
 mod leftovers;
 mod renames;

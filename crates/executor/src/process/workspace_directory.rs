@@ -15,6 +15,7 @@ use std::time::UNIX_EPOCH;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 
+use super::eviction::{EVICTED, has_mark};
 use crate::user::RunAs;
 
 /// The fact with which a host reports the size of its workspaces, such as `280 MiB`.
@@ -36,6 +37,13 @@ pub fn run_of_workspace(name: &str) -> Option<(TenantId, ExecutionId)> {
     let mut parts = name.split('.');
     let run = parts.next()?.parse().ok()?;
     Some((TenantId(parts.next()?.parse().ok()?), run))
+}
+
+/// The execution of a working directory, or of an attempt's own workspace. Its name continues with the attempt and the token.
+#[doc(hidden)]
+#[must_use]
+pub fn execution_of_directory(name: &str) -> Option<ExecutionId> {
+    name.rsplitn(3, '-').last()?.parse().ok()
 }
 
 /// Creates a workspace, and returns the directory for its files.
@@ -83,6 +91,9 @@ impl OpenWorkspace {
         let is_alone = !matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
         // On a file system without locks, `NAMES` is never written.
         let _ = lock.lock_shared();
+        if has_mark(lock.metadata()) {
+            return Err(EVICTED.into());
+        }
 
         let files = directory.join(FILES);
         if fs::read_to_string(directory.join(IDENTITY)).ok() != Some(identity(&files).map_err(|_| GONE)?) {
@@ -109,6 +120,11 @@ impl OpenWorkspace {
 
     /// Records the end of an attempt, with its step if it has succeeded.
     pub(super) fn close(mut self, succeeded: Option<usize>) -> io::Result<()> {
+        // The disk may be full, and that error would hide why the attempt was killed.
+        if has_mark(self.lock.metadata()) {
+            return Ok(());
+        }
+
         // The data directory may have been renamed.
         self.files = format!("/proc/self/fd/{}/{FILES}", self.lock.as_raw_fd()).into();
         // The next step reports a directory that is gone.
