@@ -95,6 +95,35 @@ fn steps_on_other_nodes_get_the_artifacts_of_their_ancestors() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_step_waits_for_the_node_that_has_its_input() {
+    let mut cluster = Cluster::start_steady();
+    let down = cluster.scratch_dir().join("down");
+    let wait = format!("while [ ! -e {} ]; do sleep 0.02; done", down.display());
+    let deploy = keeping(&[], "test -s $ESCAPEMENT_ARTIFACTS/build/dist");
+    let steps = json!({
+        "wait": { "needs": ["build"], "action": keeping(&[], &wait) },
+        "deploy": { "needs": ["wait"], "action": deploy, "retry": { "max_attempts": 1 } },
+    });
+    let (id, builder) = run_with_build_elsewhere(&cluster, "echo app > dist", steps);
+    let other = cluster.follower_except(builder);
+    let api = cluster.api(other);
+    eventually("the build has ended", || worker_of(&step(&api, &id, "wait")?));
+
+    cluster.make_leader(other);
+    cluster.kill(builder);
+    fs::write(down, "").expect("written");
+    until("a read has failed", || {
+        cluster
+            .running()
+            .into_iter()
+            .any(|node| cluster.node(node).printed().contains("earlier steps; will retry"))
+    });
+    cluster.restart(builder);
+    await_status(&api, &id, "succeeded");
+}
+
+#[test]
 fn a_damaged_artifact_fails_the_step_that_needs_it() {
     let cluster = Cluster::start_with(1, Settings { no_master_key: true, ..Settings::default() });
     let api = cluster.any();
