@@ -187,7 +187,7 @@ capabilities! {
     /// The memory accounts count every collection that a tenant can fill.
     #[doc(hidden)]
     CompleteAccounts = 25,
-    /// A decision reads a bounded amount of values, and the starts of all large workflows are metered.
+    /// A decision reads a bounded amount of values, and all starts, retries and grants are metered.
     #[doc(hidden)]
     BoundedDecisions = 25,
     /// A task is rewound to the time of a clock correction, however much later its turn comes.

@@ -184,8 +184,12 @@ pub const CHAIN_TASKS_MAX: usize = 256;
 pub const CHAIN_DEPTH_MAX: usize = 64;
 /// Units of one kind of work in one log entry: about one for each byte copied. The leader continues with the rest.
 pub const WORK_PER_ENTRY_MAX: usize = 1024 * 1024;
-/// Bytes of the definition of a task with parameters, up to which its starts are bounded only by their number.
+/// Bytes of the definition of a task with parameters, up to which it is small, and can be started in bulk.
 pub const UNMETERED_DEFINITION_BYTES_MAX: usize = 4 * 1024;
+/// Bytes of the definitions that one retry of a chain reads.
+pub(crate) const RETRIED_DEFINITIONS_BYTES_MAX: usize = 1024 * 1024;
+/// JSON tokens in the defaults of all executions that one bulk start or one retry of a chain opens. Any one definition has fewer.
+pub(crate) const DEFAULT_TOKENS_PER_COMMAND_MAX: usize = 200_000;
 /// Bytes of a value that an open execution holds, up to which it is neither counted nor shared.
 pub const SMALL_VALUE_BYTES_MAX: usize = 4 * 1024;
 /// Bytes of larger parameter values in one tenant's open executions. Beyond them, the tenant is at its quota.

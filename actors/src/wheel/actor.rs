@@ -47,7 +47,7 @@ const SLEEP_MAX: Span = Span::seconds(1);
 const PLAN_RETRY_DELAY: Span = Span::minutes(1);
 /// Retry delay for a task whose fire was committed but changed nothing.
 const STUCK_RETRY_DELAY: Span = Span::seconds(1);
-/// Retry delay for a metered task, whose fire the budget of the entry may have left out.
+/// Retry delay for a task whose fire the budget of the entry may have left out.
 const METERED_RETRY_DELAY: Span = Span(20);
 /// Poll interval of the rate limiter during catch-up.
 const CATCH_UP_POLL: Span = Span(10);
@@ -351,12 +351,21 @@ impl WheelActor {
         let Some(running_wheel) = &mut self.running_wheel else { return 0 };
         running_wheel.fires_in_flight -= 1;
         let timers = &mut running_wheel.timers;
+        let has_settled = matches!(
+            response,
+            Ok(CommandResponse { outcome: Ok(Accepted::Settled { fired, passed_over, .. }), .. })
+                if *fired > 0 || *passed_over > 0
+        );
         self.dependencies.machine.read(|replica| {
             for (slot, instant) in tasks {
                 let unchanged =
                     replica.tasks().get(*slot).filter(|task| response.is_ok() && still_due(task, *instant));
                 let delay = unchanged.map(|task| {
-                    if replica.meters_starts_of(task) { METERED_RETRY_DELAY } else { STUCK_RETRY_DELAY }
+                    if has_settled || replica.meters_starts_of(task) {
+                        METERED_RETRY_DELAY
+                    } else {
+                        STUCK_RETRY_DELAY
+                    }
                 });
                 timers.release(*slot, replica, delay.map_or(Timestamp::MIN, |delay| now.plus(delay)));
             }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use super::Replica;
-use super::budget::RECORD_COST;
+use super::budget::{RECORD_COST, Work, placement_cost};
 use super::memory_limits::KEPT_REJECTION_BYTES_MAX;
 use super::placement::next_grant;
 use super::window::{DIGEST_BYTES, Recalled};
@@ -195,6 +195,9 @@ impl<'a> ApplyContext<'a> {
             return;
         };
         let open = event.execution().and_then(|execution| self.replica.executions.get(&execution));
+        if let (Event::TaskStarted { .. }, Some(open)) = (&event, open) {
+            self.charge_if_bounded(placement_cost(&open.rules));
+        }
         let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
         let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
         if let Some(task) = task {
@@ -237,7 +240,7 @@ impl<'a> ApplyContext<'a> {
         );
         self.charge(RECORD_COST + record.body.len());
         self.replica.evolve_in(slot.flatten(), &record);
-        self.charge_hosts(&record.event);
+        self.charge_opening(&record.event);
         self.records.push(record);
     }
 
@@ -255,20 +258,18 @@ impl<'a> ApplyContext<'a> {
         self.record(tenant, Event::TaskStarted { task, execution, attempt, holder, token_offset });
     }
 
-    /// Records the events of an occurrence, and deducts them from the budget if its task is metered.
+    /// Records the events of an occurrence, and deducts them from a budget.
     pub(super) fn record_start(
         &mut self,
         tenant: TenantId,
-        is_metered: bool,
+        budget: Work,
         events: impl IntoIterator<Item = Event>,
     ) {
         let includes_decision = self.replica.supports(Capability::BoundedDecisions);
         let before = if includes_decision { self.work_of_earlier_starts } else { self.work.get() };
         self.record_decision(tenant, events);
         self.work_of_earlier_starts = self.work.get();
-        if is_metered {
-            self.charge_start(tenant, self.work.get() - before);
-        }
+        self.charge_start(tenant, budget, self.work.get() - before);
     }
 
     /// Appends a record of another cluster to a hash chain, under its original hash.
@@ -543,9 +544,12 @@ impl<'a> ApplyContext<'a> {
         self.follow_loans();
     }
 
-    /// Grants as many attempts as possible, up to the per-command limit.
+    /// Grants as many attempts as possible, up to the limit of the command and the budget of the entry.
     fn grant(&mut self) {
         for _ in 0..GRANTS_PER_COMMAND_MAX {
+            if self.budget_left(Work::Grants) == 0 {
+                break;
+            }
             let Some((execution, node, incarnation)) = next_grant(&self.replica.queue, &self.replica.workers)
             else {
                 break;
@@ -558,7 +562,7 @@ impl<'a> ApplyContext<'a> {
             let tenant = open.tenant;
             let task = open.task;
             let holder = Holder::Node { node, incarnation };
-            self.record_attempt(tenant, task, execution, attempt, holder);
+            self.metered(Work::Grants, |it| it.record_attempt(tenant, task, execution, attempt, holder));
         }
     }
 }

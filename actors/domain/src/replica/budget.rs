@@ -9,11 +9,15 @@
 use std::collections::BTreeMap;
 
 use super::Replica;
-use super::apply::ApplyContext;
+use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::event::Event;
+use crate::footprint::Footprint as _;
 use crate::identifier::TenantId;
-use crate::limits::{UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX};
+use crate::json::Tokens;
+use crate::limits::{DEFAULT_TOKENS_PER_COMMAND_MAX, UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX};
+use crate::response::Rejection;
+use crate::task::rules::Rules;
 use crate::task::state::Task;
 
 crate::released::format_constant!(METERED_SINCE = Metering);
@@ -29,10 +33,20 @@ const HOST_LABEL_COST: usize = 8 * VISIT_COST;
 const ROTATION: u64 = 1_000_003;
 
 /// A kind of work with its own budget.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
-    /// Fires, timers, manual starts and retries of [metered](Replica::meters_starts_of) tasks.
+    /// Fires, timers, manual starts and retries of [large](Replica::meters_starts_of) tasks.
     Starts,
+    /// Those of all other tasks.
+    SmallStarts,
+    /// Retries of whole chains.
+    ChainRetries,
+    /// Grants to nodes.
+    Grants,
+    /// Grants to hosts.
+    HostGrants,
+    /// Grants to external workers.
+    Leases,
     /// Matching events against their listeners.
     Events,
     /// Steps of chains.
@@ -45,13 +59,36 @@ pub(super) enum Work {
     Steps,
 }
 
+impl Work {
+    /// Its units in one entry. Ordinary jobs get more, so that full batches of them fit.
+    const fn limit(self) -> usize {
+        match self {
+            Self::SmallStarts => 4 * WORK_PER_ENTRY_MAX,
+            Self::Grants | Self::HostGrants | Self::Leases => 2 * WORK_PER_ENTRY_MAX,
+            _ => WORK_PER_ENTRY_MAX,
+        }
+    }
+
+    /// The capability from which it is limited.
+    const fn capability(self) -> Capability {
+        match self {
+            Self::SmallStarts | Self::ChainRetries | Self::Grants | Self::HostGrants | Self::Leases => {
+                Capability::BoundedDecisions
+            }
+            Self::Starts | Self::Events | Self::Chains | Self::Backfills | Self::Runs | Self::Steps => {
+                Capability::Metering
+            }
+        }
+    }
+}
+
 /// What the current entry has spent. Snapshots are taken between entries, so they omit it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Budget {
     index: u64,
     spent: [usize; Work::Steps as usize + 1],
-    /// [`Work::Starts`] by tenant. Their proposer chooses the order, so tenants get shares instead of turns.
-    starts: BTreeMap<TenantId, usize>,
+    /// Starts by tenant. Their proposer chooses the order, so tenants get shares instead of turns.
+    starts: BTreeMap<(Work, TenantId), usize>,
 }
 
 impl Budget {
@@ -63,8 +100,21 @@ impl Budget {
     }
 }
 
+/// The cost of comparing the limits that an execution claims, and of searching its hosts.
+pub(super) fn placement_cost(rules: &Rules) -> usize {
+    let selector = rules.requirement.host().and_then(|needs| needs.selector.as_ref());
+    let of_hosts = selector.map_or(0, |it| VISIT_COST * it.names.len() + HOST_LABEL_COST * it.labels.len());
+    of_hosts + rules.claims.heap()
+}
+
 impl Task {
-    /// Whether starting it copies so much that the start may be left to a later entry.
+    /// Whether the cost of a start grows with its definition.
+    pub(super) fn is_read_by_starts(&self) -> bool {
+        let rules = &self.rules;
+        rules.has_parameters || rules.has_title || rules.is_workflow() || rules.selects_hosts()
+    }
+
+    /// Whether starting it copies so much that its jobs are started singly.
     #[must_use]
     pub fn is_metered(&self) -> bool {
         self.rules.has_parameters && self.definition.size() > UNMETERED_DEFINITION_BYTES_MAX
@@ -76,14 +126,18 @@ impl Replica {
         self.supports(Capability::Metering)
     }
 
-    /// Whether a start of a task may be left to a later entry: it decodes a large definition, or searches its hosts.
+    /// Whether a start of a task decodes a large definition, or searches its hosts. Only a few of those fit into an entry.
     #[doc(hidden)]
     #[must_use]
     pub fn meters_starts_of(&self, task: &Task) -> bool {
         task.is_metered()
             || task.definition.size() > UNMETERED_DEFINITION_BYTES_MAX
-                && (task.rules.has_title || task.rules.is_workflow() || task.rules.selects_hosts())
+                && task.is_read_by_starts()
                 && self.supports(Capability::BoundedDecisions)
+    }
+
+    pub(super) fn start_budget(&self, task: &Task) -> Work {
+        if self.meters_starts_of(task) { Work::Starts } else { Work::SmallStarts }
     }
 }
 
@@ -100,21 +154,40 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Counts the search among the hosts of an execution that an event has opened.
-    pub(super) fn charge_hosts(&self, event: &Event) {
-        if let Event::TaskScheduled { execution, .. } = event
+    /// Counts what the queue does for an execution that an event has opened.
+    pub(super) fn charge_opening(&self, event: &Event) {
+        if let Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } = event
             && let Some(open) = self.replica.executions.get(execution)
-            && let Some(selector) = open.rules.requirement.host().and_then(|needs| needs.selector.as_ref())
         {
-            self.charge_if_bounded(
-                VISIT_COST * selector.names.len() + HOST_LABEL_COST * selector.labels.len(),
-            );
+            self.charge_if_bounded(placement_cost(&open.rules));
         }
     }
 
+    /// Rejects starts that cannot be split if they would parse too much. Each task comes with the number of its starts.
+    pub(super) fn check_defaults(
+        &self,
+        what: &'static str,
+        starts: &[(&Task, usize)],
+    ) -> Result<(), Rejection> {
+        if !self.replica.supports(Capability::BoundedDecisions) {
+            return Ok(());
+        }
+
+        let mut tokens = 0;
+        for (task, count) in starts.iter().filter(|(task, _)| task.rules.has_parameters) {
+            let Ok(definition) = task.definition.open_definition() else { continue };
+            self.charge(task.definition.size());
+            for default in definition.parameters.values().filter_map(|it| it.default.as_deref()) {
+                tokens += count * Tokens::new(default).count();
+                check_limit(what, tokens, DEFAULT_TOKENS_PER_COMMAND_MAX)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn budget_left(&self, kind: Work) -> usize {
-        if self.replica.is_metered() {
-            WORK_PER_ENTRY_MAX.saturating_sub(self.replica.budget.spent[kind as usize])
+        if self.replica.supports(kind.capability()) {
+            kind.limit().saturating_sub(self.replica.budget.spent[kind as usize])
         } else {
             usize::MAX
         }
@@ -130,18 +203,19 @@ impl ApplyContext<'_> {
 
     /// Whether a task can start in this entry. A tenant gets half of the budget.
     pub(super) fn can_afford_start(&self, task: &Task) -> bool {
-        if !self.replica.meters_starts_of(task) || !self.replica.is_metered() {
+        let kind = self.replica.start_budget(task);
+        if !self.replica.supports(kind.capability()) {
             return true;
         }
-        let spent = self.replica.budget.starts.get(&task.tenant).copied().unwrap_or(0);
-        spent < WORK_PER_ENTRY_MAX / 2 && self.budget_left(Work::Starts) > 0
+        let spent = self.replica.budget.starts.get(&(kind, task.tenant)).copied().unwrap_or(0);
+        spent < kind.limit() / 2 && self.budget_left(kind) > 0
     }
 
-    /// Deducts the start of a metered task from the budget and from its tenant's share.
-    pub(super) fn charge_start(&mut self, tenant: TenantId, units: usize) {
+    /// Deducts a start from a budget and from its tenant's share.
+    pub(super) fn charge_start(&mut self, tenant: TenantId, kind: Work, units: usize) {
         let budget = &mut self.replica.budget;
-        budget.spent[Work::Starts as usize] += units;
-        *budget.starts.entry(tenant).or_default() += units;
+        budget.spent[kind as usize] += units;
+        *budget.starts.entry((kind, tenant)).or_default() += units;
     }
 
     /// Rotates waiting work, so that the same tenants are not first in every entry.

@@ -61,15 +61,16 @@ impl ApplyContext<'_> {
     /// As [`ApplyContext::reopen`], for a request that its proposer repeats in a later entry if this one is full.
     pub(super) fn retry(&mut self, reopening: &Reopening) -> Result<Accepted, Rejection> {
         let task = self.own_task(reopening.task)?;
-        if !self.replica.supports(Capability::BoundedDecisions) || !self.replica.meters_starts_of(task) {
+        if !self.replica.supports(Capability::BoundedDecisions) {
             return self.reopen(reopening);
         }
         if !self.can_afford_start(task) {
             return Err(Rejection::Overdue { due: self.at });
         }
 
+        let budget = self.replica.start_budget(task);
         let outcome = self.reopen(reopening);
-        self.charge_start(self.tenant, self.work.get());
+        self.charge_start(self.tenant, budget, self.work.get());
         outcome
     }
 

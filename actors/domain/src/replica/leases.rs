@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use super::budget::Work;
 use super::lease_matching::{Isolation, worker_of};
 use crate::agent::AgentEvent;
 use crate::capability::Capability;
@@ -125,7 +126,8 @@ impl ApplyContext<'_> {
 
         let mut load = None;
         for _ in 0..GRANTS_PER_COMMAND_MAX {
-            if leased.len() == most {
+            // A worker that got nothing would wait although there is work.
+            if leased.len() == most || !leased.is_empty() && self.budget_left(Work::Leases) == 0 {
                 break;
             }
             let Some(execution) = self.replica.queue.next_of(self.tenant, queue) else { break };
@@ -152,7 +154,9 @@ impl ApplyContext<'_> {
                 }
             }
 
-            self.record_attempt(self.tenant, task, execution, attempt, holder.clone());
+            self.metered(Work::Leases, |it| {
+                it.record_attempt(it.tenant, task, execution, attempt, holder.clone())
+            });
             let granted = self.replica.executions.get(&execution).and_then(|open| open.grant());
             let Some(grant) = granted else { break };
             leased.push((execution, grant.token));

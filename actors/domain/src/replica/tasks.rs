@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
+use super::budget::Work;
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
 use crate::command::{Change, Due, NewTask, Replanned};
@@ -166,7 +167,7 @@ impl ApplyContext<'_> {
         check_limit("fires in one command", items.len(), FIRES_PER_COMMAND_MAX)?;
         let mut settled = Settled::default();
         for (index, item) in items.iter().enumerate() {
-            let decided = self.affordable_task(item.slot).map(|task| {
+            let decided = self.affordable_task(item.slot, &settled).map(|task| {
                 let revision = self.replica.revision(task);
                 let fire = |task: &Task, open: &OpenExecutions| match kind {
                     FireKind::Due => task_rules::fire(task, revision, open, item, self.at),
@@ -216,7 +217,7 @@ impl ApplyContext<'_> {
         check_limit("fires in one command", items.len(), FIRES_PER_COMMAND_MAX)?;
         let mut settled = Settled::default();
         for (slot, at) in items {
-            let decided = self.affordable_task(*slot).map(|task| {
+            let decided = self.affordable_task(*slot, &settled).map(|task| {
                 let fire = |task: &Task, open: &OpenExecutions| decide(task, open, *at, self.at);
                 (task.tenant, self.decide_occurrence(task, task.next, fire))
             });
@@ -226,8 +227,11 @@ impl ApplyContext<'_> {
     }
 
     /// The task in a slot, unless its occurrence must stay due. The wheel proposes that again.
-    fn affordable_task(&self, slot: u32) -> Option<&Task> {
-        self.replica.tasks.get(slot).filter(|task| self.can_afford_start(task))
+    fn affordable_task(&self, slot: u32, settled: &Settled) -> Option<&Task> {
+        // A command settles at least one small task, so that the wheel can tell a full entry from tasks that are stuck.
+        let is_first = settled.fired == 0 && settled.passed_over == 0;
+        let task = self.replica.tasks.get(slot)?;
+        (is_first && !self.replica.meters_starts_of(task) || self.can_afford_start(task)).then_some(task)
     }
 
     fn record_occurrence(
@@ -241,8 +245,8 @@ impl ApplyContext<'_> {
             return;
         };
         events.iter().for_each(|event| settled.count(event));
-        let is_metered = self.replica.tasks.get(slot).is_some_and(|task| self.replica.meters_starts_of(task));
-        self.record_start(tenant, is_metered, events);
+        let budget = self.replica.tasks.get(slot).map(|task| self.replica.start_budget(task));
+        self.record_start(tenant, budget.unwrap_or(Work::SmallStarts), events);
         self.pause_if_failing(slot);
     }
 

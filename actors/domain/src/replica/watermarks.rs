@@ -65,7 +65,10 @@ impl ApplyContext<'_> {
         let (values, bytes) =
             parameters::values_and_cost(&definition.parameters, Some(&Json::Object(given)), &Json::null());
         self.charge(open.definition.size() + JSON_BYTE_COST * bytes);
-        binding.title = definition.title.map(|title| title_of(&title, &values));
+        binding.title = definition.title.map(|title| {
+            self.charge_if_bounded(JSON_BYTE_COST * bytes * title.matches("{{").count());
+            title_of(&title, &values)
+        });
         binding.parameters = Some(values);
         binding.extension.change(|options| options.awaits_watermarks = false);
         self.record(open.tenant, StartEvent::PreviousRead(open.task, id, Arc::new(binding)).into());

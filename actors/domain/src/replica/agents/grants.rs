@@ -15,6 +15,7 @@ use crate::limits::GRANTS_PER_COMMAND_MAX;
 use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
+use crate::replica::budget::Work;
 use crate::replica::chains::ended_without_worker;
 use crate::replica::placement::HostLane;
 use crate::task::definition::Overlap;
@@ -147,7 +148,7 @@ impl ApplyContext<'_> {
     /// Grants as many attempts to hosts as possible, up to the per-command limit.
     pub(in crate::replica) fn grant_to_hosts(&mut self) {
         let mut left = GRANTS_PER_COMMAND_MAX;
-        while left > 0 {
+        while left > 0 && self.budget_left(Work::HostGrants) > 0 {
             let Some(lane) = self.replica.queue.awake_host_lanes().next().cloned() else { return };
             let Some((open, host)) = self.replica.next_for_host(&lane) else {
                 self.replica.queue.rest_host_lane(&lane);
@@ -174,7 +175,9 @@ impl ApplyContext<'_> {
             }
             let attempt = open.attempts.saturating_add(1);
             let holder = Holder::Agent { name, lent: None, since: Since };
-            self.record_attempt(open.tenant, open.task, open.id, attempt, holder);
+            self.metered(Work::HostGrants, |it| {
+                it.record_attempt(open.tenant, open.task, open.id, attempt, holder)
+            });
         }
     }
 

@@ -12,7 +12,7 @@ use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::limits::{CHAIN_TASKS_MAX, STEPS_PER_COMMAND_MAX};
+use crate::limits::{CHAIN_TASKS_MAX, RETRIED_DEFINITIONS_BYTES_MAX, STEPS_PER_COMMAND_MAX};
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::budget::{VISIT_COST, Work};
 use crate::replica::executions::require_uncalled;
@@ -143,9 +143,35 @@ impl ApplyContext<'_> {
                 self.require_enabled_owner(ended.task)?;
             }
         }
-        first.iter().try_for_each(|ended| self.check_resumable(ended))?;
-        self.resume_run(id, Some(recalled), &first, &dropped);
-        Ok(Accepted::Done)
+
+        self.metered(Work::ChainRetries, |step| {
+            step.check_retry_cost(&first)?;
+            first.iter().try_for_each(|ended| step.check_resumable(ended))?;
+            step.resume_run(id, Some(recalled), &first, &dropped);
+            Ok(Accepted::Done)
+        })
+    }
+
+    /// One record names all steps that a retry reopens, so they cannot be left to later entries.
+    fn check_retry_cost(&self, reopened: &[&Reopening]) -> Result<(), Rejection> {
+        if !self.replica.supports(Capability::BoundedDecisions) {
+            return Ok(());
+        }
+        if self.budget_left(Work::ChainRetries) == 0 {
+            return Err(Rejection::Overdue { due: self.at });
+        }
+
+        let tasks = reopened.iter().filter_map(|ended| self.replica.task(self.tenant, ended.task));
+        let starts = Vec::from_iter(tasks.filter(|task| task.is_read_by_starts()).map(|task| (task, 1)));
+        check_limit(
+            "bytes of definitions in one retry of a chain (retry its executions singly)",
+            starts.iter().map(|(task, _)| task.definition.size()).sum(),
+            RETRIED_DEFINITIONS_BYTES_MAX,
+        )?;
+        self.check_defaults(
+            "JSON tokens of defaults in one retry of a chain (retry its executions singly)",
+            &starts,
+        )
     }
 
     /// Reopens an execution together with the run that it belongs to. Returns whether it belongs to one.

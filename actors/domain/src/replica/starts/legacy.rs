@@ -45,7 +45,7 @@ impl ApplyContext<'_> {
                 OPEN_EXECUTIONS_PER_TASK_MAX,
             )?;
         }
-        let is_metered = current.is_metered();
+        let budget = self.replica.start_budget(current);
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let occurrence = Occurrence::Manual(command);
         let execution = ExecutionId::of(task, occurrence, self.at);
@@ -58,7 +58,7 @@ impl ApplyContext<'_> {
                 *binding = parameters.map(given).map(Arc::new);
             }
         }
-        self.record_start(self.tenant, is_metered, events);
+        self.record_start(self.tenant, budget, events);
         let status = self.replica.executions.get(&execution).map_or(Status::Skipped, |open| open.status());
         Ok(Accepted::Execution { execution, status })
     }
@@ -90,7 +90,8 @@ impl ApplyContext<'_> {
         )?;
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let Task { slot, version: task_version, next, .. } = *task;
-        let (listed, is_metered, scheduled_at) = (task.activity.open.len(), task.is_metered(), self.at);
+        let (listed, scheduled_at) = (task.activity.open.len(), self.at);
+        let budget = self.replica.start_budget(task);
         let events = values.enumerate().map(|(position, parameters)| {
             let occurrence = job_occurrence(command, position);
             let is_backlog = listed + position >= LISTED_JOBS_MAX;
@@ -111,7 +112,7 @@ impl ApplyContext<'_> {
                 number: 0,
             }
         });
-        self.record_start(self.tenant, is_metered, events);
+        self.record_start(self.tenant, budget, events);
         let execution = ExecutionId::of(id, job_occurrence(command, 0), scheduled_at);
         Ok(Accepted::Execution { execution, status: Status::Queued })
     }

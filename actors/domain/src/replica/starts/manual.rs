@@ -75,20 +75,29 @@ impl ApplyContext<'_> {
     fn start_jobs(&mut self, id: TaskId, way: Way, jobs: &[NewJob]) -> Result<Vec<StartedJob>, Rejection> {
         let task = self.own_task(id)?;
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
-        let is_metered = self.replica.meters_starts_of(task);
+        let budget = self.replica.start_budget(task);
         if way == Way::Bulk {
             let starts_max = if task.takes_jobs() && !task.is_metered() { STARTS_PER_COMMAND_MAX } else { 0 };
             check_limit("bulk starts of this task in one request", jobs.len().max(1), starts_max)?;
+            self.check_defaults(
+                "JSON tokens in the defaults of all jobs of one request",
+                &[(task, jobs.len())],
+            )?;
         }
         if !self.can_afford_start(task) {
             // The proposer repeats it in a later entry.
             return Err(Rejection::Overdue { due: self.at });
         }
 
-        let joins = self.find_joins(task, command, jobs)?;
-        self.check_start(task, way, jobs.len() - joins.len())?;
-
         let slot = task.slot;
+        let joins = self.find_joins(task, command, jobs).and_then(|joins| {
+            self.check_start(task, way, jobs.len() - joins.len())?;
+            Ok(joins)
+        });
+        // Comparing the values of keyed jobs costs as much as starting them, even if none starts.
+        self.record_start(self.tenant, budget, []);
+        let joins = joins?;
+
         let mut started = Vec::with_capacity(jobs.len());
         for (position, job) in jobs.iter().enumerate() {
             let joined = joins.get(&position).copied();
@@ -99,7 +108,7 @@ impl ApplyContext<'_> {
                 let task = self.replica.tasks.get(slot).ok_or(Rejection::NoSuchTask)?;
                 let start = start_of(job, way, task, job_occurrence(command, position), self.at);
                 let execution = start.execution;
-                self.record_start(self.tenant, is_metered, self.place(task, start).into_events());
+                self.record_start(self.tenant, budget, self.place(task, start).into_events());
                 execution
             };
             self.record_override(execution, self.override_reason.clone());

@@ -4,7 +4,7 @@ use super::leases::{complete, lease, queued};
 use super::*;
 use crate::codec::Since;
 use crate::command::Reopening;
-use crate::execution::state::Stage;
+use crate::execution::state::{Occurrence, Stage};
 use crate::extension::AcceptedExtension;
 use crate::quota::{Quota, QuotaRequest};
 use crate::replica::placement::ConcurrencyLimit;
@@ -60,22 +60,27 @@ pub(super) fn set_quota(world: &mut World, open_executions: Option<u32>) {
     world.client(Request::Quota(QuotaRequest { tenant: "acme".into(), quota, since: Since })).expect("put");
 }
 
-pub(super) fn reopening(cancelled: &Execution) -> Box<Reopening> {
-    Box::new(Reopening {
-        execution: cancelled.id,
-        task: cancelled.task,
-        occurrence: cancelled.occurrence,
-        scheduled_at: cancelled.scheduled_at,
+pub(super) fn cancelled(task: TaskId, occurrence: Occurrence, scheduled_at: Timestamp) -> Reopening {
+    Reopening {
+        execution: ExecutionId::of(task, occurrence, scheduled_at),
+        task,
+        occurrence,
+        scheduled_at,
         status: Status::Cancelled,
         attempts: 0,
         retry_items: None,
         cause: None,
         as_of: u64::MAX,
         run: None,
-        binding: cancelled.binding.clone(),
+        binding: None,
         workflow: None,
         skip: None,
-    })
+    }
+}
+
+pub(super) fn reopening(ended: &Execution) -> Box<Reopening> {
+    let binding = ended.binding.clone();
+    Box::new(Reopening { binding, ..cancelled(ended.task, ended.occurrence, ended.scheduled_at) })
 }
 
 fn world_of(tasks: &[Definition]) -> World {

@@ -132,8 +132,8 @@ impl ApplyContext<'_> {
             let Some((at, task)) = first else { break };
             let Some(start) = self.replica.first_timer(task) else { break };
             position = Some((at, (task.tenant, task.id)));
-            let is_metered = self.replica.meters_starts_of(task);
-            self.record_start(task.tenant, is_metered, self.decide_start(task, start).into_events());
+            let budget = self.replica.start_budget(task);
+            self.record_start(task.tenant, budget, self.decide_start(task, start).into_events());
             fired += 1;
             bytes += self.recorded().last().map_or(0, |record| record.body.len());
         }

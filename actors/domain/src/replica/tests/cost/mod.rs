@@ -1,6 +1,7 @@
 //! The largest definitions with the largest values: every log entry stays within one budget of instructions.
 
 mod cases;
+mod counts;
 mod fields;
 
 use escapement_cost::{Budget, Generator, check, check_steps, step};
@@ -173,7 +174,11 @@ impl Case {
                 world
                     .entry(true, tasks.into_iter().take(COMMAND_BYTES_MAX / (6 * MATRIX_ITEMS_MAX)).map(run));
             }
-            Start::Retry => world.entry(true, tasks.into_iter().map(|task| retry(task, &definition, now))),
+            Start::Retry => {
+                let ended =
+                    |task| Box::new(cancelled(task, &definition, Occurrence::Manual(CommandId(0)), now));
+                world.entry(true, tasks.into_iter().map(ended).map(Request::RetryExecution));
+            }
             Start::Fire => {
                 let items =
                     tasks.into_iter().map(|task| world.due(task, now.0, Some(now.0 + 1_000))).collect();
@@ -227,8 +232,12 @@ impl Case {
     }
 }
 
-fn retry(task: TaskId, definition: &Definition, scheduled_at: Timestamp) -> Request {
-    let occurrence = Occurrence::Manual(CommandId(0));
+fn cancelled(
+    task: TaskId,
+    definition: &Definition,
+    occurrence: Occurrence,
+    scheduled_at: Timestamp,
+) -> Reopening {
     let recalled = RecalledWorkflow {
         version: 1,
         definition: None,
@@ -236,21 +245,8 @@ fn retry(task: TaskId, definition: &Definition, scheduled_at: Timestamp) -> Requ
         from: None,
         requesters: Vec::new(),
     };
-    Request::RetryExecution(Box::new(Reopening {
-        execution: ExecutionId::of(task, occurrence, scheduled_at),
-        task,
-        occurrence,
-        scheduled_at,
-        status: Status::Cancelled,
-        attempts: 0,
-        retry_items: None,
-        cause: None,
-        as_of: u64::MAX,
-        run: None,
-        binding: None,
-        workflow: definition.has_steps().then(|| Box::new(recalled)),
-        skip: None,
-    }))
+    let workflow = definition.has_steps().then(|| Box::new(recalled));
+    Reopening { workflow, ..starts::cancelled(task, occurrence, scheduled_at) }
 }
 
 fn generate(generator: &mut Generator) -> String {
