@@ -87,7 +87,7 @@ impl<'a> TaskService<'a> {
             // Creating it is denied.
             Err(_) => Cow::Borrowed(caller),
         };
-        self.check_references((&caller, original), &checked.definition, node, pointer, names)?;
+        self.check_references((&caller, original), None, &checked.definition, node, pointer, names)?;
         self.check_offline(&caller, &checked.definition, pointer)?;
         self.start_service().record_authors(original, &mut checked.definition);
         if let Err(mut errors) = self.authorize_new(&caller, &mut checked.definition, pointer) {
@@ -142,17 +142,19 @@ impl<'a> TaskService<'a> {
         }
     }
 
-    /// Checks the tasks and roles that a definition refers to. `caller` has only the rights for this task, and
-    /// `original` also those for others.
+    /// Checks a definition's name, and the tasks and roles that it refers to. `caller` has only the rights for this
+    /// task, and `original` also those for others.
     fn check_references(
         self,
         (caller, original): (&Caller, &Caller),
+        replaced: Option<TaskId>,
         definition: &Definition,
         node: Node<'_>,
         pointer: &str,
         names: &TaskNames,
     ) -> Result<(), Vec<ValidationError>> {
         let mut errors = self.access_service().scope_errors(caller, definition, pointer, names);
+        errors.extend(self.refused_name(original, replaced, definition, pointer));
         errors.extend(self.unknown_roles(definition, pointer));
         errors.extend(self.refused_calls(original, definition, pointer, names));
         point_into(node, pointer, &mut errors);
@@ -204,7 +206,7 @@ impl<'a> TaskService<'a> {
         let acting = caller.acting_on(&versions, |principal| principal.may_change(&task.owner));
         let original = caller;
         let caller = &*acting.map_err(|_| invalid(ungranted_labels(caller, pointer)))?;
-        self.check_references((caller, original), &checked.definition, node, pointer, names)
+        self.check_references((caller, original), Some(task.id), &checked.definition, node, pointer, names)
             .map_err(invalid)?;
         self.keep_holds(original, task, &mut checked, pointer).map_err(invalid)?;
         let present = task.definition.open_definition()?;

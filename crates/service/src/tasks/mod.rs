@@ -15,6 +15,7 @@ pub mod holds;
 pub(crate) mod hosts;
 pub(crate) mod listing;
 pub mod manual_start;
+mod names;
 mod narrowing;
 mod offline;
 pub(crate) mod preview;

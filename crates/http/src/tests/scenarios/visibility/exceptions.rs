@@ -100,6 +100,9 @@ const EXCEPTIONS: [(Relation, &str, &[Fact]); 5] = [
     ),
 ];
 
+/// No marker can show this, because the caller writes the name. `names.rs` tests it.
+const TAKEN_NAME: (&str, &str) = ("has the name or slug that the caller gives a task", "that it is taken");
+
 pub(super) fn all() -> impl Iterator<Item = (Relation, Fact)> {
     EXCEPTIONS.iter().flat_map(|(relation, _, facts)| facts.iter().map(|fact| (*relation, *fact)))
 }
@@ -115,7 +118,7 @@ fn the_manual_has_the_same_list() {
         let facts: Vec<&str> = facts.iter().map(|fact| fact.words()).collect();
         table += &format!("| {relation} | {} |\n", facts.join(", "));
     }
-    table += "\n";
+    table += &format!("| {} | {} |\n\n", TAKEN_NAME.0, TAKEN_NAME.1);
     let manual = include_str!("../../../../../../docs/operations/security.md");
     assert!(manual.contains(&table), "docs/operations/security.md must have:{table}");
 }

@@ -4,6 +4,7 @@
 //! searched for the markers and ids. A new route fails here until it has been called successfully.
 
 mod exceptions;
+mod names;
 mod requests;
 mod world;
 
