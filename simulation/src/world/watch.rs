@@ -34,6 +34,8 @@ const SETTLED_BEHIND_MS: i64 = 3_000;
 const IDLE_MS: u64 = 5_000;
 /// How long a healthy node may take to erase a tenant.
 const ERASED_WITHIN: Duration = Duration::from_secs(30);
+/// How long a healthy node may take to fold a committed entry, in ms.
+const FOLDED_WITHIN_MS: u64 = 1_000;
 
 /// Periodically compares every node's state with the fold of the observed records.
 pub(super) async fn compare(world: Rc<World>) {
@@ -286,6 +288,12 @@ impl World {
         let mut first: Option<(NodeId, BTreeMap<String, String>)> = None;
         for (id, ready) in self.members() {
             let Some(NodeHandles { projections, .. }) = ready else { continue };
+            // Reminders continue in an idle cluster, so an entry may be on its way. If it does not arrive, the
+            // check of the log reports that.
+            let give_up_at = self.context.now() + FOLDED_WITHIN_MS;
+            while projections.folded() < self.ledger.borrow().end() && self.context.now() < give_up_at {
+                self.pause(1).await;
+            }
             let is_intact = self.check_event_log(id, &projections);
             if !is_intact {
                 continue;
