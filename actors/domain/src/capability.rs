@@ -193,6 +193,15 @@ capabilities! {
     /// A task is rewound to the time of a clock correction, however much later its turn comes.
     #[doc(hidden)]
     GaplessRewinds = 25,
+    /// Occurrences can be resolved, compaction snapshots have the ledger, and all missing occurrences open incidents.
+    #[doc(hidden)]
+    Verdicts = 25,
+    /// A task can be given to another owner.
+    #[doc(hidden)]
+    OwnerChanges = 25,
+    /// The usual duration of a workflow counts only the time in which one of its steps runs.
+    #[doc(hidden)]
+    BusyDurations = 25,
 }
 
 impl Capability {

@@ -45,6 +45,12 @@ pub enum RequestExtension {
     Bulk(Box<BulkRequest>, Since<24>),
     /// Changes an exemption of a task's tests.
     Exemption(Box<ExemptionChange>, crate::identifier::TaskId, Since<24>),
+    /// Closes the task's occurrence at this time, for this reason. The proposer has checked its verdict.
+    #[doc(hidden)]
+    Resolve(crate::identifier::TaskId, crate::timestamp::Timestamp, Arc<str>, Since<25>),
+    /// Gives a task to this owner, if it still has this version.
+    #[doc(hidden)]
+    ChangeOwner(crate::identifier::TaskId, Arc<str>, u32, Since<25>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -63,6 +69,12 @@ pub enum EventExtension {
     Bulk(Box<BulkEvent>, Since<24>),
     /// An exemption of a task's tests was changed.
     Exemption(Box<ExemptionChange>, crate::identifier::TaskId, Since<24>),
+    /// The task's occurrence at this time was closed, for this reason.
+    #[doc(hidden)]
+    Resolved(crate::identifier::TaskId, crate::timestamp::Timestamp, Arc<str>, Since<25>),
+    /// A task went from the first owner to the second.
+    #[doc(hidden)]
+    OwnerChanged(crate::identifier::TaskId, Arc<str>, Arc<str>, Since<25>),
 }
 
 impl EventExtension {
@@ -74,6 +86,8 @@ impl EventExtension {
             Self::Lease(event, ..) => event.name(),
             Self::Exemption(change, ..) => change.name(),
             Self::DrainTerms(..) => "AgentDrainTermsSet",
+            Self::Resolved(..) => "OccurrenceResolved",
+            Self::OwnerChanged(..) => "TaskOwnerChanged",
         }
     }
 }

@@ -102,6 +102,11 @@ impl ExecutionId {
         }
     }
 
+    /// The scheduled time from which it was derived.
+    pub(crate) fn scheduled_at(self) -> Timestamp {
+        Timestamp(i64::try_from(self.0 >> 80).unwrap_or(i64::MAX))
+    }
+
     /// Whether it identifies a step of a workflow. Those IDs are UUIDs of version 8, so that any event of an
     /// execution shows whether it concerns the task as a whole.
     #[must_use]

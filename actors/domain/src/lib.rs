@@ -13,6 +13,7 @@
 //! | `execution/` | one execution and its attempts: `state`, `decide`, `failure` (classes), `retry` (back-off), `waits` (its deadlines in the timer wheel), `usage` |
 //! | `schedule/` | cron expressions, intervals, time zones and calendars: the next time strictly after a given one, and whether a calendar allows it. The binary supplies the time zone data |
 //! | `incident/`, `monitor/`, `deadline` | state machines: the incidents and outboxes of a notification, a job that pings, and the time by which an occurrence must succeed |
+//! | `ledger/` | the verdict of each due occurrence, folded from the records |
 //! | `workflow/` | the steps of a workflow, its `plan` and its `matrix`. Open runs are in `replica/chains/workflows` |
 //! | `agent/` | agents and join tokens, the choice of `hosts`, the `protocol` between an agent and a node, and loans (`loan`, and `borrowed` for the host's side) |
 //! | `timer/`, `chunked_list` | timers, and the sorted list that holds them. Their rules are in `replica/timers` |
@@ -54,6 +55,8 @@ pub mod identifier;
 pub mod incident;
 pub mod json;
 pub mod lease;
+#[doc(hidden)]
+pub mod ledger;
 pub mod legal_hold;
 pub mod limits;
 pub mod memory;

@@ -197,6 +197,15 @@ pub enum Defect {
     UnheldRecovery,
     /// A run succeeds although all of its hosts were skipped.
     HostlessSuccess,
+    /// The ledger counts a failed execution as done.
+    #[doc(hidden)]
+    DoneFailure,
+    /// The ledger leaves out the occurrences that misfired.
+    #[doc(hidden)]
+    ForgottenMisfire,
+    /// The ledger excuses the occurrences of a task that has paused itself.
+    #[doc(hidden)]
+    ExcusedAutomaticPause,
 }
 
 impl Defect {

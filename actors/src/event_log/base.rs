@@ -55,6 +55,9 @@ pub struct BaseHeader {
     /// Whether it lacks the data of a tenant that was deleted later.
     #[serde(with = "Since::<13>")]
     pub is_partial: bool,
+    /// Number of the rows of ledgers that follow the open executions.
+    #[serde(with = "Since::<25>")]
+    pub(crate) ledger_rows: u64,
 }
 
 /// A tenant's pruned hash chain.

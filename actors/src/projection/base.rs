@@ -1,7 +1,7 @@
 //! The compaction snapshot (the *base*) of a pruned event log: the result of the pruned records.
 //!
 //! It holds the replicated state at one log index, plus the read models that cannot be rebuilt from later
-//! records: statistics and open executions. Replays, read model rebuilds, and nodes that fetch the log start
+//! records: statistics, open executions and ledgers. Replays, read model rebuilds, and nodes that fetch the log start
 //! from it.
 //!
 //! Invariant: it is folded only from the records that it replaces.
@@ -10,14 +10,17 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 use escapement_domain::replica::Replica;
 use futures::future::BoxFuture;
 
+use super::core::Core;
 use super::execution::ExecutionRow;
 use super::executions::Flush;
+use super::ledgers::Ledgers;
 use super::models::{Checkpoint, Models};
 use super::statistics::Statistics;
 use crate::event_log::{
@@ -43,7 +46,9 @@ pub(super) struct Base {
 impl Base {
     /// Reads a compaction snapshot.
     pub(super) fn open(stored: &StoredBase) -> Result<Self, Failure> {
-        let (header, models, replica) = read_whole(&mut stored.contents())?;
+        let mut rows = Vec::new();
+        let (header, mut models, replica) = read_whole(&mut stored.contents(), &mut |row| rows.push(row))?;
+        models.ledgers = Ledgers::of_base(rows, &replica);
         Ok(Self { log_index: header.log_index, replica, models, is_partial: header.is_partial })
     }
 
@@ -80,12 +85,25 @@ impl Base {
     pub(super) fn forget(&mut self, tenant: TenantId) -> Result<(), Failure> {
         self.replica.forget_tenant(tenant);
         self.is_partial = true;
+        self.models.ledgers.forget(tenant, &NullStorage)?;
         self.models.forget(tenant, &NullStorage)
     }
 
     fn drop_finished_executions(&mut self) {
         let written = self.models.flush_into(Flush::Everything, &mut Vec::new());
         self.models.flushed(&written);
+        self.models.ledgers.encode();
+    }
+
+    /// Drops the verdicts that have expired on this node, or all of them while a member could not read them.
+    pub(super) fn limit_ledgers(mut self, core: &Core) -> Result<Self, Failure> {
+        if core.machine.supports(Capability::Verdicts) {
+            let cutoffs = core.models.read().ledgers.cutoffs();
+            self.models.ledgers.expire_like(&cutoffs, &NullStorage)?;
+        } else {
+            self.models.ledgers = Ledgers::default();
+        }
+        Ok(self)
     }
 
     /// Writes the snapshot without publishing it. `begins` gives the last pruned record of each hash
@@ -133,6 +151,7 @@ impl Base {
             statistics: self.models.statistics.len() as u64,
             open: open.len() as u64,
             is_partial: self.is_partial,
+            ledger_rows: self.models.ledgers.rows().count() as u64,
         };
         write_part(&codec::encode(&header), to)?;
         for (tenant, statistics) in &self.models.statistics {
@@ -140,6 +159,10 @@ impl Base {
         }
         for row in open {
             write_part(&row.encode_beside(&self.replica), to)?;
+        }
+        for (key, value) in self.models.ledgers.rows() {
+            write_part(key, to)?;
+            write_part(value, to)?;
         }
         self.replica.freeze().write_to(to)
     }
@@ -150,12 +173,12 @@ impl Base {
 /// # Errors
 /// [`Failure::Files`] if it is unreadable or invalid.
 pub fn read_base(from: &mut dyn Read) -> Result<(BaseHeader, Replica), Failure> {
-    read_whole(from).map(|(header, _, replica)| (header, replica))
+    read_whole(from, &mut drop).map(|(header, _, replica)| (header, replica))
 }
 
 /// The executions that are open in a compaction snapshot.
 pub(super) fn open_executions(stored: &StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure> {
-    Ok(Base::open(stored)?.models.executions.all().collect())
+    Ok(read_whole(&mut stored.contents(), &mut drop)?.1.executions.all().collect())
 }
 
 /// Decodes a whole compaction snapshot in order to verify it, and returns its header.
@@ -163,7 +186,10 @@ pub(super) fn decode_base(from: &mut dyn Read) -> io::Result<BaseHeader> {
     read_base(from).map(|(header, _)| header).map_err(|failure| failure.to_io())
 }
 
-fn read_whole(from: &mut dyn Read) -> Result<(BaseHeader, Models, Replica), Failure> {
+fn read_whole(
+    from: &mut dyn Read,
+    ledger_row: &mut dyn FnMut((Vec<u8>, Vec<u8>)),
+) -> Result<(BaseHeader, Models, Replica), Failure> {
     let header = BaseHeader::read(from).map_err(Failure::Files)?;
     let mut statistics = BTreeMap::new();
     for _ in 0..header.statistics {
@@ -179,6 +205,10 @@ fn read_whole(from: &mut dyn Read) -> Result<(BaseHeader, Models, Replica), Fail
         open.push(ExecutionRow::decode(&part).map_err(|error| corrupt(&error))?);
     }
 
+    for _ in 0..header.ledger_rows {
+        let key = read_part(from).map_err(Failure::Files)?;
+        ledger_row((key, read_part(from).map_err(Failure::Files)?));
+    }
     let replica = Replica::restore(from).map_err(|error| corrupt(&error))?;
     open.iter_mut().for_each(|row| row.complete_from(&replica));
 

@@ -141,7 +141,7 @@ pub(super) fn erase_in_base(core: &Arc<Core>, tenant: TenantId, deletion: Deleti
     let known = core.log.base().filter(|known| known.header().log_index < deletion.log_index);
     let Some(known) = known else { return Ok(true) };
     core.log.replace_base(|| {
-        let mut base = Base::open(&known)?;
+        let mut base = Base::open(&known)?.limit_ledgers(core)?;
         base.forget(tenant)?;
         let begins = (0..).map(TenantId).zip(known.header().chains.iter().map(|chain| chain.begin));
         let staged = base.stage(core.files.clone(), &begins.collect::<BTreeMap<_, _>>());

@@ -25,6 +25,7 @@ mod executions;
 mod failure_groups;
 mod handle;
 mod intake;
+mod ledgers;
 pub mod lent;
 mod listing;
 mod live_rollups;

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::execution::ExecutionRow;
 use super::executions::{Executions, ExecutionsFlush, Flush};
+use super::ledgers::Ledgers;
 use super::quarters::{Quarters, QuartersFlush};
 use super::statistics::Statistics;
 use super::streams::{StreamIndex, StreamIndexFlush};
@@ -37,6 +38,8 @@ pub(super) struct Models {
     pub(super) statistics: BTreeMap<TenantId, Statistics>,
     pub(super) quarters: Quarters,
     pub(super) summaries: Summaries,
+    /// They have their own positions, and are flushed separately.
+    pub(super) ledgers: Ledgers,
     /// Whether the storage has no quarters yet.
     lacks_quarters: bool,
     folded: BTreeMap<TenantId, Checkpoint>,
@@ -155,6 +158,7 @@ impl Models {
             self.quarters.fold(tenant, &started, record.header.at, storage)?;
         }
         self.notes.fold(record);
+        self.ledgers.fold(record, storage)?;
         self.summaries.fold(record, storage)?;
         let statistics = self.statistics.entry(tenant).or_default();
         if let Some(moved) = moved {

@@ -47,6 +47,8 @@ const TICKS_TO_FETCH: u64 = 1;
 const TICKS_TO_REPLAY: u64 = 40;
 /// Records folded before yielding to other actors.
 const FOLD_SLICE_RECORDS: usize = 64;
+/// Records that a ledger reads from the event log before it yields.
+const LEDGER_SLICE_RECORDS: usize = 1_024;
 
 /// The actor around a [`Runner`].
 pub(super) struct Pipeline {
@@ -95,6 +97,8 @@ pub(super) struct Runner {
     fetch_at: u64,
     flush_due: bool,
     sync_due: bool,
+    /// The tick from which ledgers catch up; `None` if they are current.
+    ledgers_due_at: Option<u64>,
 }
 
 impl Drop for Runner {
@@ -131,6 +135,7 @@ impl Runner {
             fetch_at: 0,
             flush_due: false,
             sync_due: false,
+            ledgers_due_at: None,
             core,
         }
     }
@@ -166,6 +171,9 @@ impl Runner {
                     let Some(entries) = entries else { return self.finish().await };
                     self.fold_in_slices(entries).await?;
                     self.publish();
+                }
+                () = tokio::task::yield_now(), if self.ledgers_due_at.is_some_and(|tick| tick <= self.ticks) => {
+                    self.catch_up_ledgers(LEDGER_SLICE_RECORDS)?;
                 }
             }
             self.start_due_work();
@@ -289,6 +297,7 @@ impl Runner {
         core.models.write().executions.indexes_parameters = Capability::IndexedParameters.is_in(format);
         let (log, mut records) = core.log.flush();
         let models = core.models.write().flush_into(flush, &mut batch);
+        core.models.write().ledgers.flush_into(flush, &mut batch);
         if planted::has(Bug::LostBlocks) && *core.synced.borrow() < *core.wanted.borrow() {
             records = None;
         }
@@ -309,6 +318,7 @@ impl Runner {
         self.core.output.flushed();
         self.core.log.flushed(&log);
         self.core.models.write().flushed(&models);
+        self.core.models.write().ledgers.flushed();
         self.unsynced = true;
         self.written = index;
         Ok(())

@@ -154,7 +154,7 @@ fn prepare_within(
     mut budget: u64,
 ) -> Result<Round, Failure> {
     let mut old = BTreeMap::<TenantId, ExpiredFiles>::new();
-    if !*core.complete.borrow() {
+    if !*core.complete.borrow() || core.has_ledger_behind()? {
         return Ok(Round { old, is_last: true });
     }
 
@@ -199,7 +199,8 @@ fn check_space(
     let replaced =
         old.values().map(|old| old.bytes).sum::<u64>() + core.log.base().map_or(0, |it| it.bytes());
     if !core.files.has_archive() && free < written + AMPLE_SPACE_FACTOR * replaced {
-        written += Base::through(&core.log, through)?.stored_bytes().map_err(Failure::Files)?;
+        written +=
+            Base::through(&core.log, through)?.limit_ledgers(core)?.stored_bytes().map_err(Failure::Files)?;
     }
 
     // Running work keeps writing meanwhile.
@@ -238,7 +239,7 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
 
     // A legal hold or a move may begin while the compaction snapshot is built, and while it is written.
     let is_allowed = || old.keys().all(|tenant| may_prune(core, *tenant));
-    let base = Base::through(log, through)?;
+    let base = Base::through(log, through)?.limit_ledgers(core)?;
     if !is_allowed() {
         return Ok(prune_events);
     }

@@ -86,6 +86,12 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
         Event::Extension(EventExtension::Bulk(event, _)) => super::bulk_operation::bulk_data(event),
         Event::Extension(EventExtension::Exemption(it, task, _)) => super::change::exemption_data(*task, it),
+        Event::Extension(EventExtension::Resolved(task, at, reason, _)) => {
+            json!({ "task_id": task.to_string(), "scheduled_at": at.to_string(), "reason": reason })
+        }
+        Event::Extension(EventExtension::OwnerChanged(task, from, to, _)) => {
+            json!({ "task_id": task.to_string(), "from": from, "to": to })
+        }
         Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
             json!({ "agent": name, "until": terms.until.map(|at| at.to_string()), "reason": terms.reason })
         }

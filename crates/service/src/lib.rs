@@ -14,6 +14,7 @@
 //! | `tasks` | creating, changing, listing and applying definitions |
 //! | `starts` | who may start a task in each way, and the checks before an attempt |
 //! | `executions` | executions, attempts, output, artifacts, dead letters |
+//! | `ledger` | the verdicts of due occurrences, and the health that follows from them |
 //! | `delays` | where the time of an execution went |
 //! | `changes` | who changed tasks and settings, and undoing it |
 //! | `test_results` | the cases of JUnit reports, merged from artifacts |
@@ -48,6 +49,8 @@ pub mod error;
 pub mod executions;
 mod feature;
 pub mod hooks;
+#[doc(hidden)]
+pub mod ledger;
 pub mod limits;
 mod lookups;
 pub mod monitors;

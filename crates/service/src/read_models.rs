@@ -15,6 +15,7 @@ use escapement_actors::projection::{
 };
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_domain::ledger::Reader;
 use escapement_domain::record::ChainHead;
 use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::Timestamp;
@@ -156,6 +157,34 @@ pub trait ReadModels: Send + Sync + 'static {
     ) -> Result<Option<ExecutionId>, HistoryError> {
         Err(HistoryError::Incomplete)
     }
+    /// See [`Projections::read_ledger`].
+    ///
+    /// # Errors
+    /// [`HistoryError`], also while the ledger is catching up.
+    #[doc(hidden)]
+    fn read_ledger(
+        &self,
+        _tenant: TenantId,
+        _now: Timestamp,
+        _read: &mut dyn FnMut(Reader<'_>),
+    ) -> Result<(), HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
+
+    /// See [`Projections::ledger_tasks`].
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    #[doc(hidden)]
+    fn ledger_tasks(
+        &self,
+        _tenant: TenantId,
+        _only_attention: bool,
+        _limit: usize,
+    ) -> Result<BTreeSet<TaskId>, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
+
     /// Counts of a tenant's executions.
     fn statistics(&self, tenant: TenantId) -> Statistics;
     /// Returns execution statistics for each quarter of an hour that overlaps the range, with its start time.
@@ -449,6 +478,26 @@ impl ReadModels for Projections {
         is_newest_first: bool,
     ) -> Result<MarkedPage, HistoryError> {
         Projections::marked(self, tenant, mark, range, is_newest_first).map_err(|failure| failed(&failure))
+    }
+
+    fn read_ledger(
+        &self,
+        tenant: TenantId,
+        now: Timestamp,
+        read: &mut dyn FnMut(Reader<'_>),
+    ) -> Result<(), HistoryError> {
+        let is_current =
+            Projections::read_ledger(self, tenant, now, read).map_err(|failure| failed(&failure))?;
+        if is_current { Ok(()) } else { Err(HistoryError::Incomplete) }
+    }
+
+    fn ledger_tasks(
+        &self,
+        tenant: TenantId,
+        only_attention: bool,
+        limit: usize,
+    ) -> Result<BTreeSet<TaskId>, HistoryError> {
+        Projections::ledger_tasks(self, tenant, only_attention, limit).map_err(|failure| failed(&failure))
     }
 
     fn statistics(&self, tenant: TenantId) -> Statistics {

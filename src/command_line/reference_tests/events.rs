@@ -77,6 +77,8 @@ const DESCRIPTIONS: [(&str, &str); 57] = [
     ("TenantMoveStarted", "A move of a tenant to another shard started."),
     ("TenantTakenBack", "The target refused the tenant, and the source decides for it again."),
     ("TenantTakenOver", "The target of a move decides for the tenant from here on."),
+    ("OccurrenceResolved", "The actor closed a failed or missing occurrence, with a reason."),
+    ("TaskOwnerChanged", "A task was given to another owner."),
     ("TestQuarantined", "A test case was quarantined, or the end or reason of its quarantine changed."),
     ("TestQuarantineEnded", "The actor ended the quarantine of a test case."),
     ("TestRunExcluded", "A run was excluded from flakiness."),

@@ -4,6 +4,7 @@ use super::Event;
 use crate::activity::Activity;
 use crate::agent::loan::Lent;
 use crate::change::ChangeEvent;
+use crate::extension::EventExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::security::SecurityEvent;
 use crate::timer::TimerOrigin;
@@ -118,7 +119,11 @@ impl Event {
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
             Self::TestResultsRecorded { part, .. } => Some(part.task),
-            Self::Extension(crate::extension::EventExtension::Exemption(_, task, _)) => Some(*task),
+            Self::Extension(
+                EventExtension::Exemption(_, task, _)
+                | EventExtension::Resolved(task, ..)
+                | EventExtension::OwnerChanged(task, ..),
+            ) => Some(*task),
             Self::Extension(_) if let Some((_, task, _)) = self.lease_event() => Some(task),
             Self::Extension(_) => Some(self.start_event()?.subject()?.0),
             Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),

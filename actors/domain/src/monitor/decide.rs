@@ -64,6 +64,11 @@ pub fn run_of(monitor: &Monitor, kind: PingKind, run_id: Option<u128>) -> Option
     run.copied()
 }
 
+/// How early a ping may be for a scheduled time, given the distances to its neighbours.
+pub(crate) fn early_tolerance(gaps: impl Iterator<Item = Span>) -> Span {
+    gaps.map(|gap| Span(gap.0 / EARLY_PING_DIVISOR)).fold(EARLY_PING_MAX, Span::min)
+}
+
 /// The expected ping once an occurrence of the task is due. `next` is the occurrence after it.
 #[must_use]
 pub fn after_occurrence(
@@ -83,8 +88,7 @@ pub fn after_occurrence(
     }
     let before = Some(task.settled).filter(|settled| *settled > task.created_at && *settled < scheduled_at);
     let gaps = [before.map(|before| scheduled_at.since(before)), next.map(|next| next.since(scheduled_at))];
-    let tolerances = gaps.into_iter().flatten().map(|gap| Span(gap.0 / EARLY_PING_DIVISOR));
-    let earliest = scheduled_at.minus(tolerances.fold(EARLY_PING_MAX, Span::min));
+    let earliest = scheduled_at.minus(early_tolerance(gaps.into_iter().flatten()));
     let has_pinged = monitor.last_run_at.is_some_and(|began| began >= earliest)
         || monitor.last_ping.is_some_and(|(at, _)| at >= scheduled_at);
     if has_pinged || scheduled_at <= task.activity.resumed_at {

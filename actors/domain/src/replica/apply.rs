@@ -499,6 +499,10 @@ impl<'a> ApplyContext<'a> {
             RequestExtension::Exemption(change, task, _) => self.change_exemption(*task, change),
             RequestExtension::DrainAgent(name, terms, _) => self.drain_agent(name, Some(terms)),
             RequestExtension::HandBack(it, _) => self.hand_back(it.0, it.1, Some(&it.2)),
+            RequestExtension::Resolve(task, at, reason, _) => self.resolve_occurrence(*task, *at, reason),
+            RequestExtension::ChangeOwner(task, owner, version, _) => {
+                self.change_owner(*task, owner, *version)
+            }
             RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
         }
     }

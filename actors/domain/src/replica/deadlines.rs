@@ -60,11 +60,38 @@ pub(super) struct WatchedTask {
     /// A moving average of the durations of its successful attempts.
     usual: Option<Span>,
     watches: BTreeMap<ExecutionId, Watch>,
+    /// Its open runs of a workflow.
+    #[serde(with = "Since::<25>")]
+    runs: BTreeMap<ExecutionId, BusyTime>,
+}
+
+/// The time in which a run has had a running step. Waits for hosts, slots and approvals say nothing about the next run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct BusyTime {
+    running_steps: u32,
+    counted_until: Timestamp,
+    total: Span,
+}
+
+impl BusyTime {
+    fn change(&mut self, steps: i32, at: Timestamp) {
+        if self.running_steps > 0 {
+            self.total = Span(self.total.0.saturating_add(at.since(self.counted_until).0));
+        }
+        self.counted_until = at;
+        self.running_steps = self.running_steps.saturating_add_signed(steps);
+    }
+}
+
+footprint! {
+    BusyTime, 24 {
+        flat: running_steps, counted_until, total;
+    }
 }
 
 footprint! {
     WatchedTask, 72 {
-        heap: rule;
+        heap: rule, runs;
         flat: usual;
         estimated: watches = watches.heap() + watches.len() * TIMER_BYTES;
     }
@@ -161,7 +188,10 @@ impl Deadlines {
         if let Some(watched) = self.tasks.get_mut(&key) {
             Arc::make_mut(watched).rule = rule;
         } else {
-            self.tasks.insert(key, Arc::new(WatchedTask { rule, usual: None, watches: BTreeMap::new() }));
+            self.tasks.insert(
+                key,
+                Arc::new(WatchedTask { rule, usual: None, watches: BTreeMap::new(), runs: BTreeMap::new() }),
+            );
         }
     }
 
@@ -251,11 +281,15 @@ impl Replica {
         {
             return self.deadlines.set_rule((tenant, *task), rules.deadline.as_deref());
         }
-        if self.deadlines.tasks.is_empty() || record.event.is_of_step() {
+        if self.deadlines.tasks.is_empty() {
             return;
         }
         let key = record.event.task().map(|task| (tenant, task));
         let Some(key) = key.filter(|key| self.deadlines.tasks.contains_key(key)) else { return };
+        let busy_time = self.follow_busy_time(key, record);
+        if record.event.is_of_step() {
+            return;
+        }
         let watches_pings = self.supports(Capability::ExpectedPings);
         let expected = self.monitors.get(key.0, key.1).and_then(|monitor| monitor.expectation);
         let overdue_ping = expected.filter(|ping| watches_pings && ping.is_overdue);
@@ -307,7 +341,7 @@ impl Replica {
             }
             Event::TaskCompleted { execution, ended, .. } => {
                 let Some(open) = self.executions.get(execution) else { return };
-                let took = ended.finished_at.since(ended.started_at);
+                let took = busy_time.unwrap_or(ended.finished_at.since(ended.started_at));
                 self.deadlines.succeed(key, *execution, open.scheduled_at, took);
             }
             Event::TaskFailed { execution, .. } if planted::has(Bug::ForgottenDeadline) => {
@@ -319,6 +353,33 @@ impl Replica {
                 }
             }
         }
+    }
+
+    /// Counts the running steps of a workflow. Returns the busy time of a run that ends.
+    fn follow_busy_time(&mut self, key: TaskKey, record: &Record) -> Option<Span> {
+        let open = self.executions.get(&record.event.execution()?)?;
+        let is_running = match progress_after(record) {
+            Some(progress) => matches!(progress, Progress::Running { .. }),
+            None if matches!(record.event, Event::TaskCompleted { .. }) => false,
+            None => return None,
+        };
+        let change = i32::from(is_running) - i32::from(open.status() == Status::Running);
+        if change == 0
+            || !(open.id.is_step() || open.rules.is_workflow())
+            || !self.supports(Capability::BusyDurations)
+        {
+            return None;
+        }
+
+        let runs = &mut Arc::make_mut(self.deadlines.tasks.get_mut(&key)?).runs;
+        if open.id.is_step() {
+            runs.get_mut(&open.run())?.change(change, record.header.at);
+        } else if is_running {
+            runs.insert(open.id, BusyTime::default());
+        } else {
+            return runs.remove(&open.id).map(|run| run.total);
+        }
+        None
     }
 
     /// Whether a call has the past scheduled time of a backfill.

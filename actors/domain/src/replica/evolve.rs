@@ -132,6 +132,9 @@ impl Replica {
             EventExtension::Lease(event, _, id, _) => self.evolve_lease(*id, event),
             EventExtension::Bulk(event, _) => self.evolve_bulk_operation(header, event),
             EventExtension::Exemption(it, id, _) => self.evolve_exemption(record, *id, it),
+            EventExtension::OwnerChanged(task, _, owner, _) => self.set_owner(header.tenant, *task, owner),
+            // Only the ledger and notifications read it.
+            EventExtension::Resolved(..) => {}
             EventExtension::DrainTerms(name, terms, _) => {
                 self.agents.set_drain_terms((header.tenant, name.clone()), terms);
             }

@@ -70,6 +70,7 @@ mod publications;
 pub mod queue_counts;
 mod quotas;
 mod reencryption;
+mod resolutions;
 mod responses;
 mod restoring;
 pub mod schedule_index;

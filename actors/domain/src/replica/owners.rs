@@ -4,14 +4,18 @@
 //! cancelled when its next attempt would start, so an API key that is replaced in time loses no work.
 //! Attempts that are running are left to finish.
 
+use std::sync::Arc;
+
 use super::Replica;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::CancelCause;
-use crate::identifier::{ExecutionId, TaskId};
-use crate::response::Rejection;
+use crate::extension::EventExtension;
+use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::response::{Accepted, Rejection};
 use crate::task::state::Task;
 
 impl ApplyContext<'_> {
@@ -23,6 +27,28 @@ impl ApplyContext<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The proposer has checked the new owner's rights against this version of the task.
+    pub(super) fn change_owner(
+        &mut self,
+        task: TaskId,
+        owner: &Arc<str>,
+        version: u32,
+    ) -> Result<Accepted, Rejection> {
+        let current = self.own_task(task)?;
+        if current.version != version {
+            return Err(Rejection::Outdated);
+        }
+        if self.replica.security.is_disabled(self.tenant, owner) {
+            return Err(Rejection::OwnerDisabled { owner: owner.clone(), since: Since });
+        }
+
+        if current.owner != *owner {
+            let changed = EventExtension::OwnerChanged(task, current.owner.clone(), owner.clone(), Since);
+            self.record(self.tenant, Event::Extension(changed));
+        }
+        Ok(Accepted::Task { task, version })
     }
 
     /// Cancels a queued execution whose task is deleted or has a disabled owner, or sets aside one that must wait. Returns whether it did.
@@ -53,6 +79,13 @@ impl ApplyContext<'_> {
 }
 
 impl Replica {
+    pub(super) fn set_owner(&mut self, tenant: TenantId, task: TaskId, owner: &Arc<str>) {
+        let owner = self.interned.owner(owner);
+        if let Some(task) = self.index.get(tenant, task).and_then(|slot| self.tasks.get_mut(slot)) {
+            task.owner = owner;
+        }
+    }
+
     pub(super) fn has_disabled_owner(&self, task: &Task) -> bool {
         self.supports(Capability::OwnerEnforcement) && self.security.is_disabled(task.tenant, &task.owner)
     }

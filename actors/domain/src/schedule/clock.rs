@@ -105,6 +105,15 @@ impl LocalClock {
             .map(|day| day.map(|day| day.to_string()).unwrap_or_default())
     }
 
+    /// The instant at which a clock in UTC shows what this one shows at `instant`.
+    pub(crate) fn face(self, instant: Timestamp) -> Timestamp {
+        Timestamp(instant.0 + Zone::of(self.0).segment(instant.0.div_euclid(1_000)).offset * 1_000)
+    }
+
+    pub(crate) fn zone(self) -> Tz {
+        self.0
+    }
+
     fn local(self, instant: Timestamp) -> Option<DateTime<FixedOffset>> {
         local_time(self.0, instant)
     }

@@ -8,8 +8,26 @@ use crate::persistence::failure::Failure;
 
 /// Records folded between yields during a rebuild.
 const REBUILD_SLICE_RECORDS: usize = 1_024;
+/// Records that ledgers read before the node serves. After a crash, they rarely lack more.
+const LEDGER_START_RECORDS: usize = 16_384;
+/// Ticks after which a ledger tries a damaged file again.
+const TICKS_TO_RETRY: u64 = 40;
 
 impl Runner {
+    /// Folds some of the records that only ledgers lack.
+    pub(super) fn catch_up_ledgers(&mut self, limit: usize) -> Result<(), Failure> {
+        self.ledgers_due_at = match self.core.catch_up_ledgers(limit) {
+            Ok(is_current) => (!is_current).then_some(self.ticks),
+            // The other models do not need these events, so the node goes on.
+            Err(failure @ Failure::Damaged(_)) => {
+                tracing::warn!(%failure, "the ledger waits for the repair of the event log");
+                Some(self.ticks + TICKS_TO_RETRY)
+            }
+            Err(failure) => return Err(failure),
+        };
+        Ok(())
+    }
+
     /// Folds the stored records, waiting for the repair of any damaged file. Returns `false` if it was
     /// stopped.
     pub(super) async fn recover(&mut self) -> Result<bool, Failure> {
@@ -51,6 +69,7 @@ impl Runner {
                 core.log.base().map_or(Ok(empty), |base| Ok::<_, Failure>(Base::open(&base)?.models))?;
         }
         core.models.write().replay_deferred(&core.log, &*core.storage, open_executions)?;
+        core.resume_ledgers()?;
         let mut folded = 0;
         for tenant in core.log.heads().into_keys() {
             let from = core.models.read().folded(tenant).sequence + 1;
@@ -69,6 +88,7 @@ impl Runner {
                 }
             }
         }
+        self.catch_up_ledgers(LEDGER_START_RECORDS)?;
         if folded > 0 {
             tracing::info!(folded, "caught up the read models from the event log");
         }

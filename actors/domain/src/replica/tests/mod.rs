@@ -35,6 +35,7 @@ mod hooks;
 mod incidents;
 mod lease_matching;
 mod leases;
+mod ledger;
 mod legal_holds;
 mod limits;
 mod loans;

@@ -1,0 +1,234 @@
+//! Follows an occurrence from its fire or its skip to its end.
+
+use super::entry::{Cause, Entry, Excuse, Link, Outcome, Resolution};
+use super::fold::Fold;
+use super::successors::Reach;
+use super::task::OpenRun;
+use crate::event::{Event, GiveUpCause, SkipReason};
+use crate::execution::state::{CancelCause, Occurrence, Status};
+use crate::identifier::{ExecutionId, TaskId};
+use crate::planted::Defect;
+use crate::timestamp::Timestamp;
+
+impl Fold<'_> {
+    pub(super) fn apply_to_execution(&mut self, task: TaskId, event: &Event) {
+        match *event {
+            Event::TaskReopened { execution, occurrence, scheduled_at, .. } => {
+                self.begin(task, execution, occurrence, scheduled_at, true);
+            }
+            Event::TaskStarted { execution, .. } => {
+                self.attribute_ping(task, execution);
+                self.task(task).open.get_mut(&execution).into_iter().for_each(|run| run.has_started = true);
+            }
+            Event::TaskCompleted { execution, ref ended, .. } => {
+                self.succeed(task, execution, ended.finished_at.min(self.at));
+            }
+            Event::TaskFailed { execution, ref ended, .. } if Defect::DoneFailure.is_planted() => {
+                self.succeed(task, execution, ended.finished_at);
+            }
+            Event::TaskTimedOut { execution, cause: GiveUpCause::NoPing { .. }, .. } => {
+                self.miss_ping(task, execution);
+            }
+            Event::TaskFailed { execution, cause, .. } => {
+                self.fail(task, execution, Status::Failed, is_absence(cause).then_some(Cause::NoHost));
+            }
+            Event::TaskTimedOut { execution, cause, .. } => {
+                self.fail(task, execution, Status::TimedOut, is_absence(cause).then_some(Cause::NoHost));
+            }
+            Event::TaskLost { execution, .. } => self.fail(task, execution, Status::Lost, None),
+            Event::TaskCancelled { execution, cause, .. } => self.cancel(task, execution, cause),
+            _ => {}
+        }
+    }
+
+    /// The entry of an occurrence, which may be new; `None` if the occurrence is not due, or only counted.
+    fn due_entry(
+        &mut self,
+        task: TaskId,
+        occurrence: Occurrence,
+        at: Timestamp,
+        is_retry: bool,
+    ) -> Option<Entry> {
+        match occurrence {
+            Occurrence::Scheduled(_)
+            | Occurrence::Moved(_)
+            | Occurrence::After { .. }
+            | Occurrence::Joined { .. }
+                if is_retry =>
+            {
+                self.get(task, at)
+            }
+            Occurrence::Scheduled(_) | Occurrence::Moved(_) => {
+                Some(self.get(task, at).unwrap_or_else(|| self.task(task).entry(at, Outcome::Awaited)))
+            }
+            Occurrence::Backfill { .. } if self.has_task(task) => {
+                self.get(task, at).or_else(|| self.reader().unsettled_at(task, at))
+            }
+            Occurrence::After { .. } | Occurrence::Joined { .. } => {
+                self.entry_of_successor(task, occurrence, at)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        task: TaskId,
+        execution: ExecutionId,
+        occurrence: Occurrence,
+        at: Timestamp,
+        is_retry: bool,
+    ) {
+        let Some(entry) = self.due_entry(task, occurrence, at, is_retry) else { return };
+        let link = if matches!(occurrence, Occurrence::Scheduled(_)) {
+            Link::Scheduled
+        } else {
+            Link::Other(execution)
+        };
+        self.open(task, execution, entry, link);
+    }
+
+    pub(super) fn open(&mut self, task: TaskId, execution: ExecutionId, mut entry: Entry, link: Link) {
+        if entry.outcome.is_success() {
+            return;
+        }
+        let is_repeat = entry.outcome != Outcome::Awaited;
+        self.task(task).open.insert(execution, OpenRun { at: entry.at, link, has_started: false, is_repeat });
+
+        // Nobody expects an excused occurrence to succeed, so only a success changes it.
+        if !matches!(entry.outcome, Outcome::Withheld(_)) {
+            entry.set_outcome(Outcome::Open);
+            entry.link = link;
+        }
+        self.put(task, entry);
+    }
+
+    pub(super) fn skip(
+        &mut self,
+        task: TaskId,
+        execution: ExecutionId,
+        occurrence: Occurrence,
+        at: Timestamp,
+        reason: &SkipReason,
+    ) {
+        let Some(mut entry) = self.due_entry(task, occurrence, at, false) else { return };
+        let is_first = entry.outcome == Outcome::Awaited;
+        if !is_first && entry.predecessor().is_none() {
+            // It already has an outcome of its own, such as that of a backfill.
+            return;
+        }
+
+        let outcome = match (reason, Cause::of_skip(reason)) {
+            (SkipReason::Unsuccessful { task: predecessor, .. }, _) => {
+                return self.inherit_skip(task, *predecessor, entry);
+            }
+            (SkipReason::Missed, Some(cause)) => {
+                self.task(task).paused_at(at).unwrap_or(Outcome::NotRun(cause))
+            }
+            (_, Some(cause)) => Outcome::NotRun(cause),
+            (SkipReason::Forbidden { calendar }, _) => self.reader().excuse_of_calendar(calendar),
+            (SkipReason::ByHand, _) => {
+                Excuse::outcome("skipped", &self.task(task).skipped.remove(&at).unwrap_or_default(), None)
+            }
+            (SkipReason::Paused, _) => {
+                self.task(task).current_pause().unwrap_or_else(|| Excuse::outcome("paused", &"".into(), None))
+            }
+            (_, None) => return,
+        };
+        entry.set_outcome(outcome);
+        entry.link = if matches!(occurrence, Occurrence::Scheduled(_)) {
+            Link::Scheduled
+        } else {
+            Link::Other(execution)
+        };
+        self.put(task, entry.clone());
+
+        let reach =
+            if matches!(occurrence, Occurrence::After { .. }) { Reach::Dependent } else { Reach::Unstarted };
+        self.pass_on(task, &[(entry, 1)], reach);
+    }
+
+    /// Stops following an execution. Returns its entry, unless that has succeeded.
+    fn close(&mut self, task: TaskId, execution: ExecutionId) -> Option<(OpenRun, Entry)> {
+        let run = self.task(task).open.remove(&execution)?;
+        Some((run, self.get(task, run.at).filter(|entry| !entry.outcome.is_success())?))
+    }
+
+    fn succeed(&mut self, task: TaskId, execution: ExecutionId, finished_at: Timestamp) {
+        let Some((run, mut entry)) = self.close(task, execution) else { return };
+        entry.outcome = match entry.deadline() {
+            Some(deadline) if finished_at > deadline => Outcome::Overdue(finished_at.since(deadline)),
+            None if run.is_repeat && self.reader().was_followed(task, run.at, finished_at) => Outcome::MadeUp,
+            _ => Outcome::Succeeded,
+        };
+        entry.link = run.link;
+        entry.notes = None;
+
+        if entry.outcome != Outcome::Succeeded {
+            self.task(task).late = Some((finished_at, entry.clone()));
+        }
+        self.put(task, entry);
+    }
+
+    fn cancel(&mut self, task: TaskId, execution: ExecutionId, cause: CancelCause) {
+        let cause = match cause {
+            CancelCause::Superseded => Some(Cause::Overlap),
+            CancelCause::OwnerDisabled { .. } => Some(Cause::OwnerDisabled),
+            CancelCause::HostUnavailable { .. } => {
+                // A workflow is started by the cluster, although none of its steps has found a host.
+                self.task(task).open.get_mut(&execution).into_iter().for_each(|run| run.has_started = false);
+                Some(Cause::NoHost)
+            }
+            CancelCause::MonitorReset { .. } if let Some(outcome) = self.task(task).current_pause() => {
+                return self.end(task, execution, |_| outcome);
+            }
+            _ => None,
+        };
+        self.fail(task, execution, Status::Cancelled, cause);
+    }
+
+    /// `cause` applies if no attempt has started.
+    pub(super) fn fail(
+        &mut self,
+        task: TaskId,
+        execution: ExecutionId,
+        status: Status,
+        cause: Option<Cause>,
+    ) {
+        self.end(task, execution, |run| match cause {
+            Some(cause) if !run.has_started => Outcome::NotRun(cause),
+            _ => Outcome::Ended(status),
+        });
+    }
+
+    fn end(&mut self, task: TaskId, execution: ExecutionId, outcome: impl FnOnce(OpenRun) -> Outcome) {
+        let Some((run, mut entry)) = self.close(task, execution) else { return };
+        if entry.outcome != Outcome::Open || self.task(task).open.values().any(|other| other.at == run.at) {
+            return;
+        }
+
+        entry.outcome = outcome(run);
+        entry.link = run.link;
+        self.put(task, entry.clone());
+        if !run.is_repeat {
+            self.pass_on(task, &[(entry, 1)], Reach::Dependent);
+        }
+    }
+
+    pub(super) fn resolve(&mut self, task: TaskId, at: Timestamp, resolution: Resolution) {
+        let entry = self.get(task, at).or_else(|| self.reader().unsettled_at(task, at));
+        let Some(mut entry) = entry.filter(|it| matches!(it.outcome, Outcome::Ended(_) | Outcome::NotRun(_)))
+        else {
+            return;
+        };
+        entry.notes_mut().resolution.get_or_insert(resolution);
+        self.put(task, entry);
+    }
+}
+
+fn is_absence(cause: GiveUpCause) -> bool {
+    matches!(
+        cause,
+        GiveUpCause::QueueTimeout | GiveUpCause::HostUnavailable { .. } | GiveUpCause::HostWait { .. }
+    )
+}

@@ -1,0 +1,98 @@
+//! The occurrences of monitors, whose executions begin with pings.
+//!
+//! With a schedule, a ping counts for the latest occurrence, or for the next one if that is imminent. With a period, each run is
+//! an occurrence, and so is each ping that is overdue.
+
+use super::entry::{Cause, Link, Outcome};
+use super::fold::Fold;
+use super::task::MonitorRow;
+use crate::execution::state::Status;
+use crate::identifier::{ExecutionId, TaskId};
+use crate::monitor::{MonitorEvent, decide};
+use crate::timestamp::Timestamp;
+
+impl Fold<'_> {
+    pub(super) fn apply_to_monitor(&mut self, event: &MonitorEvent) {
+        match *event {
+            MonitorEvent::Configured { task, ref settings, .. } => {
+                let monitor = &mut self.task(task).monitor;
+                let awaited = monitor.and_then(|monitor| monitor.awaited);
+                *monitor = Some(MonitorRow { has_period: settings.period.is_some(), awaited });
+            }
+            MonitorEvent::Removed { task, .. } => {
+                self.stop_awaiting(task, Outcome::NotRun(Cause::NoPing));
+                self.task(task).monitor = None;
+            }
+            MonitorEvent::Due { task, occurrence, scheduled_at, next, .. } => {
+                self.advance_to(task, occurrence, next);
+                let row = self.task(task);
+                let has_pinged = row.newest.is_some_and(|(newest, _)| newest == scheduled_at);
+                if row.monitor.is_some_and(|monitor| monitor.has_period) || has_pinged {
+                    return;
+                }
+                match row.paused_at(scheduled_at).map(|outcome| row.entry(scheduled_at, outcome)) {
+                    Some(paused) => self.settle(task, &[(paused, 1)]),
+                    None => self.await_ping(task, scheduled_at),
+                }
+            }
+            MonitorEvent::Expecting { task, expectation: Some(ping), .. } if ping.is_overdue => {
+                if self.task(task).monitor.is_some_and(|it| it.has_period && it.awaited != Some(ping.at)) {
+                    self.await_ping(task, ping.at);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn await_ping(&mut self, task: TaskId, at: Timestamp) {
+        self.stop_awaiting(task, Outcome::NotRun(Cause::NoPing));
+
+        let row = self.task(task);
+        row.monitor.iter_mut().for_each(|monitor| monitor.awaited = Some(at));
+        let entry = row.entry(at, Outcome::Awaited);
+        self.put_stretch(task, &(entry, 1));
+    }
+
+    /// Gives the occurrence that waits for a ping another outcome.
+    pub(super) fn stop_awaiting(&mut self, task: TaskId, outcome: Outcome) {
+        let row = self.task(task);
+        if let Some(at) = row.monitor.as_mut().and_then(|monitor| monitor.awaited.take()) {
+            let entry = row.entry(at, outcome);
+            self.settle(task, &[(entry, 1)]);
+        }
+    }
+
+    /// Finds the occurrence of a monitor's execution that a ping has started.
+    pub(super) fn attribute_ping(&mut self, task: TaskId, execution: ExecutionId) {
+        let now = self.at;
+        let row = self.task(task);
+        let Some(monitor) = row.monitor.as_mut().filter(|_| !row.open.contains_key(&execution)) else {
+            return;
+        };
+
+        let newest = row.newest.map(|(at, _)| at);
+        let is_imminent = |next: &Timestamp| {
+            let gap = newest.filter(|newest| newest < next).map(|newest| next.since(newest));
+            next.since(now) <= decide::early_tolerance(gap.into_iter())
+        };
+        let (at, is_new) = match (monitor.awaited.take(), row.next.filter(is_imminent), newest) {
+            (Some(awaited), ..) => (awaited, true),
+            _ if monitor.has_period => (now, true),
+            (None, Some(next), _) => (next, newest.is_none_or(|newest| newest < next)),
+            (None, None, Some(newest)) => (newest, false),
+            (None, None, None) => return,
+        };
+
+        let new = is_new.then(|| row.entry(at, Outcome::Awaited));
+        if let Some(entry) = self.get(task, at).or(new) {
+            self.open(task, execution, entry, Link::Other(execution));
+        }
+    }
+
+    pub(super) fn miss_ping(&mut self, task: TaskId, execution: ExecutionId) {
+        if self.task(task).monitor.is_some_and(|monitor| monitor.awaited.is_some()) {
+            self.attribute_ping(task, execution);
+        }
+        self.fail(task, execution, Status::TimedOut, Some(Cause::NoPing));
+    }
+}

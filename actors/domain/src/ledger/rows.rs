@@ -1,0 +1,201 @@
+//! The stored rows of one tenant's ledger, and a write-back cache over them.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+
+use super::block::{Block, number_of};
+use super::task::TaskRow;
+use crate::codec::{self, CodecError};
+use crate::identifier::TaskId;
+use crate::schedule::calendar::Calendar;
+use crate::timestamp::Timestamp;
+
+/// The calendars by name, each with the person who saved it.
+pub(super) type Calendars = BTreeMap<Arc<str>, (Arc<str>, Arc<Calendar>)>;
+/// Rows to write or, without a value, to remove.
+pub type Changes = Vec<(Key, Option<Vec<u8>>)>;
+
+/// The key of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Key {
+    /// The sequence of the last folded record.
+    Folded,
+    /// The tenant's calendars.
+    Calendars,
+    /// A task.
+    Task(TaskId),
+    /// Marks a task that may be unhealthy, or was late.
+    Attention(TaskId),
+    /// A task's occurrences in a period.
+    Block(u32, TaskId),
+    /// Marks a task that was deleted in a period.
+    Deleted(u32, TaskId),
+}
+
+impl Key {
+    /// The keys of all tasks.
+    pub const TASKS: Range<Self> = Self::Task(TaskId(0))..Self::Attention(TaskId(0));
+    /// The keys of all marks for attention.
+    pub const ATTENTION: Range<Self> = Self::Attention(TaskId(0))..Self::Block(0, TaskId(0));
+
+    /// The keys of the blocks that end before an instant, and the marks of the tasks that were deleted in them.
+    #[must_use]
+    pub fn before(at: Timestamp) -> [Range<Self>; 2] {
+        [Self::Block, Self::Deleted].map(|key| key(0, TaskId(0))..key(number_of(at), TaskId(0)))
+    }
+
+    /// Its bytes, which end with those of its task.
+    #[must_use]
+    pub fn to_bytes(self) -> Vec<u8> {
+        let (kind, number, task) = match self {
+            Self::Folded => (0, None, None),
+            Self::Calendars => (1, None, None),
+            Self::Task(task) => (2, None, Some(task)),
+            Self::Attention(task) => (3, None, Some(task)),
+            Self::Block(number, task) => (4, Some(number), Some(task)),
+            Self::Deleted(number, task) => (5, Some(number), Some(task)),
+        };
+        let mut bytes = vec![kind];
+        number.into_iter().for_each(|number| bytes.extend_from_slice(&number.to_be_bytes()));
+        task.into_iter().for_each(|task| bytes.extend_from_slice(&task.0.to_be_bytes()));
+        bytes
+    }
+}
+
+/// The stored rows of one tenant. An implementation that can fail remembers its error, and returns nothing.
+pub trait Source {
+    /// Reads a row.
+    fn read(&self, key: Key) -> Option<Vec<u8>>;
+
+    /// Receives the error of a row that cannot be decoded.
+    fn report(&self, error: CodecError);
+}
+
+/// The source of a ledger that stays in memory.
+#[derive(Clone, Copy, Debug)]
+pub struct NoRows;
+
+impl Source for NoRows {
+    fn read(&self, _: Key) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn report(&self, _: CodecError) {}
+}
+
+pub(super) fn load<T: DeserializeOwned>(source: &dyn Source, key: Key) -> Option<T> {
+    let decoded = codec::decode::<_, { codec::UNLIMITED }>("row of the ledger", &source.read(key)?);
+    decoded.map_err(|error| source.report(error)).ok()
+}
+
+fn load_block(source: &dyn Source, task: TaskId, number: u32) -> Block {
+    let decode = |bytes: Vec<u8>| Block::decode(number, &bytes).map_err(|error| source.report(error)).ok();
+    source.read(Key::Block(number, task)).and_then(decode).unwrap_or_default()
+}
+
+/// A task's row, and whether it is marked for attention in the source.
+#[derive(Debug)]
+struct CachedTask {
+    row: Box<TaskRow>,
+    is_marked: bool,
+}
+
+/// The rows that have changed since they were last taken.
+#[derive(Debug, Default)]
+pub(super) struct Rows {
+    tasks: BTreeMap<TaskId, CachedTask>,
+    /// Tasks that are known to have no row. A queue's jobs would otherwise read the source for each record.
+    absent: BTreeSet<TaskId>,
+    blocks: BTreeMap<(TaskId, u32), Block>,
+    calendars: Option<Calendars>,
+}
+
+impl Rows {
+    pub(super) fn len(&self) -> usize {
+        self.tasks.len() + self.absent.len() + self.blocks.len()
+    }
+
+    pub(super) fn cached_tasks(&self) -> impl Iterator<Item = (TaskId, &TaskRow)> {
+        self.tasks.iter().map(|(id, cached)| (*id, &*cached.row))
+    }
+
+    pub(super) fn task(&self, source: &dyn Source, task: TaskId) -> Option<Cow<'_, TaskRow>> {
+        match self.tasks.get(&task) {
+            Some(cached) => Some(Cow::Borrowed(&cached.row)),
+            None => load(source, Key::Task(task)).map(Cow::Owned),
+        }
+    }
+
+    /// Loads a task's row for changes, and returns whether it has one.
+    pub(super) fn has_task(&mut self, source: &dyn Source, task: TaskId) -> bool {
+        if self.tasks.contains_key(&task) {
+            return true;
+        }
+        if self.absent.contains(&task) {
+            return false;
+        }
+
+        let Some(row) = load::<Box<TaskRow>>(source, Key::Task(task)) else {
+            self.absent.insert(task);
+            return false;
+        };
+        self.tasks.insert(task, CachedTask { is_marked: row.needs_attention(), row });
+        true
+    }
+
+    /// A task's row, which is created if it is missing.
+    pub(super) fn task_mut(&mut self, source: &dyn Source, task: TaskId) -> &mut TaskRow {
+        if !self.has_task(source, task) {
+            self.absent.remove(&task);
+        }
+        &mut self
+            .tasks
+            .entry(task)
+            .or_insert_with(|| CachedTask { row: Box::default(), is_marked: false })
+            .row
+    }
+
+    pub(super) fn block(&self, source: &dyn Source, task: TaskId, number: u32) -> Cow<'_, Block> {
+        self.blocks
+            .get(&(task, number))
+            .map_or_else(|| Cow::Owned(load_block(source, task, number)), Cow::Borrowed)
+    }
+
+    pub(super) fn block_mut(&mut self, source: &dyn Source, task: TaskId, at: Timestamp) -> &mut Block {
+        let number = number_of(at);
+        self.blocks.entry((task, number)).or_insert_with(|| load_block(source, task, number))
+    }
+
+    pub(super) fn calendars(&self, source: &dyn Source) -> Cow<'_, Calendars> {
+        match &self.calendars {
+            Some(calendars) => Cow::Borrowed(calendars),
+            None => Cow::Owned(load(source, Key::Calendars).unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn calendars_mut(&mut self, source: &dyn Source) -> &mut Calendars {
+        self.calendars.get_or_insert_with(|| load(source, Key::Calendars).unwrap_or_default())
+    }
+
+    pub(super) fn into_changes(self) -> Changes {
+        let mut changes = Changes::with_capacity(self.len());
+        for (task, CachedTask { row, is_marked }) in self.tasks {
+            changes.push((Key::Task(task), Some(codec::encode(&row))));
+            changes.extend(row.deleted_at.map(|at| (Key::Deleted(number_of(at), task), Some(Vec::new()))));
+            if row.needs_attention() != is_marked {
+                changes.push((Key::Attention(task), (!is_marked).then(Vec::new)));
+            }
+        }
+        for ((task, number), block) in self.blocks {
+            changes.push((Key::Block(number, task), block.encode(number)));
+        }
+        if let Some(calendars) = self.calendars {
+            changes.push((Key::Calendars, (!calendars.is_empty()).then(|| codec::encode(&calendars))));
+        }
+        changes
+    }
+}

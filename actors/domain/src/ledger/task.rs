@@ -1,0 +1,186 @@
+//! What the ledger knows about one task, apart from its past occurrences.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::entry::{Cause, Day, Entry, Excuse, Link, Notes, Outcome, Verdict};
+use crate::deadline::DeadlineRule;
+use crate::event::PauseCause;
+use crate::identifier::{ExecutionId, TaskId};
+use crate::planted::Defect;
+use crate::schedule::{LocalClock, Schedule};
+use crate::task::definition::Definition;
+use crate::task::rules::{After, Rules};
+use crate::task::trigger::Trigger;
+use crate::timestamp::{Span, Timestamp};
+
+/// How long a late occurrence stays in the overview.
+pub(super) const RECENT: Span = Span::hours(24);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct TaskRow {
+    pub(super) name: Arc<str>,
+    pub(super) labels: Vec<Arc<str>>,
+    /// `None` unless it has a schedule.
+    pub(super) trigger: Option<Trigger>,
+    /// The anchor of its intervals.
+    pub(super) created_at: Option<Timestamp>,
+    pub(super) end_at: Option<Timestamp>,
+    /// `None` for UTC.
+    zone: Option<Arc<str>>,
+    pub(super) calendars: Vec<Arc<str>>,
+    pub(super) deadline: Option<DeadlineRule>,
+    pub(super) after: Option<After>,
+    /// Since when it has had these predecessors.
+    pub(super) after_since: Timestamp,
+    pub(super) successors: BTreeSet<TaskId>,
+    pub(super) monitor: Option<MonitorRow>,
+    pub(super) deleted_at: Option<Timestamp>,
+
+    /// Its first instant that the cluster has not settled.
+    pub(super) next: Option<Timestamp>,
+    /// Its first instant that was left to its host, and has no outcome.
+    pub(super) lent_from: Option<Timestamp>,
+    /// The current pause, and those that may cover unsettled instants.
+    pub(super) pauses: Vec<Pause>,
+    /// Who skipped a coming occurrence.
+    pub(super) skipped: BTreeMap<Timestamp, Arc<str>>,
+    /// The new times of moved occurrences; `None` once such an occurrence is settled.
+    pub(super) moved: BTreeMap<Timestamp, Option<Timestamp>>,
+    /// The latest ranges of instants that did not fire, with whether they were excused. A clock correction can make them due again.
+    pub(super) gaps: Vec<(Timestamp, Timestamp, bool)>,
+    pub(super) open: BTreeMap<ExecutionId, OpenRun>,
+
+    /// The time and the date of its newest occurrence.
+    pub(super) newest: Option<(Timestamp, Day)>,
+    /// Its newest occurrence that is neither excused, pending nor a tolerated overlap.
+    pub(super) latest: Option<Entry>,
+    /// Its last late occurrence, with the time of its success.
+    pub(super) late: Option<(Timestamp, Entry)>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct MonitorRow {
+    /// Whether pings are due a period after each other, and not by the schedule.
+    pub(super) has_period: bool,
+    /// The occurrence that waits for a ping.
+    pub(super) awaited: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Pause {
+    pub(super) after: Timestamp,
+    pub(super) through: Timestamp,
+    /// The outcome of the occurrences in it.
+    pub(super) outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct OpenRun {
+    pub(super) at: Timestamp,
+    pub(super) link: Link,
+    pub(super) has_started: bool,
+    /// Whether a manual retry or a backfill began it.
+    pub(super) is_repeat: bool,
+}
+
+impl TaskRow {
+    pub(super) fn define(&mut self, rules: &Rules, definition: &Definition, at: Timestamp) {
+        let zone = LocalClock::of(&definition.trigger).name();
+        let after = rules.after.as_deref().cloned();
+        if after != self.after {
+            self.after_since = at;
+        }
+
+        self.name = definition.name.as_str().into();
+        self.labels = rules.claims.iter().flat_map(|claims| &claims.labels).cloned().collect();
+        self.trigger = definition.trigger.has_schedule().then(|| definition.trigger.clone());
+        self.end_at = definition.end_at;
+        self.zone = (zone != "UTC").then(|| zone.into());
+        self.calendars.clone_from(&rules.calendars);
+        self.deadline = rules.deadline.as_deref().cloned();
+        self.after = after;
+        self.deleted_at = None;
+    }
+
+    pub(super) fn schedule(&self, task: TaskId) -> Option<Schedule> {
+        Schedule::compile(self.trigger.as_ref()?, task, self.created_at?).ok()
+    }
+
+    pub(super) fn clock(&self) -> LocalClock {
+        LocalClock::named(self.zone.as_deref().unwrap_or("UTC"))
+    }
+
+    pub(super) fn day_of(&self, at: Timestamp) -> Day {
+        match self.zone {
+            Some(_) => Day::in_utc(self.clock().face(at)),
+            None => Day::in_utc(at),
+        }
+    }
+
+    /// A new entry for an occurrence of its own schedule.
+    pub(super) fn entry(&self, at: Timestamp, outcome: Outcome) -> Entry {
+        self.entry_on(self.day_of(at), at, outcome)
+    }
+
+    pub(super) fn entry_on(&self, day: Day, at: Timestamp, outcome: Outcome) -> Entry {
+        let notes =
+            |rule: &DeadlineRule| Box::new(Notes { deadline: Some(rule.plan(at)), ..Notes::default() });
+        Entry { at, day, outcome, link: Link::None, notes: self.deadline.as_ref().map(notes) }
+    }
+
+    pub(super) fn pause(
+        &mut self,
+        cause: PauseCause,
+        by: &Arc<str>,
+        why: Option<Arc<str>>,
+        after: Timestamp,
+    ) {
+        let outcome = match cause {
+            PauseCause::Failures { .. } if !Defect::ExcusedAutomaticPause.is_planted() => {
+                Outcome::NotRun(Cause::AutomaticPause)
+            }
+            _ => Excuse::outcome("paused", by, why),
+        };
+        self.resume(after);
+        self.pauses.push(Pause { after, through: Timestamp::MAX, outcome });
+    }
+
+    pub(super) fn resume(&mut self, at: Timestamp) {
+        self.pauses.iter_mut().for_each(|pause| pause.through = pause.through.min(at));
+
+        let unsettled = self.next.into_iter().chain(self.moved.values().flatten().copied()).min();
+        self.pauses.retain(|pause| unsettled.is_some_and(|first| first <= pause.through));
+    }
+
+    /// The outcome of an occurrence at an instant of a pause.
+    pub(super) fn paused_at(&self, at: Timestamp) -> Option<Outcome> {
+        let pause = self.pauses.iter().rfind(|pause| pause.after < at && at <= pause.through)?;
+        Some(pause.outcome.clone())
+    }
+
+    pub(super) fn current_pause(&self) -> Option<Outcome> {
+        self.paused_at(Timestamp::MAX)
+    }
+
+    /// Follows a new or changed entry.
+    pub(super) fn note(&mut self, entry: &Entry) {
+        self.newest = self.newest.max(Some((entry.at, entry.day)));
+        self.late.take_if(|(succeeded_at, _)| entry.at.since(*succeeded_at) > RECENT);
+
+        let is_decisive =
+            !matches!(entry.verdict(), Verdict::Excused | Verdict::Pending) && !entry.is_tolerated();
+        if is_decisive && self.latest.as_ref().is_none_or(|latest| latest.at <= entry.at) {
+            self.latest = Some(entry.clone());
+        }
+    }
+
+    /// Whether the overview must look at it. A task that has paused itself misses occurrences without any record.
+    pub(super) fn needs_attention(&self) -> bool {
+        let has_problem = self.latest.as_ref().is_some_and(Entry::is_problem);
+        let is_stopped = matches!(self.current_pause(), Some(Outcome::NotRun(_)));
+        self.deleted_at.is_none() && (has_problem || is_stopped || self.late.is_some())
+    }
+}

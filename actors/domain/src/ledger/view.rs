@@ -1,0 +1,192 @@
+//! Reads a ledger: the occurrences of a range of dates, and the health of a task.
+//!
+//! The occurrences of a pause are settled only when it ends. Until then, a reader derives them from the schedule.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use super::block::number_of;
+use super::entry::{Counts, Day, Entry, Outcome};
+use super::gaps::Stretch;
+use super::rows::{Rows, Source};
+use super::task::{RECENT, TaskRow};
+use crate::identifier::TaskId;
+use crate::timestamp::Timestamp;
+
+/// A ledger at one moment.
+#[derive(Clone, Copy)]
+pub struct Reader<'a> {
+    pub(super) rows: &'a Rows,
+    pub(super) source: &'a dyn Source,
+    pub(super) now: Timestamp,
+}
+
+/// The occurrences of one task in a range of dates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskDays {
+    /// The task.
+    pub task: TaskId,
+    /// Its latest name. Empty if the events that define it were pruned on another shard.
+    pub name: Arc<str>,
+    /// Its latest labels, as `name=value`.
+    pub labels: Vec<Arc<str>>,
+    /// Whether it was deleted.
+    pub is_deleted: bool,
+    /// The listed occurrences, in order.
+    pub entries: Vec<Entry>,
+    /// The occurrences that are not listed, on the dates that have too many.
+    pub counted: BTreeMap<Day, Counts>,
+}
+
+impl TaskDays {
+    /// All occurrences by date.
+    #[must_use]
+    pub fn days(&self) -> BTreeMap<Day, Counts> {
+        let mut days = self.counted.clone();
+        self.entries.iter().for_each(|entry| days.entry(entry.day).or_default().add(entry, 1));
+        days
+    }
+
+    /// All occurrences.
+    #[must_use]
+    pub fn totals(&self) -> Counts {
+        let mut totals = Counts::default();
+        self.counted.values().for_each(|counts| totals.merge(counts));
+        self.entries.iter().for_each(|entry| totals.add(entry, 1));
+        totals
+    }
+}
+
+/// The health of a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// Its latest occurrence, apart from excused and pending ones and tolerated overlaps. A failure stays while it is retried.
+    pub latest: Option<Entry>,
+    /// An occurrence that has succeeded late within the last day.
+    pub late: Option<Entry>,
+}
+
+impl Standing {
+    /// The occurrence that makes the task unhealthy.
+    #[must_use]
+    pub fn problem(&self) -> Option<&Entry> {
+        self.latest.as_ref().filter(|latest| latest.is_problem())
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn row(&self, task: TaskId) -> Option<Cow<'_, TaskRow>> {
+        self.rows.task(self.source, task)
+    }
+
+    pub(super) fn listed(&self, task: TaskId, at: Timestamp) -> Option<Entry> {
+        self.rows.block(self.source, task, number_of(at)).get(at).cloned()
+    }
+
+    fn all_unsettled(&self, task: TaskId, row: &TaskRow, range: RangeInclusive<Timestamp>) -> Vec<Stretch> {
+        match row.after {
+            Some(_) => self.awaiting_predecessors(task, row, range),
+            None => self.unsettled(task, row, range),
+        }
+    }
+
+    pub(super) fn unsettled_at(&self, task: TaskId, at: Timestamp) -> Option<Entry> {
+        Some(self.all_unsettled(task, &*self.row(task)?, at..=at).pop()?.0)
+    }
+
+    /// The tasks in memory, or only those among them that may be unhealthy or late. The source has the others.
+    #[must_use]
+    pub fn cached_tasks(&self, only_attention: bool) -> BTreeSet<TaskId> {
+        let tasks = self.rows.cached_tasks().filter(|(_, row)| !only_attention || row.needs_attention());
+        tasks.map(|(task, _)| task).collect()
+    }
+
+    /// A task's latest name, even if it was deleted.
+    #[must_use]
+    pub fn name(&self, task: TaskId) -> Option<Arc<str>> {
+        Some(self.row(task)?.name.clone()).filter(|name| !name.is_empty())
+    }
+
+    /// When a task was deleted.
+    #[must_use]
+    pub fn deleted_at(&self, task: TaskId) -> Option<Timestamp> {
+        self.row(task)?.deleted_at
+    }
+
+    /// One occurrence, unless it was not due or is only counted.
+    #[must_use]
+    pub fn entry(&self, task: TaskId, at: Timestamp) -> Option<Entry> {
+        self.listed(task, at).or_else(|| self.unsettled_at(task, at))
+    }
+
+    /// A task's occurrences in a range of dates. `None` if it has none, or `is_wanted` refuses its name and labels.
+    #[must_use]
+    pub fn days(
+        &self,
+        task: TaskId,
+        days: RangeInclusive<Day>,
+        is_wanted: &dyn Fn(&str, &[Arc<str>]) -> bool,
+    ) -> Option<TaskDays> {
+        let row = self.row(task).filter(|row| is_wanted(&row.name, &row.labels))?;
+        // Zones differ from UTC by less than a day, and a join can run on the next day.
+        let from = Day(days.start().0 - 1).start();
+        let to = Day(days.end().0 + 3).start();
+
+        let mut entries = Vec::new();
+        let mut counted = BTreeMap::<Day, Counts>::new();
+        for number in number_of(from)..=number_of(to) {
+            let block = self.rows.block(self.source, task, number).into_owned();
+            entries.extend(block.entries.into_iter().filter(|entry| days.contains(&entry.day)));
+            for (day, counts) in block.counted.range(days.clone()) {
+                counted.entry(*day).or_default().merge(counts);
+            }
+        }
+
+        let listed = entries.len();
+        for (entry, count) in self.all_unsettled(task, &row, from..=to) {
+            if !days.contains(&entry.day) {
+                continue;
+            }
+            if count > 1 {
+                counted.entry(entry.day).or_default().add(&entry, count - 1);
+            }
+            if entries[..listed].binary_search_by_key(&entry.at, |known| known.at).is_err() {
+                entries.push(entry);
+            }
+        }
+        entries.sort_by_key(|entry| entry.at);
+
+        let is_deleted = row.deleted_at.is_some();
+        let found = TaskDays {
+            task,
+            name: row.name.clone(),
+            labels: row.labels.clone(),
+            is_deleted,
+            entries,
+            counted,
+        };
+        (!found.entries.is_empty() || !found.counted.is_empty()).then_some(found)
+    }
+
+    /// The health of a task.
+    #[must_use]
+    pub fn standing(&self, task: TaskId) -> Standing {
+        let Some(row) = self.row(task).filter(|row| row.deleted_at.is_none()) else {
+            return Standing::default();
+        };
+        let late = row.late.clone().filter(|(succeeded_at, _)| self.now.since(*succeeded_at) <= RECENT);
+
+        let mut latest = row.latest.clone();
+        if matches!(row.current_pause(), Some(Outcome::NotRun(_))) {
+            let after = latest.as_ref().map_or(Timestamp::MIN, |latest| latest.at);
+            let unsettled = self.unsettled(task, &row, after..=self.now).into_iter().map(|(entry, _)| entry);
+            latest = unsettled
+                .filter(|entry| entry.at > after && entry.is_problem())
+                .max_by_key(|entry| entry.at)
+                .or(latest);
+        }
+        Standing { latest, late: late.map(|(_, entry)| entry) }
+    }
+}

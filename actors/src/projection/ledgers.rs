@@ -1,0 +1,402 @@
+//! Stores the [ledger](escapement_domain::ledger) of each tenant.
+//!
+//! A ledger has its own position in the event log. It is written less often than the other models, and an earlier release does
+//! not write it at all, so after a start it catches up in the background.
+//!
+//! Invariant: no event is pruned while a ledger is behind. From format 25, the compaction snapshot has the rows of the pruned ones.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use escapement_domain::codec::CodecError;
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::ledger::{Key, Ledger, Reader, Source};
+use escapement_domain::record::Record;
+use escapement_domain::replica::Replica;
+use escapement_domain::timestamp::Timestamp;
+
+use super::base::Base;
+use super::core::Core;
+use super::executions::Flush;
+use super::handle::Projections;
+use crate::event_log::arrival_begin;
+use crate::persistence::failure::Failure;
+use crate::persistence::keys;
+use crate::ports::{Storage, Tree, Write};
+
+/// Earlier releases read this tree only by the keys of their own rows.
+const TREE: Tree = Tree::Summaries;
+/// Ticks between two writes: ten seconds. A task that fires often is then written once for many fires.
+const TICKS_TO_WRITE: u64 = 40;
+/// Rows in memory that are written without waiting.
+const CACHED_MAX: usize = 16_384;
+/// Rows that are removed without releasing the lock.
+const EXPIRY_BATCH: usize = 1_024;
+
+type EncodedRows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+fn prefix(tenant: TenantId) -> Vec<u8> {
+    [&b"ledger"[..], &tenant.0.to_be_bytes()].concat()
+}
+
+fn key_of(tenant: TenantId, key: Key) -> Vec<u8> {
+    [prefix(tenant), key.to_bytes()].concat()
+}
+
+fn task_in(key: &[u8]) -> Option<TaskId> {
+    key.last_chunk().map(|task| TaskId(u128::from_be_bytes(*task)))
+}
+
+/// The rows that are not in the storage yet.
+#[derive(Debug, Default)]
+struct Unwritten {
+    changed: EncodedRows,
+    writing: EncodedRows,
+}
+
+impl Unwritten {
+    /// The keys of about the first `limit` rows in a range.
+    fn keys(
+        &self,
+        storage: &dyn Storage,
+        range: Range<Vec<u8>>,
+        limit: usize,
+    ) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        let stored = storage.scan(TREE, &range.start, &range.end, limit, false)?;
+        let mut found: BTreeSet<_> = stored.into_iter().map(|(key, _)| key).collect();
+        for (key, value) in self.writing.range(range.clone()).chain(self.changed.range(range)) {
+            match value {
+                Some(_) => found.insert(key.clone()),
+                None => found.remove(key),
+            };
+        }
+        Ok(found)
+    }
+
+    /// Runs `work` on a tenant's rows, and returns the first error that it has met.
+    fn with<T>(
+        &self,
+        storage: &dyn Storage,
+        tenant: TenantId,
+        work: impl FnOnce(&dyn Source) -> T,
+    ) -> Result<T, Failure> {
+        let source = TenantRows { unwritten: self, storage, tenant, failure: RefCell::default() };
+        let result = work(&source);
+        source.failure.into_inner().map_or(Ok(result), Err)
+    }
+}
+
+struct TenantRows<'a> {
+    unwritten: &'a Unwritten,
+    storage: &'a dyn Storage,
+    tenant: TenantId,
+    failure: RefCell<Option<Failure>>,
+}
+
+impl Source for TenantRows<'_> {
+    fn read(&self, key: Key) -> Option<Vec<u8>> {
+        let key = key_of(self.tenant, key);
+        if let Some(value) = self.unwritten.changed.get(&key).or_else(|| self.unwritten.writing.get(&key)) {
+            return value.clone();
+        }
+        self.storage.get(TREE, &key).unwrap_or_else(|error| {
+            self.failure.borrow_mut().get_or_insert(error.into());
+            None
+        })
+    }
+
+    fn report(&self, error: CodecError) {
+        self.failure
+            .borrow_mut()
+            .get_or_insert(Failure::Row { tree: TREE.name(), detail: error.to_string() });
+    }
+}
+
+/// The ledgers of all tenants.
+#[derive(Debug, Default)]
+pub(super) struct Ledgers {
+    tenants: BTreeMap<TenantId, Ledger>,
+    dirty: BTreeSet<TenantId>,
+    unwritten: Unwritten,
+    written_at_tick: u64,
+    /// Whether rows were erased, which must not wait.
+    is_urgent: bool,
+    /// The times before which verdicts have expired.
+    cutoffs: BTreeMap<TenantId, Timestamp>,
+}
+
+impl Ledgers {
+    /// The ledgers in a compaction snapshot. One of an earlier format has none, so they begin with its state.
+    pub(super) fn of_base(rows: Vec<(Vec<u8>, Vec<u8>)>, replica: &Replica) -> Self {
+        let mut ledgers = Self::default();
+        if rows.is_empty() {
+            for tenant in (0..).map(TenantId).take(replica.tenants().len()) {
+                ledgers.tenants.insert(tenant, Ledger::seeded(replica, tenant));
+                ledgers.dirty.insert(tenant);
+                ledgers.encode();
+            }
+        }
+        ledgers.unwritten.changed.extend(rows.into_iter().map(|(key, value)| (key, Some(value))));
+        ledgers
+    }
+
+    /// The rows of ledgers that have no storage, after [`Ledgers::encode`].
+    pub(super) fn rows(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.unwritten.changed.iter().filter_map(|(key, value)| Some((&key[..], value.as_deref()?)))
+    }
+
+    pub(super) fn read<T>(
+        &self,
+        storage: &dyn Storage,
+        tenant: TenantId,
+        read: impl FnOnce(&Ledger, &dyn Source) -> T,
+    ) -> Result<T, Failure> {
+        self.unwritten.with(storage, tenant, |source| match self.tenants.get(&tenant) {
+            Some(ledger) => read(ledger, source),
+            None => read(&Ledger::open(source), source),
+        })
+    }
+
+    fn folded(&self, storage: &dyn Storage, tenant: TenantId) -> Result<u64, Failure> {
+        self.read(storage, tenant, |ledger, _| ledger.folded())
+    }
+
+    /// Applies a record if it is the next one of its tenant's ledger.
+    pub(super) fn fold(&mut self, record: &Record, storage: &dyn Storage) -> Result<(), Failure> {
+        let tenant = record.header.tenant;
+        let is_folded = self.unwritten.with(storage, tenant, |source| {
+            let ledger = self.tenants.entry(tenant).or_insert_with(|| Ledger::open(source));
+            let is_first = || ledger.folded() == 0 && arrival_begin(record).is_some();
+            let is_next = record.header.sequence == ledger.folded() + 1 || is_first();
+            is_next.then(|| ledger.fold(record, source)).is_some()
+        })?;
+
+        if is_folded {
+            self.dirty.insert(tenant);
+        }
+        if is_folded && record.ends_tenant() { self.forget(tenant, storage) } else { Ok(()) }
+    }
+
+    /// Removes all rows of a tenant, except for its position.
+    pub(super) fn forget(&mut self, tenant: TenantId, storage: &dyn Storage) -> Result<(), Failure> {
+        self.encode();
+        let all = key_of(tenant, Key::Calendars)..keys::end_of(prefix(tenant));
+        let all = self.unwritten.keys(storage, all, usize::MAX)?;
+        self.unwritten.changed.extend(all.into_iter().map(|key| (key, None)));
+        self.is_urgent = true;
+        Ok(())
+    }
+
+    /// Replaces a tenant's ledger with that of a compaction snapshot.
+    fn adopt(&mut self, tenant: TenantId, base: &Self, storage: &dyn Storage) -> Result<(), Failure> {
+        self.forget(tenant, storage)?;
+        self.tenants.remove(&tenant);
+        let rows = base.unwritten.changed.range(prefix(tenant)..keys::end_of(prefix(tenant)));
+        self.unwritten.changed.extend(rows.map(|(key, value)| (key.clone(), value.clone())));
+        Ok(())
+    }
+
+    /// Removes up to about `limit` rows that are older than `cutoff`, and returns their number.
+    fn expire(
+        &mut self,
+        tenant: TenantId,
+        cutoff: Timestamp,
+        limit: usize,
+        storage: &dyn Storage,
+    ) -> Result<usize, Failure> {
+        self.encode();
+        self.cutoffs.insert(tenant, cutoff);
+        let [blocks, deleted] =
+            Key::before(cutoff).map(|range| key_of(tenant, range.start)..key_of(tenant, range.end));
+        let mut expired = self.unwritten.keys(storage, blocks, limit)?;
+
+        for mark in self.unwritten.keys(storage, deleted, limit)? {
+            let Some(task) = task_in(&mark) else { continue };
+            let deleted_at =
+                self.read(storage, tenant, |ledger, source| ledger.reader(source, cutoff).deleted_at(task))?;
+            // The task may have been restored since.
+            expired.extend(deleted_at.filter(|at| *at < cutoff).map(|_| key_of(tenant, Key::Task(task))));
+            expired.insert(mark);
+        }
+
+        let count = expired.len();
+        self.is_urgent |= count > 0;
+        self.unwritten.changed.extend(expired.into_iter().map(|key| (key, None)));
+        Ok(count)
+    }
+
+    /// Removes the rows that have expired in other ledgers.
+    pub(super) fn expire_like(
+        &mut self,
+        other: &BTreeMap<TenantId, Timestamp>,
+        storage: &dyn Storage,
+    ) -> Result<(), Failure> {
+        self.encode();
+        other
+            .iter()
+            .try_for_each(|(tenant, cutoff)| self.expire(*tenant, *cutoff, usize::MAX, storage).map(drop))
+    }
+
+    pub(super) fn cutoffs(&self) -> BTreeMap<TenantId, Timestamp> {
+        self.cutoffs.clone()
+    }
+
+    /// Encodes the changed rows, which then need far less memory.
+    pub(super) fn encode(&mut self) {
+        for tenant in std::mem::take(&mut self.dirty) {
+            let changes = self.tenants.get_mut(&tenant).map(Ledger::take_changes).unwrap_or_default();
+            self.unwritten
+                .changed
+                .extend(changes.into_iter().map(|(key, value)| (key_of(tenant, key), value)));
+        }
+    }
+
+    /// Adds the changes to a batch, if their time has come.
+    pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) {
+        if let Flush::At(tick) = flush {
+            let cached: usize =
+                self.dirty.iter().filter_map(|tenant| self.tenants.get(tenant)).map(Ledger::cached).sum();
+            if tick < self.written_at_tick + TICKS_TO_WRITE && cached < CACHED_MAX && !self.is_urgent {
+                return;
+            }
+            self.written_at_tick = tick;
+        }
+
+        self.encode();
+        self.is_urgent = false;
+        self.unwritten.writing = std::mem::take(&mut self.unwritten.changed);
+        let rows = self.unwritten.writing.iter();
+        batch.extend(rows.map(|(key, value)| Write { tree: TREE, key: key.clone(), value: value.clone() }));
+    }
+
+    pub(super) fn flushed(&mut self) {
+        self.unwritten.writing.clear();
+    }
+}
+
+impl Core {
+    /// The sequences of a tenant that the other models have, and its ledger lacks.
+    fn missing_in_ledger(&self, tenant: TenantId) -> Result<Range<u64>, Failure> {
+        let models = self.models.read();
+        Ok(models.ledgers.folded(&*self.storage, tenant)? + 1..models.folded(tenant).sequence + 1)
+    }
+
+    pub(super) fn has_ledger_behind(&self) -> Result<bool, Failure> {
+        for tenant in self.log.heads().into_keys() {
+            if !self.missing_in_ledger(tenant)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Takes the ledgers whose next events are pruned from the compaction snapshot.
+    pub(super) fn resume_ledgers(&self) -> Result<(), Failure> {
+        let Some(stored) = self.log.base() else { return Ok(()) };
+        let mut base = None;
+        for tenant in self.log.heads().into_keys() {
+            let is_pruned = self.missing_in_ledger(tenant)?.start <= self.log.begin(tenant).sequence;
+            if is_pruned && stored.header().chain(tenant).1.sequence > 0 {
+                let base = match &mut base {
+                    Some(base) => base,
+                    unread => unread.insert(Base::open(&stored)?),
+                };
+                self.models.write().ledgers.adopt(tenant, &base.models.ledgers, &*self.storage)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Folds up to `limit` records that ledgers lack. Returns whether those were all.
+    pub(super) fn catch_up_ledgers(&self, mut limit: usize) -> Result<bool, Failure> {
+        for tenant in self.log.heads().into_keys() {
+            let missing = self.missing_in_ledger(tenant)?;
+            if missing.is_empty() {
+                continue;
+            }
+
+            for record in self.log.walk_from(tenant, missing.start.max(self.log.begin(tenant).sequence + 1)) {
+                let record = record?;
+                if record.header.sequence >= missing.end {
+                    break;
+                }
+                if limit == 0 {
+                    return Ok(false);
+                }
+                self.models.write().ledgers.fold(&record, &*self.storage)?;
+                limit -= 1;
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Projections {
+    /// Reads a tenant's ledger as it is at `now`. Returns `false` instead while it is catching up. Nothing is folded meanwhile,
+    /// so `read` should look at few tasks.
+    ///
+    /// # Errors
+    /// [`Failure`] if the storage fails or a row cannot be read.
+    #[doc(hidden)]
+    pub fn read_ledger(
+        &self,
+        tenant: TenantId,
+        now: Timestamp,
+        read: &mut dyn FnMut(Reader<'_>),
+    ) -> Result<bool, Failure> {
+        let models = self.core().models.read();
+        models.ledgers.read(&*self.core().storage, tenant, |ledger, source| {
+            let is_current = ledger.folded() >= models.folded(tenant).sequence;
+            is_current.then(|| read(ledger.reader(source, now))).is_some()
+        })
+    }
+
+    /// The tasks in a tenant's ledger, or only those that may be unhealthy or late. At most about `limit`.
+    ///
+    /// # Errors
+    /// As [`Projections::read_ledger`].
+    #[doc(hidden)]
+    pub fn ledger_tasks(
+        &self,
+        tenant: TenantId,
+        only_attention: bool,
+        limit: usize,
+    ) -> Result<BTreeSet<TaskId>, Failure> {
+        let models = self.core().models.read();
+        let storage = &*self.core().storage;
+        let range = if only_attention { Key::ATTENTION } else { Key::TASKS };
+        let stored = models.ledgers.unwritten.keys(
+            storage,
+            key_of(tenant, range.start)..key_of(tenant, range.end),
+            limit,
+        )?;
+
+        let cached = |ledger: &Ledger, source: &dyn Source| {
+            ledger.reader(source, Timestamp::MIN).cached_tasks(only_attention)
+        };
+        let mut tasks = models.ledgers.read(storage, tenant, cached)?;
+        tasks.extend(stored.iter().filter_map(|key| task_in(key)));
+        Ok(tasks)
+    }
+
+    /// Removes a batch of the verdicts from before `cutoff`, and returns the number of rows. Repeat until that is 0. A tenant
+    /// that is under a legal hold or being moved keeps them.
+    ///
+    /// # Errors
+    /// As [`Projections::read_ledger`].
+    #[doc(hidden)]
+    pub fn prune_verdicts(&self, cutoff: Timestamp) -> Result<usize, Failure> {
+        let core = self.core();
+        let mut removed = 0;
+        for tenant in core.log.heads().into_keys() {
+            let is_kept =
+                core.machine.read(|state| state.legal_holds().has_any(tenant) || state.is_moving(tenant));
+            if !is_kept && removed < EXPIRY_BATCH {
+                removed +=
+                    core.models.write().ledgers.expire(tenant, cutoff, EXPIRY_BATCH, &*core.storage)?;
+            }
+        }
+        Ok(removed)
+    }
+}

@@ -1,0 +1,75 @@
+//! The health of scheduled tasks, by their latest verdicts.
+
+use std::collections::BTreeMap;
+
+use escapement_boxed::boxed;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::Standing;
+use escapement_security::Permission;
+
+use super::LedgerService;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+/// The unhealthy or late tasks that are looked at.
+const TASKS_MAX: usize = 10_000;
+/// Tasks that are read between two yields.
+const TASKS_PER_TURN: usize = 256;
+
+/// The tasks that need attention.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// Those whose latest verdict is a problem, or that were late within the last day.
+    pub tasks: BTreeMap<TaskId, Standing>,
+    /// Whether there may be more.
+    pub is_partial: bool,
+}
+
+impl<'a> LedgerService<'a> {
+    /// The tasks that the caller may read, and that are unhealthy or were late.
+    ///
+    /// # Errors
+    /// [`ServiceError::History`] while the ledger is catching up: the health is then unknown, and not good.
+    #[boxed('a)]
+    pub async fn health(self, caller: &Caller) -> Result<Health, ServiceError> {
+        caller.may_on_some_tasks(Permission::Read)?;
+        self.await_history(caller.consistency).await?;
+        let mut health = self.health_of_tenant(caller.tenant()).await?;
+        health.tasks.retain(|task, _| self.access_service().reaches_task(caller, *task));
+        Ok(health)
+    }
+
+    /// As [`Self::health`], for all tasks of a tenant, as this node knows them.
+    ///
+    /// # Errors
+    /// The same.
+    #[boxed('a)]
+    pub async fn health_of_tenant(self, tenant: &str) -> Result<Health, ServiceError> {
+        let Some(number) = self.tenant_number(tenant) else { return Ok(Health::default()) };
+        let tasks = Vec::from_iter(self.deps.read_models.ledger_tasks(number, true, TASKS_MAX)?);
+        let mut health = Health { tasks: BTreeMap::new(), is_partial: tasks.len() >= TASKS_MAX };
+
+        // An empty list means nothing while the ledger is catching up.
+        self.read(tenant, |_| ())?;
+        for batch in tasks.chunks(TASKS_PER_TURN) {
+            let found = self.standings(tenant, batch)?.into_iter();
+            health.tasks.extend(found.filter(|(_, it)| it.problem().is_some() || it.late.is_some()));
+            tokio::task::yield_now().await;
+        }
+        Ok(health)
+    }
+
+    /// The health of a few tasks that the caller has already read, as this node knows it.
+    ///
+    /// # Errors
+    /// As [`Self::health`].
+    pub fn standings(
+        self,
+        tenant: &str,
+        tasks: &[TaskId],
+    ) -> Result<BTreeMap<TaskId, Standing>, ServiceError> {
+        let found =
+            self.read(tenant, |reader| tasks.iter().map(|task| (*task, reader.standing(*task))).collect());
+        Ok(found?.unwrap_or_default())
+    }
+}
