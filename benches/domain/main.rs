@@ -7,9 +7,17 @@
 
 mod chain;
 mod decider;
+mod ledger;
 mod schedule;
 mod wheel;
 mod world;
 
-criterion::criterion_group!(benches, wheel::bench, decider::bench, schedule::bench, chain::bench);
+criterion::criterion_group!(
+    benches,
+    wheel::bench,
+    decider::bench,
+    schedule::bench,
+    chain::bench,
+    ledger::bench
+);
 criterion::criterion_main!(benches);

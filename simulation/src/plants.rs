@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 93] = [
+    pub const ALL: [(&str, Self); 96] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -86,6 +86,9 @@ impl Plant {
         ("resent-attempt", Self::Program(Bug::ResentAttempt)),
         ("skipped-restart", Self::Defect(Defect::SkippedRestart)),
         ("hostless-success", Self::Defect(Defect::HostlessSuccess)),
+        ("done-failure", Self::Defect(Defect::DoneFailure)),
+        ("forgotten-misfire", Self::Defect(Defect::ForgottenMisfire)),
+        ("excused-skip", Self::Defect(Defect::ExcusedSkip)),
         ("shortened-drain", Self::Defect(Defect::ShortenedDrain)),
         ("forgotten-cause", Self::Defect(Defect::ForgottenCause)),
         ("ignored-new-case", Self::Defect(Defect::IgnoredNewCase)),

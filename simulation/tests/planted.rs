@@ -8,6 +8,7 @@ mod absent_hosts;
 mod leases;
 mod monitors;
 mod test_results;
+mod verdicts;
 
 use escapement_domain::planted::{Bug, Defect};
 use escapement_simulation::plants::{Plant, Planted};

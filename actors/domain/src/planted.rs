@@ -203,9 +203,9 @@ pub enum Defect {
     /// The ledger leaves out the occurrences that misfired.
     #[doc(hidden)]
     ForgottenMisfire,
-    /// The ledger excuses the occurrences of a task that has paused itself.
+    /// The ledger excuses every skipped occurrence.
     #[doc(hidden)]
-    ExcusedAutomaticPause,
+    ExcusedSkip,
 }
 
 impl Defect {

@@ -52,6 +52,7 @@ mod task_history;
 mod task_model;
 pub(crate) mod timers;
 mod vacuity;
+mod verdicts;
 pub(crate) mod workflows;
 mod workspaces;
 
@@ -62,7 +63,7 @@ use crate::evidence::{Evidence, Violation};
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 27] = [
+const CHECKS: [(&str, Check); 28] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -90,6 +91,7 @@ const CHECKS: [(&str, Check); 27] = [
     ("rate", rates::check_rates),
     ("per-key", rates::check_keys),
     ("expired", expired::check),
+    ("verdicts", verdicts::check),
 ];
 
 /// The invariants that assume correct or monotonic time. If all clocks ran ahead together, *corrected*

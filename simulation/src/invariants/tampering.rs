@@ -39,7 +39,11 @@ type Tamper = fn(&mut Evidence) -> bool;
 type Alteration = (&'static str, &'static str, Tamper);
 
 /// Alterations of schedules, commands and records. Those of the resulting work are in [`work`].
-const ALTERATIONS: [Alteration; 64] = [
+const ALTERATIONS: [Alteration; 65] = [
+    ("verdicts", "no attempt has succeeded", |evidence| {
+        evidence.attempts.iter_mut().for_each(|attempt| attempt.how = Ended::Failed);
+        true
+    }),
     ("corrected", "clocks ran ahead, and logged time was not corrected", |evidence| {
         evidence.settings.profile = Profile::Ahead;
         true

@@ -34,6 +34,8 @@ const SETTLED_BEHIND_MS: i64 = 3_000;
 const IDLE_MS: u64 = 5_000;
 /// How long a healthy node may take to erase a tenant.
 const ERASED_WITHIN: Duration = Duration::from_secs(30);
+/// The length of the key under which a ledger keeps its position in the event log.
+const LEDGER_POSITION_BYTES: usize = 11;
 /// How long a healthy node may take to fold a committed entry, in ms.
 const FOLDED_WITHIN_MS: u64 = 1_000;
 
@@ -443,14 +445,17 @@ impl World {
     }
 }
 
-/// Every record that is derived from the event log. Checkpoints are excluded. So is the cache of rollups, whose contents depend on
+/// Every record that is derived from the event log. Checkpoints and the positions of ledgers are excluded. So is the cache of rollups, whose contents depend on
 /// when a node stopped; they are compared through their queries.
 fn stored_records(storage: &dyn Storage) -> io::Result<BTreeMap<String, String>> {
     let mut stored_records = BTreeMap::new();
     for tree in Tree::DERIVED.into_iter().filter(|tree| *tree != Tree::Checkpoints) {
         let records = dump(storage, tree)?
             .into_iter()
-            .filter(|(key, _)| tree != Tree::Quarters || !key.starts_with(b"cache"));
+            .filter(|(key, _)| tree != Tree::Quarters || !key.starts_with(b"cache"))
+            .filter(|(key, _)| {
+                !(key.starts_with(b"ledger") && key.len() == LEDGER_POSITION_BYTES && key.ends_with(&[0]))
+            });
         stored_records.extend(
             records.map(|(key, value)| (format!("{} {key:02x?}", tree.name()), format!("{value:02x?}"))),
         );

@@ -1,6 +1,7 @@
 //! The occurrences of one task in 32 days, which are stored as one row.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use super::entry::{Counts, DAY_MILLIS, Day, Entry, Link, Notes, Outcome, Verdict};
 use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
@@ -16,6 +17,11 @@ type StoredEntry = (u32, i32, Outcome, Link, Option<Box<Notes>>);
 /// The number of the block that has an instant.
 pub(super) fn number_of(at: Timestamp) -> u32 {
     u32::try_from(at.0.max(0) / BLOCK_MILLIS).unwrap_or(u32::MAX)
+}
+
+/// The blocks that can have occurrences of these dates. Zones differ from UTC by less than a day, and a join can run on the next one.
+pub(super) fn numbers_of(days: &RangeInclusive<Day>) -> RangeInclusive<u32> {
+    number_of(Day(days.start().0 - 1).start())..=number_of(Day(days.end().0 + 3).start())
 }
 
 fn start_of(number: u32) -> Timestamp {
@@ -35,8 +41,9 @@ impl Block {
         self.entries.get(self.entries.binary_search_by_key(&at, |entry| entry.at).ok()?)
     }
 
-    /// Adds an entry, or replaces the one at its time.
-    pub(super) fn put(&mut self, entry: Entry) {
+    /// Adds an entry, or replaces the one at its time. Those from `unsettled` on stay listed, or the record that settles
+    /// them would add them again.
+    pub(super) fn put(&mut self, entry: Entry, unsettled: Timestamp) {
         let day = entry.day;
         match self.entries.binary_search_by_key(&entry.at, |other| other.at) {
             Ok(place) => self.entries[place] = entry,
@@ -46,12 +53,12 @@ impl Block {
         let is_crowded = || self.entries.iter().filter(|other| other.day == day).count() > LISTED_PER_DAY_MAX;
         if self.counted.contains_key(&day) || is_crowded() {
             self.counted.entry(day).or_default();
-            self.count_surplus();
+            self.count_surplus(unsettled);
         }
     }
 
     /// On the days that are counted, only pending occurrences and the latest exceptions stay listed.
-    fn count_surplus(&mut self) {
+    pub(super) fn count_surplus(&mut self, unsettled: Timestamp) {
         let is_exception = |entry: &Entry| !matches!(entry.verdict(), Verdict::Done | Verdict::Pending);
         let exceptions =
             self.entries.iter().filter(|it| is_exception(it) && self.counted.contains_key(&it.day));
@@ -60,7 +67,9 @@ impl Block {
         // Problems go last, because only a listed occurrence can be made up or resolved.
         for spares_problems in [true, false] {
             self.entries.retain(|entry| {
-                let Some(counts) = self.counted.get_mut(&entry.day) else { return true };
+                let Some(counts) = self.counted.get_mut(&entry.day).filter(|_| entry.at < unsettled) else {
+                    return true;
+                };
                 let is_surplus =
                     surplus > 0 && is_exception(entry) && !(spares_problems && entry.is_problem());
                 if !is_surplus && entry.verdict() != Verdict::Done {

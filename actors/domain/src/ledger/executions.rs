@@ -122,6 +122,7 @@ impl Fold<'_> {
             (SkipReason::Unsuccessful { task: predecessor, .. }, _) => {
                 return self.inherit_skip(task, *predecessor, entry);
             }
+            _ if Defect::ExcusedSkip.is_planted() => Excuse::outcome("skipped", self.actor, None),
             (SkipReason::Missed, Some(cause)) => {
                 self.task(task).paused_at(at).unwrap_or(Outcome::NotRun(cause))
             }

@@ -106,8 +106,10 @@ impl Fold<'_> {
     }
 
     pub(super) fn put(&mut self, task: TaskId, entry: Entry) {
-        self.task(task).note(&entry);
-        self.rows.block_mut(self.source, task, entry.at).put(entry);
+        let row = self.task(task);
+        row.note(&entry);
+        let unsettled = row.next.unwrap_or(Timestamp::MAX);
+        self.rows.block_mut(self.source, task, entry.at).put(entry, unsettled);
     }
 
     fn apply(&mut self, event: &Event) {
@@ -135,13 +137,11 @@ impl Fold<'_> {
                 self.advance(task, occurrence, next, event);
             }
             Event::TaskMissed { task, first, last, count, next, .. } => {
-                self.pass(task, first..=last, count, None);
-                self.task(task).next = next;
+                self.pass(task, first..=last, count, None, next);
             }
             Event::TaskSuppressed { task, first, last, count, ref calendar, next, .. } => {
                 let excuse = self.reader().excuse_of_calendar(calendar);
-                self.pass(task, first..=last, count, Some(&excuse));
-                self.task(task).next = next;
+                self.pass(task, first..=last, count, Some(&excuse), next);
             }
             Event::Monitor(ref event) => self.apply_to_monitor(event),
             _ => {

@@ -23,11 +23,12 @@ const GAPS_MAX: usize = 8;
 pub(super) type Stretch = (Entry, u64);
 
 /// The instants of a task's schedule in a range. A day with very many has one item for all of them, with their number,
-/// unless a pause or `now` divides it.
+/// unless a pause, `now` or an occurrence that is `listed` already divides it.
 fn instants(
     row: &TaskRow,
     task: TaskId,
     range: RangeInclusive<Timestamp>,
+    listed: &[Timestamp],
     now: Timestamp,
 ) -> Vec<(Timestamp, u64)> {
     let Some(schedule) = row.schedule(task) else { return Vec::new() };
@@ -40,6 +41,8 @@ fn instants(
         let end_of_day = clock.next_time_of_day(0, first).minus(Span(1));
         let changes =
             row.pauses.iter().flat_map(|pause| [pause.after, pause.through]).chain([now, end_of_day]);
+        let next_listed = listed.get(listed.partition_point(|at| *at < first));
+        let changes = changes.chain(next_listed.map(|at| first.max(at.minus(Span(1)))));
         let bound = changes.filter(|change| *change >= first).fold(last, Timestamp::min);
 
         let overdue = schedule.overdue(first, bound);
@@ -83,7 +86,9 @@ impl Reader<'_> {
         let mut lookup = CalendarLookup::default();
 
         let mut found = self.moved(row, &range);
-        for (at, count) in instants(row, task, first.max(*range.start())..=*range.end(), self.now) {
+        let start = first.max(*range.start());
+        let listed = self.listed_times(task, start..=self.now.min(*range.end()));
+        for (at, count) in instants(row, task, start..=*range.end(), &listed, self.now) {
             let calendar = lookup.forbidden_by(&calendars, at, zone).and_then(|place| names.get(place));
             let is_lent = row.next.is_none_or(|next| at < next);
             let outcome = match (calendar, row.skipped.get(&at).filter(|_| count == 1)) {
@@ -150,10 +155,12 @@ impl Fold<'_> {
         range: RangeInclusive<Timestamp>,
         count: u32,
         excuse: Option<&Outcome>,
+        next: Option<Timestamp>,
     ) {
         let (first, last) = range.clone().into_inner();
+        let listed = if count > 1 { self.reader().listed_times(task, range.clone()) } else { Vec::new() };
         let row = self.task(task);
-        let mut found = if count > 1 { instants(row, task, range, last) } else { Vec::new() };
+        let mut found = if count > 1 { instants(row, task, range, &listed, last) } else { Vec::new() };
 
         // The record is the authority. The definition may be gone, or the time zone data may have changed.
         let counted: u64 = found.iter().map(|(_, count)| count).sum();
@@ -175,6 +182,11 @@ impl Fold<'_> {
         }
         row.gaps.push((first, last, excuse.is_some()));
         self.settle(task, &stretches);
+
+        self.task(task).next = next;
+        for (entry, _) in &stretches {
+            self.rows.block_mut(self.source, task, entry.at).count_surplus(next.unwrap_or(Timestamp::MAX));
+        }
     }
 
     /// Records the occurrences that are due, because no record will. Those that have no outcome get `otherwise`.
@@ -205,7 +217,7 @@ impl Fold<'_> {
             } else {
                 Outcome::NotRun(Cause::Misfire)
             };
-            let found = instants(row, task, first.max(to.plus(Span(1)))..=last, last);
+            let found = instants(row, task, first.max(to.plus(Span(1)))..=last, &[], last);
             passed.extend(found.into_iter().map(|(at, count)| (row.entry(at, outcome.clone()), count)));
         }
 

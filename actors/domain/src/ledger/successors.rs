@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::block::number_of;
+use super::block::numbers_of;
 use super::entry::{Cause, Day, Entry, Link, Outcome};
 use super::fold::Fold;
 use super::gaps::Stretch;
@@ -95,8 +95,7 @@ impl Reader<'_> {
 
     /// The listed entries of a date, and whether it also has counted ones.
     fn entries_on(&self, task: TaskId, day: Day) -> (Vec<Entry>, bool) {
-        // Zones differ from UTC by less than a day, and a join can run on the next day.
-        let numbers = number_of(Day(day.0 - 1).start())..=number_of(Day(day.0 + 3).start());
+        let numbers = numbers_of(&(day..=day));
         let blocks: Vec<_> = numbers.map(|number| self.rows.block(self.source, task, number)).collect();
         let entries = blocks.iter().flat_map(|block| &block.entries).filter(|entry| entry.day == day);
         (entries.cloned().collect(), blocks.iter().any(|block| block.counted.contains_key(&day)))

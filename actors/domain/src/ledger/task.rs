@@ -9,7 +9,6 @@ use super::entry::{Cause, Day, Entry, Excuse, Link, Notes, Outcome, Verdict};
 use crate::deadline::DeadlineRule;
 use crate::event::PauseCause;
 use crate::identifier::{ExecutionId, TaskId};
-use crate::planted::Defect;
 use crate::schedule::{LocalClock, Schedule};
 use crate::task::definition::Definition;
 use crate::task::rules::{After, Rules};
@@ -109,6 +108,10 @@ impl TaskRow {
         Schedule::compile(self.trigger.as_ref()?, task, self.created_at?).ok()
     }
 
+    pub(super) fn has_zone(&self) -> bool {
+        self.zone.is_some()
+    }
+
     pub(super) fn clock(&self) -> LocalClock {
         LocalClock::named(self.zone.as_deref().unwrap_or("UTC"))
     }
@@ -139,10 +142,8 @@ impl TaskRow {
         after: Timestamp,
     ) {
         let outcome = match cause {
-            PauseCause::Failures { .. } if !Defect::ExcusedAutomaticPause.is_planted() => {
-                Outcome::NotRun(Cause::AutomaticPause)
-            }
-            _ => Excuse::outcome("paused", by, why),
+            PauseCause::Failures { .. } => Outcome::NotRun(Cause::AutomaticPause),
+            PauseCause::Requested => Excuse::outcome("paused", by, why),
         };
         self.resume(after);
         self.pauses.push(Pause { after, through: Timestamp::MAX, outcome });
@@ -151,7 +152,8 @@ impl TaskRow {
     pub(super) fn resume(&mut self, at: Timestamp) {
         self.pauses.iter_mut().for_each(|pause| pause.through = pause.through.min(at));
 
-        let unsettled = self.next.into_iter().chain(self.moved.values().flatten().copied()).min();
+        let unsettled =
+            self.next.into_iter().chain(self.lent_from).chain(self.moved.values().flatten().copied()).min();
         self.pauses.retain(|pause| unsettled.is_some_and(|first| first <= pause.through));
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::block::number_of;
+use super::block::{number_of, numbers_of};
 use super::entry::{Counts, Day, Entry, Outcome};
 use super::gaps::Stretch;
 use super::rows::{Rows, Source};
@@ -85,6 +85,15 @@ impl Reader<'_> {
         self.rows.block(self.source, task, number_of(at)).get(at).cloned()
     }
 
+    pub(super) fn listed_times(&self, task: TaskId, range: RangeInclusive<Timestamp>) -> Vec<Timestamp> {
+        let mut times = Vec::new();
+        for number in (number_of(*range.start())..=number_of(*range.end())).filter(|_| !range.is_empty()) {
+            let block = self.rows.block(self.source, task, number);
+            times.extend(block.entries.iter().map(|entry| entry.at).filter(|at| range.contains(at)));
+        }
+        times
+    }
+
     fn all_unsettled(&self, task: TaskId, row: &TaskRow, range: RangeInclusive<Timestamp>) -> Vec<Stretch> {
         match row.after {
             Some(_) => self.awaiting_predecessors(task, row, range),
@@ -130,44 +139,46 @@ impl Reader<'_> {
         is_wanted: &dyn Fn(&str, &[Arc<str>]) -> bool,
     ) -> Option<TaskDays> {
         let row = self.row(task).filter(|row| is_wanted(&row.name, &row.labels))?;
-        // Zones differ from UTC by less than a day, and a join can run on the next day.
-        let from = Day(days.start().0 - 1).start();
-        let to = Day(days.end().0 + 3).start();
+        let mut found = self.stored_days(task, &row, &days);
 
+        // Zones differ from UTC by less than a day.
+        let margin = i32::from(row.has_zone() || row.after.is_some());
+        let range = Day(days.start().0 - margin).start()..=Day(days.end().0 + 1 + margin).start();
+        let listed = found.entries.len();
+        for (entry, count) in
+            self.all_unsettled(task, &row, range).into_iter().filter(|(it, _)| days.contains(&it.day))
+        {
+            if count > 1 {
+                found.counted.entry(entry.day).or_default().add(&entry, count - 1);
+            }
+            if found.entries[..listed].binary_search_by_key(&entry.at, |known| known.at).is_err() {
+                found.entries.push(entry);
+            }
+        }
+
+        found.entries.sort_by_key(|entry| entry.at);
+        (!found.entries.is_empty() || !found.counted.is_empty()).then_some(found)
+    }
+
+    /// As [`Reader::days`], without the occurrences that only the schedule knows so far.
+    #[must_use]
+    pub fn recorded(&self, task: TaskId, days: RangeInclusive<Day>) -> Option<TaskDays> {
+        Some(self.stored_days(task, &*self.row(task)?, &days))
+    }
+
+    fn stored_days(&self, task: TaskId, row: &TaskRow, days: &RangeInclusive<Day>) -> TaskDays {
         let mut entries = Vec::new();
         let mut counted = BTreeMap::<Day, Counts>::new();
-        for number in number_of(from)..=number_of(to) {
+        for number in numbers_of(days) {
             let block = self.rows.block(self.source, task, number).into_owned();
             entries.extend(block.entries.into_iter().filter(|entry| days.contains(&entry.day)));
-            for (day, counts) in block.counted.range(days.clone()) {
+            for (day, counts) in block.counted.iter().filter(|(day, _)| days.contains(day)) {
                 counted.entry(*day).or_default().merge(counts);
             }
         }
 
-        let listed = entries.len();
-        for (entry, count) in self.all_unsettled(task, &row, from..=to) {
-            if !days.contains(&entry.day) {
-                continue;
-            }
-            if count > 1 {
-                counted.entry(entry.day).or_default().add(&entry, count - 1);
-            }
-            if entries[..listed].binary_search_by_key(&entry.at, |known| known.at).is_err() {
-                entries.push(entry);
-            }
-        }
-        entries.sort_by_key(|entry| entry.at);
-
         let is_deleted = row.deleted_at.is_some();
-        let found = TaskDays {
-            task,
-            name: row.name.clone(),
-            labels: row.labels.clone(),
-            is_deleted,
-            entries,
-            counted,
-        };
-        (!found.entries.is_empty() || !found.counted.is_empty()).then_some(found)
+        TaskDays { task, name: row.name.clone(), labels: row.labels.clone(), is_deleted, entries, counted }
     }
 
     /// The health of a task.

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::{Day, Reader, Verdict};
 use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::Timestamp;
 use futures::future::BoxFuture;
@@ -36,9 +39,12 @@ fn begun() -> World {
 /// Returns a node that pruned the given tenants' old events midway, its files, and the disk operation count
 /// before pruning.
 fn pruned(tenants: &[TenantId]) -> (World, Arc<FakeStorage>, usize) {
+    pruned_from(begun(), tenants, 64 * 1024)
+}
+
+fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World, Arc<FakeStorage>, usize) {
     let storage = Arc::new(FakeStorage::default());
     let (world, steps) = local(async {
-        let mut world = begun();
         let machine = Arc::new(Machine::default());
         let projections =
             Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
@@ -58,7 +64,7 @@ fn pruned(tenants: &[TenantId]) -> (World, Arc<FakeStorage>, usize) {
         );
         drop(hold);
         let gone = projections.prune_events(before).await.expect("pruned");
-        assert!(gone.removed > 64 * 1024, "{gone:?}");
+        assert!(gone.removed > bytes_min, "{gone:?}");
         let applied = machine.applied();
         fires(&mut world, 40);
         world.replayed_on(&machine, applied);
@@ -185,4 +191,42 @@ fn a_node_that_lacks_pruned_events_starts_from_its_peers_snapshot() {
         let whole = EventLog::open(full.files()).expect("opens");
         assert_eq!(log.begin(ACME), whole.begin(ACME));
     }
+}
+
+#[test]
+fn verdicts_outlive_their_events_and_are_rebuilt_from_the_compaction_snapshot() {
+    let mut world = begun();
+    world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("adopted");
+    // This format compresses the events.
+    let (_, storage, _) = pruned_from(world, &[ACME, GLOBEX], 32 * 1024);
+    let ledger = |storage: &Arc<FakeStorage>| {
+        local(async {
+            let projections =
+                Projections::start(Arc::default(), storage.clone(), storage.files()).expect("opens");
+            projections.wait_complete().await.expect("folded");
+            let mut found = None;
+            let mut read = |reader: Reader<'_>| found = reader.recorded(TaskId(1), Day(19_000)..=Day(20_000));
+            assert!(projections.read_ledger(ACME, Timestamp::MIN, &mut read).expect("readable"));
+            projections.stop().await.expect("written");
+            found.expect("it was due")
+        })
+    };
+    let live = ledger(&storage);
+    assert!(live.totals().of(Verdict::Done) > 100, "{live:?}");
+    assert_eq!(ledger(&Arc::new(FakeStorage::with(storage.files()))), live, "rebuilt");
+
+    // An earlier release keeps all other read models.
+    storage.tamper(Tree::Summaries, |rows| rows.retain(|key, _| !key.starts_with(b"ledger")));
+    assert_eq!(ledger(&storage), live, "upgraded");
+
+    local(async {
+        let projections =
+            Projections::start(Arc::default(), storage.clone(), storage.files()).expect("opens");
+        projections.wait_complete().await.expect("folded");
+        let first = live.entries[0].at;
+        assert_eq!(projections.prune_verdicts(first).expect("readable"), 0);
+        assert!(projections.prune_verdicts(Day(20_000).start()).expect("readable") > 0);
+        projections.stop().await.expect("written");
+    });
+    assert_eq!(ledger(&storage).totals().due(), 0, "expired");
 }

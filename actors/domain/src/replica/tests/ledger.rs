@@ -316,11 +316,31 @@ fn a_frequent_task_keeps_counts_and_its_latest_exceptions() {
 }
 
 #[test]
+fn a_frequent_task_counts_a_backfill_during_its_pause_once() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &every(Span::minutes(5)), Some(DAY));
+    world.pause_for(task, "migration");
+    world.now = 4 * DAY - 1;
+    world.backfill_day(task, 2);
+    world.complete_open(task);
+    let counts = |world: &World| world.ledger_of(task).0.days()[&Day(2)];
+    let paused = counts(&world);
+    assert_eq!([Verdict::Late, Verdict::Excused].map(|it| paused.of(it)), [1, 287]);
+
+    world.client(Request::ResumeTask { task }).expect("resumed");
+    world.reach_day(4, &[task]);
+    assert_eq!(counts(&world), paused);
+}
+
+#[test]
 fn deleting_a_paused_task_keeps_the_nights_of_its_pause() {
     let mut world = World::with_worker(8);
     let task = world.create(1, &daily(), Some(DAY));
     world.pause_for(task, "obsolete");
     world.now = 2 * DAY + HOUR;
+    let timetable = world.timetable(task, &daily());
+    let gap = plan::gap(world.task(task), world.task(task).revision, &timetable, Timestamp(world.now));
+    world.fire_item(gap.expect("two nights have passed"));
     world.client(Request::DeleteTask { task, expected_version: None }).expect("deleted");
 
     world.now = 9 * DAY;
