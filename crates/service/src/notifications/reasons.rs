@@ -81,6 +81,9 @@ pub(super) fn reason(record: &Record) -> String {
             MemoryEvent::High(pressure) => format!("{pressure}; see `escapement quota memory`"),
             _ => String::new(),
         },
+        Event::Extension(EventExtension::Resolved(_, at, reason, _)) => {
+            format!("{} closed the occurrence at {at}: {reason}", record.header.actor)
+        }
         event if let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => reason.to_string(),
         event if let Some((LeaseEvent::Declined(reason), ..)) = event.lease_event() => reason.to_string(),
         Event::Security(event) => security_reason(event, &record.header.actor),

@@ -5,6 +5,7 @@
 
 mod agents;
 mod narrowed_runs;
+mod verdicts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use escapement_domain::agent::agent_id;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::codec::Since;
-use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, ShardCheck, SkipReason};
+use escapement_domain::event::{CorrectionEvent, Event, PauseCause, PlacementEvent, ShardCheck, SkipReason};
 use escapement_domain::execution::cause::headline;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::extension::{EventExtension, KindExtension};
@@ -34,12 +35,13 @@ use crate::caller::Caller;
 
 /// Event types that are read whatever the rule selects: they count failures, end problems, or are
 /// reported without being selected.
-const ALWAYS_READ: [&str; 17] = [
+const ALWAYS_READ: [&str; 18] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
     "TaskCompleted",
     "TaskDeleted",
+    "OccurrenceResolved",
     OVERDUE,
     ALERT_RESOLVED,
     "AlertDeleted",
@@ -60,8 +62,8 @@ const NOTICES_PER_BATCH_MAX: usize = 20;
 /// The event types that a notification must read.
 pub(super) fn event_types(rule: &Rule, tracker: &Tracker) -> Vec<String> {
     let starts = watches_starts(rule, tracker).then_some("TaskStarted");
-    let skips = rule.notifies_on(MISSED).then_some("TaskSkipped");
-    let always = ALWAYS_READ.into_iter().chain(agents::EVENT_TYPES).chain(skips);
+    let misses = ["TaskSkipped", "TaskPaused"].into_iter().filter(|_| rule.notifies_on(MISSED));
+    let always = ALWAYS_READ.into_iter().chain(agents::EVENT_TYPES).chain(misses);
     rule.events.iter().map(String::as_str).chain(always).chain(starts).map(str::to_owned).collect()
 }
 
@@ -170,22 +172,36 @@ impl<'a> Translator<'a> {
         let event = record.event.name();
         let is_selected = self.rule.notifies_on(event);
         let kind = match &record.event {
-            Event::TaskFailed { .. } | Event::TaskTimedOut { .. } | Event::TaskLost { .. } => Kind::Failure,
-            Event::TaskMissed { .. } if is_selected => Kind::Missed,
-            // A host reports a missed occurrence as a skip.
-            Event::TaskSkipped { reason: SkipReason::Missed, .. }
-                if record.event.lent().is_some() && self.rule.notifies_on(MISSED) =>
-            {
-                let detail = Detail { event: MISSED.into(), ..self.detail(record) };
-                self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
+            Event::TaskFailed { .. } | Event::TaskTimedOut { .. } | Event::TaskLost { .. } => {
+                // One that found no host or got no ping is missing, but one incident is enough.
+                if !is_selected {
+                    self.read_missing(record, task);
+                }
+                Kind::Failure
+            }
+            Event::TaskMissed { first, last, .. } if is_selected => {
+                self.read_gap(record, task, [*first, *last]);
                 return true;
             }
             Event::TaskSkipped { reason: SkipReason::HostUnavailable { .. }, .. }
             | Event::TaskCancelled { cause: CancelCause::HostUnavailable { .. }, .. }
-                if self.rule.notifies_on(MISSED) =>
+                if self.rule.notifies_on(MISSED) && self.read_absence(record, task) =>
             {
-                self.read_absence(record, task);
                 return false;
+            }
+            Event::TaskSkipped { .. } | Event::TaskCancelled { .. } => {
+                // A host reports a missed occurrence as a skip, which then needs no notice.
+                return self.read_missing(record, task)
+                    && record.event.lent().is_some()
+                    && matches!(record.event, Event::TaskSkipped { reason: SkipReason::Missed, .. });
+            }
+            Event::TaskPaused { cause: PauseCause::Failures { .. }, .. } if self.rule.notifies_on(MISSED) => {
+                self.read_automatic_pause(record, task);
+                return false;
+            }
+            Event::Extension(EventExtension::Resolved(_, at, ..)) => {
+                self.read_resolution(record, task, *at);
+                return true;
             }
             Event::Deadline(_) if is_selected => Kind::Overdue,
             Event::TaskCompleted { .. } => {
@@ -206,9 +222,9 @@ impl<'a> Translator<'a> {
         true
     }
 
-    /// An execution that found no host is missed, unless its hosts were drained on purpose. The incident of the agent would not
-    /// reach a notification that covers only some tasks.
-    fn read_absence(&mut self, record: &Record, task: TaskId) {
+    /// An execution that found no host is missed, even if it was not due. The incident of the agent would not reach a notification
+    /// that covers only some tasks. Returns `false` if its hosts were drained on purpose, and only its verdict counts.
+    fn read_absence(&mut self, record: &Record, task: TaskId) -> bool {
         let tenant = record.header.tenant;
         let reason = self.service.deps.machine.read(|replica| {
             let task = replica.task(tenant, task)?;
@@ -230,9 +246,9 @@ impl<'a> Translator<'a> {
             }
         });
 
-        let Some(reason) = reason else { return };
-        let detail = Detail { event: MISSED.into(), reason: reason.into(), ..self.detail(record) };
-        self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
+        let Some(reason) = reason else { return false };
+        self.miss(record, task, reason);
+        true
     }
 
     async fn read_success(&mut self, record: &Record, task: TaskId) {
@@ -241,6 +257,7 @@ impl<'a> Translator<'a> {
             let subject = Subject::of_task(task, kind);
             if self.has_incident(&subject)
                 && self.is_ended_by_success(&subject, record)
+                && !self.keeps_missing(&subject)
                 && !self.remains_after(&subject, record).await
             {
                 let detail = Detail { event: RECOVERED.into(), ..self.detail(record) };

@@ -18,6 +18,7 @@ pub mod manual_start;
 mod names;
 mod narrowing;
 mod offline;
+mod overrides;
 pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;

@@ -205,6 +205,7 @@ fn verb_phrase(event: &str) -> &str {
         "TaskPaused" | "QueuePaused" => "was paused",
         "TaskResumed" | "QueueResumed" => "was resumed",
         "TaskRecovered" => "recovered",
+        "OccurrenceResolved" => "was marked as resolved",
         "IncidentResolved" => "no longer has this problem",
         "TaskLate" => "started late",
         "TaskOverdue" => "is overdue",

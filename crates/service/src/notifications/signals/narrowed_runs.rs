@@ -1,10 +1,11 @@
-//! Decides whether the success of a run on some of its task's hosts, or with few of its test cases, ends an incident.
+//! Decides whether the success of a run on some of its task's hosts, with few of its test cases or with other values, ends an incident.
 //!
 //! An incident names no hosts, so they come from the task's history.
 
 use std::collections::BTreeSet;
 
 use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{Kind, Signal, Subject};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
@@ -24,12 +25,21 @@ fn host_of(row: &ExecutionRow) -> Option<&str> {
 }
 
 impl Translator<'_> {
-    /// Whether a success was narrowed or has skipped hosts, and so leaves a part of the problem.
+    /// Whether a success was narrowed, has overridden a value or has skipped hosts, and so leaves a part of the problem.
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
-        let (Kind::Failure | Kind::Missed, Some(id)) = (&subject.kind, success.event.execution()) else {
-            return false;
-        };
+        let Some(id) = success.event.execution() else { return false };
         let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
+
+        let tasks = self.service.task_service();
+        if let Some(task) = tasks.find_task(self.caller.tenant(), run.task)
+            && !tasks.overriding_runs(&task, std::slice::from_ref(&run)).is_empty()
+            && self.may_be_unhealthy(task.id)
+        {
+            return true;
+        }
+        if !matches!(subject.kind, Kind::Failure | Kind::Missed) {
+            return false;
+        }
 
         let tests = self.service.test_result_service();
         if subject.kind == Kind::Failure
@@ -60,8 +70,8 @@ impl Translator<'_> {
         Some(hosts)
     }
 
-    /// Whether every host that failed during the incident has succeeded since. `None` if the history cannot tell.
-    async fn have_all_recovered(&self, subject: &Subject, now: Timestamp) -> Option<bool> {
+    /// Since when an incident has been open, and its latest execution.
+    pub(super) fn latest_problem(&self, subject: &Subject) -> Option<(Timestamp, Option<ExecutionId>)> {
         // The tracker does not have the signals of this batch yet.
         let mut open = self.tracker.incidents().get(subject).map(|open| (open.since, open.detail.execution));
         for (_, signal) in &self.signals {
@@ -73,7 +83,12 @@ impl Translator<'_> {
                 _ => {}
             }
         }
-        let (since, latest) = open?;
+        open
+    }
+
+    /// Whether every host that failed during the incident has succeeded since. `None` if the history cannot tell.
+    async fn have_all_recovered(&self, subject: &Subject, now: Timestamp) -> Option<bool> {
+        let (since, latest) = self.latest_problem(subject)?;
 
         // A run that is pruned or being retried is not listed as a failure.
         let executions = self.service.execution_service();
