@@ -126,3 +126,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_task_runs_again_under_a_new_owner() {
+    let mut world = world(codec::VERSION);
+    let task = world.create(1, &definition(), None);
+    set_disabled(&mut world, true);
+    let mut give = |owner: &str, version| {
+        let request = crate::extension::RequestExtension::ChangeOwner(task, owner.into(), version, Since);
+        world.client(Request::Extension(request))
+    };
+
+    assert!(matches!(give("ann", 1), Err(Rejection::OwnerDisabled { .. })));
+    assert_eq!(give("bob", 2), Err(Rejection::Outdated));
+    assert_eq!(give("bob", 1), Ok(Accepted::Task { task, version: 1 }));
+    world.client(Request::RunTask { task }).expect("started");
+    assert_eq!(&*restored(&world.replica).task(world.tenant(), task).expect("kept").owner, "bob");
+}

@@ -475,3 +475,27 @@ fn items_share_a_large_value_and_their_attempts_get_all_of_it() {
         items.iter().all(|open| world.replica.values_of(open).expect("a step").document.contains(&large))
     );
 }
+
+#[test]
+fn a_run_that_waited_for_a_worker_does_not_make_the_next_one_overdue() {
+    for (format, warnings) in [(crate::codec::VERSION, 0), (24, 1)] {
+        let deadline = Some(crate::deadline::Deadline::After(Span::hours(1)));
+        let mut world = in_format(format, World::new);
+        world.create(1, &Definition { deadline, ..workflow(vec![step("dump", &[])]) }, None);
+        world.start_run();
+        world.now += 6 * 3_600_000;
+        world.join(WORKER, 8);
+        world.now += 60_000;
+        world.succeed_steps(&["dump"]);
+
+        world.start_run();
+        let checks = world.replica.deadlines().due(Timestamp(world.now));
+        world.scheduler(Request::CheckDeadlines { checks, since: Since }).expect("accepted");
+        assert_eq!(
+            world.count(|event| event.overdue().is_some_and(|(_, is_early)| is_early)),
+            warnings,
+            "{format}"
+        );
+        assert_eq!(world.open_steps(), "dump");
+    }
+}
