@@ -82,7 +82,10 @@ const GROUPS: [(&str, &str); 7] = [
     ("everyday", "dev status task try apply logs why run execution approve reject exec"),
     ("definitions", "check import export changes undo schedule calendar secret pool limit"),
     ("starting work", "timer event hook agent queue"),
-    ("results", "tests artifact approval statistics report notification alert monitor breaker"),
+    (
+        "results",
+        "ledger resolve tests artifact approval statistics report notification alert monitor breaker",
+    ),
     ("access and audit", "token access user tenant quota audit legal-hold"),
     ("cluster", "context server config cluster backup recover storage bench"),
     ("tools", "schema completion"),

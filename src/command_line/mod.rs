@@ -31,6 +31,7 @@ use escapement_bench::BenchCommand;
 use escapement_cli::access::token;
 use escapement_cli::agents::agent::ManageCommand;
 use escapement_cli::contexts::ContextCommand;
+use escapement_cli::ledger::LedgerCommand;
 use escapement_cli::monitors::monitor;
 use escapement_cli::node_command::NodeCommand;
 use escapement_cli::schedules::schedule;
@@ -120,6 +121,7 @@ enum Command {
     /// Export, verify and replay the event log, and reconcile scheduled fires
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    Ledger(LedgerCommand),
     /// Create, verify and restore cluster backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -303,6 +305,7 @@ impl Command {
             Self::Import(command) => command.run(connection, screen),
             Self::Schedule(command) => command.run(connection, screen),
             Self::Audit(command) => command.run(connection, screen),
+            Self::Ledger(command) => command.run(connection, screen),
             Self::Backup(command) => command.run(connection, screen),
             Self::Recover(command) => command.run(screen),
             Self::Storage(command) => command.run(screen),

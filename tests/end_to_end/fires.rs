@@ -37,7 +37,7 @@ fn a_task_that_ran_is_proved_by_a_node_and_by_its_log_at_rest() {
     }
     assert_eq!(report["totals"]["missed"], 0);
     let shown = run_cli(&api, &range[..6], None).expect(0).out;
-    assert!(shown.contains(" 0 missed") && shown.contains(&task), "{shown}");
+    assert!(shown.contains(" 0 missed") && shown.contains(" beat "), "{shown}");
     let listed = api
         .get(&format!("/api/audit/fires?from={from}&to={}&task={task}", text(&succeeded[0], "scheduled_at")));
     assert_eq!(items(&listed), report["items"].as_array().cloned().unwrap_or_default());

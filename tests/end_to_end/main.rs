@@ -59,6 +59,7 @@ mod importing;
 mod incidents;
 mod isolation;
 mod key_rotation;
+mod ledger;
 mod limits;
 mod limits_over_nodes;
 mod log_lines;

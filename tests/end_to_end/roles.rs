@@ -30,6 +30,7 @@ const TASK: &str =
 const TASKS: &str =
     r#"[{"name": "t", "trigger": {"type": "manual"}, "action": {"type": "builtin", "operation": "noop"}}]"#;
 const SKIP: &str = r#"{"at": "2037-01-01T00:00:00Z", "do": "skip"}"#;
+const RESOLUTION: &str = r#"{"scheduled_at": "2025-01-01T00:00:00Z", "reason": "known"}"#;
 const RANGE: &str = r#"{"from": "2025-01-01T00:00:00Z", "to": "2025-01-01T00:00:00Z"}"#;
 const NODE: &str = r#"{"id": 9, "api": "127.0.0.1:1", "peer": "127.0.0.1:2"}"#;
 
@@ -81,6 +82,9 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("DELETE", "/api/scheduled-tasks/{id}/backfills/{backfill}", "operator", 404, ""),
     ("GET", "/api/schedules/forecast", "viewer", 200, ""),
     ("GET", "/api/statistics", "viewer", 200, ""),
+    ("GET", "/api/ledger", "viewer", 200, ""),
+    ("GET", "/api/ledger/health", "viewer", 200, ""),
+    ("POST", "/api/scheduled-tasks/{id}/resolve", "operator", 404, RESOLUTION),
     ("GET", "/api/report", "viewer", 200, ""),
     ("GET", "/api/calendars", "viewer", 200, ""),
     ("GET", "/api/calendars/{name}", "viewer", 404, ""),

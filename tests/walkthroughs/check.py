@@ -23,7 +23,7 @@ import urllib.request
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-READS = re.compile(r"escapement (\w+ (list|show|trend|flaky|fires)|logs|status)\b")
+READS = re.compile(r"escapement (\w+ (list|show|trend|flaky|fires)|logs|status|ledger)\b")
 TIMEOUT_SECONDS = 120
 
 
@@ -122,5 +122,5 @@ def walk_through(binary: pathlib.Path, name: str) -> None:
 
 
 if __name__ == "__main__":
-    for example in sys.argv[2:] or ["tutorial", *sorted(path.name for path in ROOT.glob("examples/*/"))]:
+    for example in sys.argv[2:] or ["tutorial", "auditor", *sorted(path.name for path in ROOT.glob("examples/*/"))]:
         walk_through(pathlib.Path(sys.argv[1]).resolve(), example)

@@ -118,6 +118,10 @@ fn add_hold_fields(schemas: &mut Value) {
     let task = &mut schemas["Task"]["properties"];
     task["hold"] = field("TaskHold", "Present while the task is held, or frozen by an enforced calendar.");
     task["pause_effect"] = field("PauseEffect", "Present in the response to a pause.");
+    task["verdict"] = json!({
+        "type": "string",
+        "description": "`failed` or `missing`, if the latest verdict makes the task unhealthy. Only reads have it, and not while the ledger is catching up.",
+    });
 
     for place in ["/Calendar", "/List_Calendar/properties/items/items"] {
         let Some(calendar) = schemas.pointer_mut(&format!("{place}/allOf/1/properties")) else { continue };

@@ -31,7 +31,8 @@ use crate::handlers::tasks::{self, apply, batch, bulk, by_name, versions};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{
-    agent_protocol, alerts, changes, hooks, notifications, secrets, test_exemptions, test_results, timers,
+    agent_protocol, alerts, changes, hooks, ledger, notifications, secrets, test_exemptions, test_results,
+    timers,
 };
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
@@ -110,6 +111,10 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(occurrences::backfill, token(OperateTasks, Task)),
     operation!(occurrences::backfills, token(Read, Task)),
     operation!(occurrences::cancel_backfill, token(OperateTasks, Task)),
+    // The ledger
+    operation!(ledger::get, token(Read, Tasks)),
+    operation!(ledger::health, token(Read, Tasks)),
+    operation!(ledger::resolve, token(OperateTasks, Task)),
     // Timers
     operation!(timers::list_by_name, token(Read, Tasks)),
     operation!(timers::set_many_by_name, token(OperateTasks, Tasks), batch::BODY_BYTES_MAX),

@@ -378,7 +378,8 @@ impl Archive {
     }
 
     /// Adds the tenant's name to a hash chain error.
-    pub(crate) fn broken(&self, error: HashChainError) -> AuditError {
+    #[doc(hidden)]
+    pub fn broken(&self, error: HashChainError) -> AuditError {
         AuditError::Broken { tenant: self.name(error.tenant), fault: error }
     }
 }

@@ -25,6 +25,8 @@ pub mod cluster;
 pub mod contexts;
 mod executions;
 mod hooks;
+#[doc(hidden)]
+pub mod ledger;
 mod limits;
 #[doc(hidden)]
 pub mod monitors;

@@ -21,7 +21,7 @@ use crate::{alerts, test_results, timers};
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Show running executions, recent failures and upcoming fires
+    /// Show unhealthy tasks, running executions, recent failures and upcoming fires
     Status,
     Statistics(statistics::StatisticsOptions),
     Report(report::ReportOptions),
@@ -29,6 +29,7 @@ pub enum NodeCommand {
     Exec(Box<crate::agents::exec::ExecCommand>),
     Apply(apply::ApplyCommand),
     Changes(crate::changes::ChangesCommand),
+    Resolve(crate::ledger::resolve::ResolveCommand),
     Undo(crate::changes::UndoCommand),
     Why(crate::executions::why::WhyCommand),
     Export(export::ExportCommand),
@@ -138,6 +139,7 @@ impl NodeCommand {
             Self::Exec(command) => command.run(client, screen).await,
             Self::Apply(command) => command.run(client, screen).await,
             Self::Changes(command) => command.run(client, screen).await,
+            Self::Resolve(command) => command.run(client, screen).await,
             Self::Undo(command) => command.run(client, screen).await,
             Self::Why(command) => command.run(client, screen).await,
             Self::Export(command) => command.run(client, screen).await,

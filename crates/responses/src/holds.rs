@@ -18,6 +18,10 @@ pub struct TaskWithHold<Task> {
     /// Only in the response to a pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_effect: Option<PauseEffect>,
+    /// Its latest verdict, if that makes it unhealthy.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<String>,
 }
 
 /// Why the executions of a task do not begin.
@@ -43,7 +47,7 @@ impl<Task> TaskWithHold<Task> {
             },
             _ => TaskHold { reason: "held".into(), calendar: None, until: None },
         });
-        Self { task, hold, pause_effect: None }
+        Self { task, hold, pause_effect: None, verdict: None }
     }
 
     /// Whether it is paused with a hold.

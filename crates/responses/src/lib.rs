@@ -24,6 +24,8 @@ pub mod executions;
 pub mod failure_groups;
 pub mod holds;
 pub mod hooks;
+#[doc(hidden)]
+pub mod ledger;
 pub mod limits;
 mod list;
 pub mod monitors;

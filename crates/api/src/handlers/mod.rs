@@ -9,6 +9,7 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 pub mod executions;
 pub(crate) mod hooks;
+pub(crate) mod ledger;
 pub(crate) mod limits;
 pub(crate) mod monitors;
 pub(crate) mod notifications;

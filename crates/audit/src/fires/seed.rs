@@ -71,7 +71,8 @@ impl Seed {
     }
 
     /// As [`Seed::find`], for a tenant in an archive.
-    pub(crate) fn in_archive(
+    #[doc(hidden)]
+    pub fn in_archive(
         archive: &Archive,
         base: Option<&Arc<Replica>>,
         tenant: TenantId,

@@ -20,6 +20,8 @@ use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, AuditedH
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::fire_verdicts::FireVerdicts;
+
 /// Page size.
 const PAGE: u32 = 1_000;
 
@@ -30,6 +32,9 @@ pub(crate) struct FireReconciliation {
     items: Vec<Box<RawValue>>,
     totals: WithJson<FireTotals>,
     as_of: String,
+    /// Only the table has them.
+    #[serde(skip)]
+    verdicts: FireVerdicts,
 }
 
 impl FireReconciliation {
@@ -39,6 +44,7 @@ impl FireReconciliation {
         range: Range,
         tenant: Option<String>,
         task: Option<TaskId>,
+        output: Output,
     ) -> Result<Self, Failure> {
         let mut items = Vec::new();
         let mut cursor: Option<String> = None;
@@ -55,18 +61,28 @@ impl FireReconciliation {
             cursor = page.next_cursor.filter(|_| !page.items.is_empty());
             items.extend(page.items);
             if cursor.is_none() {
-                return Ok(Self { items, totals: page.totals, as_of: page.as_of });
+                let verdicts = match output {
+                    Output::Table if !items.is_empty() => FireVerdicts::fetch(client, range, task).await,
+                    _ => FireVerdicts::default(),
+                };
+                return Ok(Self { items, totals: page.totals, as_of: page.as_of, verdicts });
             }
         }
     }
 
     /// Reconciles an archive.
-    pub(crate) fn archived(archive: &Archive, options: FiresOptions) -> Result<Self, Failure> {
+    pub(crate) fn archived(
+        archive: &Archive,
+        options: FiresOptions,
+        output: Output,
+    ) -> Result<Self, Failure> {
         let mut progress = Progress::new("events read");
         let (as_of, tenants) = archived_fires(archive, &options, &mut |done, all| progress.show(done, all))?;
         progress.finish();
         let mut totals = Totals::default();
         tenants.iter().flat_map(|tenant| &tenant.fires).for_each(|fire| totals.add(fire));
+        let shown = tenants.iter().filter(|tenant| output == Output::Table && !tenant.fires.is_empty());
+        let verdicts = FireVerdicts::archived(archive, shown.map(|it| it.tenant.as_str()), options.range)?;
         let items = tenants
             .iter()
             .flat_map(|tenant| tenant.fires.iter().map(|fire| AuditedFire::of(fire, &tenant.tenant)));
@@ -76,6 +92,7 @@ impl FireReconciliation {
                 .collect::<Result<_, _>>()?,
             totals: WithJson::new(totals.into())?,
             as_of: as_of.to_string(),
+            verdicts,
         })
     }
 
@@ -87,7 +104,8 @@ impl FireReconciliation {
     pub(crate) fn show(self, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let mut findings = Findings::default();
         for fire in self.fires() {
-            findings.add(&fire?, &self.as_of);
+            let fire = fire?;
+            findings.add(&fire, self.verdicts.name(&fire), &self.as_of);
         }
         match screen.output {
             Output::Json => screen.line(&serde_json::to_string(&self).map_err(Failure::stopped)?)?,
@@ -104,14 +122,16 @@ impl FireReconciliation {
     }
 
     fn table(&self, findings: &Findings) -> Result<String, Failure> {
-        let headers = ["OCCURRENCE", "TASK", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"];
+        let headers =
+            ["OCCURRENCE", "TASK", "VERDICT", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"];
         let mut table = Table::new(headers.into_iter().chain(findings.has_timers.then_some("TIMER")))
-            .narrowing(&[Narrow::IdEnd("TASK"), Narrow::Hide("LOG INDEX"), Narrow::Hide("EXECUTION")]);
+            .narrowing(&[Narrow::Hide("LOG INDEX"), Narrow::Hide("EXECUTION"), Narrow::Cut("TASK")]);
         for fire in self.fires() {
             let fire = fire?;
             let cells = [
-                fire.at,
-                fire.task_id,
+                fire.at.clone(),
+                self.verdicts.name(&fire).to_owned(),
+                or_dash(&self.verdicts.verdict(&fire)),
                 fire.status,
                 or_empty(&fire.reason),
                 or_empty(&fire.lateness_ms),
@@ -151,9 +171,9 @@ struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, fire: &AuditedFire, as_of: &str) {
+    fn add(&mut self, fire: &AuditedFire, task: &str, as_of: &str) {
         self.has_timers |= fire.timer_key.is_some();
-        self.hosts.extend(fire.hosts.iter().map(|step| hosts_text(fire, step)));
+        self.hosts.extend(fire.hosts.iter().map(|step| hosts_text(fire, task, step)));
         // Timestamps have a fixed width, so their text sorts by time.
         if let Some(host) = fire.lent_to.as_ref().filter(|_| fire.status == "pending" && *fire.at <= *as_of) {
             *self.unreported.entry(host.clone()).or_default() += 1;
@@ -185,14 +205,14 @@ impl Findings {
 }
 
 /// A line with the counts of a step's hosts, and one for each host that did not succeed.
-fn hosts_text(fire: &AuditedFire, hosts: &AuditedHosts) -> String {
+fn hosts_text(fire: &AuditedFire, task: &str, hosts: &AuditedHosts) -> String {
     let AuditedHosts { step, total, ran, succeeded, exceptions } = hosts;
     let step = if step == Definition::HOSTS_STEP { String::new() } else { format!(" step {step}") };
     let counts = match total {
         0 => "no host matched".to_owned(),
         _ => format!("ran on {ran} of {total} hosts, succeeded on {succeeded}"),
     };
-    let mut lines = vec![format!("{} {}{step}: {counts}", fire.at, fire.task_id)];
+    let mut lines = vec![format!("{} {task}{step}: {counts}", fire.at)];
     for host in exceptions {
         let ran = if host.ran { "" } else { ", did not run" };
         let why = host.explanation.lines().next().unwrap_or_default();
@@ -219,6 +239,7 @@ mod tests {
             items: vec![read(fire)],
             totals: read(totals),
             as_of: "2026-03-01T03:00:00.000Z".into(),
+            verdicts: FireVerdicts::default(),
         }
     }
 
@@ -277,8 +298,8 @@ mod tests {
     #[test]
     fn a_reconciliation_ends_with_totals_and_a_miss_is_a_failure() {
         let expected = "\
-OCCURRENCE                TASK  STATUS   REASON  LATE MS  EXECUTION  LOG INDEX
-2026-03-01T02:00:00.000Z  t     on_time                3  e                  7
+OCCURRENCE                TASK  VERDICT  STATUS   REASON  LATE MS  EXECUTION  LOG INDEX
+2026-03-01T02:00:00.000Z  t     -        on_time                3  e                  7
 
 1 on_time, 0 late, 0 delayed_by_overlap, 0 skipped, 0 missed, 0 pending, 0 unexpected; as of 2026-03-01T03:00:00.000Z
 ";

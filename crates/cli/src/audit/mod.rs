@@ -5,6 +5,7 @@
 pub mod data_source;
 pub(crate) mod events;
 pub(crate) mod fetching;
+mod fire_verdicts;
 pub(crate) mod fires;
 pub(crate) mod legal_hold;
 pub(crate) mod proof;
@@ -86,6 +87,7 @@ Lists every occurrence that was scheduled by the definitions in effect at the ti
   missed              should have fired and did not
   pending             in the future, or not settled yet
   unexpected          fired although no definition scheduled it, or although it should have been skipped
+The table also has the verdict of `escapement ledger`, which says whether the work was done.
 A running node requires the role admin. A stopped node's log is reconciled as of its last event.";
 
 /// Commands on the event log.
@@ -183,6 +185,9 @@ pub(crate) struct ExportOptions {
     /// Only before this time
     #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Option<Timestamp>,
+    /// Add each event's stored bytes, from which `ledger --events` computes the ledger; exports all events of one tenant
+    #[arg(long, conflicts_with_all = ["from", "to", "task"])]
+    records: bool,
     /// Only this task's events
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
@@ -276,7 +281,16 @@ impl AuditCommand {
 
 impl ExportOptions {
     fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Self { format, from, to, task, tenant, source } = self;
+        let Self { format, from, to, records, task, tenant, source } = self;
+        if records {
+            if format != Format::Jsonl {
+                return Err(Failure::Usage("--records requires --format jsonl".into()));
+            }
+            let tenant = tenant.as_deref();
+            let archive =
+                source.archive(connection, tenant.map_or(FetchScope::Visible, FetchScope::Tenant))?;
+            return crate::ledger::records::write(&archive, tenant, screen);
+        }
         let task = source.task_id(task, connection)?;
         match source.stopped()? {
             Some(node) => {
@@ -312,9 +326,10 @@ impl FiresOptions {
             Some(node) => FireReconciliation::archived(
                 &node,
                 escapement_audit::fires::FiresOptions { range, tenant, task },
+                screen.output,
             )?,
             None => with_node(connection, async |client| {
-                FireReconciliation::fetch(&client, range, tenant, task).await
+                FireReconciliation::fetch(&client, range, tenant, task, screen.output).await
             })?,
         };
         reconciliation.show(screen)
@@ -337,7 +352,11 @@ impl DataSource {
     }
 
     /// Opens the events in a data directory, or downloads the selected events from a running node.
-    fn archive(&self, connection: &ConnectionOptions, scope: FetchScope<'_>) -> Result<Archive, Failure> {
+    pub(crate) fn archive(
+        &self,
+        connection: &ConnectionOptions,
+        scope: FetchScope<'_>,
+    ) -> Result<Archive, Failure> {
         match self.stopped()? {
             Some(node) => Ok(node),
             None => with_node(connection, async |client| fetch(&client, scope).await),

@@ -1,4 +1,4 @@
-//! `status`: an overview of failing destinations, running executions, recent failures and skips, and upcoming fires.
+//! `status`: an overview of unhealthy tasks, failing destinations, running executions, recent failures and skips, and upcoming fires.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +15,13 @@ use escapement_responses::List;
 use escapement_responses::cluster::Cluster;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Counts, Execution};
+use escapement_responses::ledger::LedgerHealth;
 use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::received::Notification;
 use escapement_responses::tasks::task::UpcomingFire;
 use serde_json::json;
 
+use crate::ledger::view::health_sections;
 use crate::limits::memory;
 use crate::notifications::notification_view::{FailingDestination, failing_destinations, failing_section};
 
@@ -63,11 +65,12 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         Err(Failure::Refused(problem)) if problem.status == 404 => None,
         fetched => Some(fetched?),
     };
+    let (health, health_text) = fetch_health(client).await?;
     if screen.output == Output::Json {
         let output = json!({
             "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
             "failing_destinations": failing, "memory": memory, "skipped": skipped,
-            "partial_successes": partial,
+            "partial_successes": partial, "health": health,
         });
         return screen.line(&output.to_string());
     }
@@ -75,6 +78,7 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let causes = latest_causes(&failed.items, client).await;
     let parts = [
         summary_line(&cluster, &counts) + &memory.as_deref().map(memory::summary).unwrap_or_default(),
+        health_text,
         failing_section(&failing, screen.zone),
         table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
@@ -96,6 +100,22 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     let page = parts.join("\n");
     if screen.style.has_colours { screen.styled(&in_colours(&escaped(&page))) } else { screen.text(&page) }
+}
+
+/// The health of scheduled tasks if it is known, and the text about it.
+async fn fetch_health(client: &Client) -> Result<(Option<WithJson<LedgerHealth>>, String), Failure> {
+    match client.fetch::<WithJson<LedgerHealth>>(&Request::get(["api", "ledger", "health"])).await {
+        Ok(health) => {
+            let text = health_sections(&health);
+            Ok((Some(health), text))
+        }
+        // An older node has no ledger.
+        Err(Failure::Refused(problem)) if problem.status == 404 => Ok((None, String::new())),
+        Err(Failure::Refused(problem)) => {
+            Ok((None, format!("the health of scheduled tasks is unknown: {}\n", visible(&problem.detail))))
+        }
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Why the latest run of each of the first tasks has failed.

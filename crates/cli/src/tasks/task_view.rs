@@ -83,9 +83,9 @@ pub(crate) async fn periodic_monitor(task_id: &str, client: &Client) -> Result<O
     }
 }
 
-/// A task whose `state` includes its hold. With a zone, it also says which calendar freezes it, and until when.
+/// A task whose `state` includes its hold, and the verdict that makes it unhealthy. With a zone, it also says which calendar freezes it, and until when.
 pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) -> Task {
-    let TaskWithHold { mut task, hold, .. } = shown;
+    let TaskWithHold { mut task, hold, verdict, .. } = shown;
     task.definition.state.extend(hold.map(|hold| match (hold.calendar, zone) {
         (None, _) => ", held".to_owned(),
         (Some(_), None) => ", frozen".to_owned(),
@@ -93,6 +93,7 @@ pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) 
             format!(", frozen by {name} until at least {}", short_time(&hold.until, zone))
         }
     }));
+    task.definition.state.extend(verdict.map(|verdict| format!(", unhealthy ({verdict})")));
     task
 }
 

@@ -96,7 +96,7 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 pub use program_limits::memory_size;
 
 /// Response fields that are ignored when a client sends them back.
-pub(crate) const READ_ONLY: [&str; 18] = [
+pub(crate) const READ_ONLY: [&str; 19] = [
     "id",
     "tenant",
     "owner",
@@ -114,6 +114,7 @@ pub(crate) const READ_ONLY: [&str; 18] = [
     "next_timer_at",
     "hold",
     "pause_effect",
+    "verdict",
     "warnings",
 ];
 

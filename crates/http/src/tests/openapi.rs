@@ -63,9 +63,17 @@ async fn a_task_has_the_fields_that_are_described() {
     let task = api.create(super::manual("one")).await;
     let mut answered: BTreeSet<&String> = task.as_object().expect("an object").keys().collect();
     // These fields are omitted if they are empty.
-    let omitted =
-        ["warnings", "loan", "no_loan_reason", "pending_timers", "next_timer_at", "hold", "pause_effect"]
-            .map(str::to_owned);
+    let omitted = [
+        "warnings",
+        "loan",
+        "no_loan_reason",
+        "pending_timers",
+        "next_timer_at",
+        "hold",
+        "pause_effect",
+        "verdict",
+    ]
+    .map(str::to_owned);
     assert!(omitted.iter().all(|name| answered.insert(name)));
     assert_eq!(described, answered);
     api.create(task.clone()).await;

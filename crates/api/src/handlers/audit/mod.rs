@@ -256,7 +256,7 @@ pub(crate) async fn fires(call: Call) -> Result<HttpResponse, Problem> {
 }
 
 /// Decodes the scheduled time and the task from a cursor.
-fn place(bytes: [u8; 24]) -> (Timestamp, TaskId) {
+pub(super) fn place(bytes: [u8; 24]) -> (Timestamp, TaskId) {
     let mut at = [0; 8];
     let mut task = [0; 16];
     at.copy_from_slice(&bytes[..8]);

@@ -10,7 +10,7 @@ use escapement_responses::workers::StartedExecutions;
 use escapement_service::Caller;
 use serde_json::Value;
 
-use super::{HandlerResult, expected_version, task_response};
+use super::{HandlerResult, expected_version, read_response, task_response};
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, WaitForEnd};
 use crate::problem::Problem;
 use crate::put_response;
@@ -40,7 +40,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     parameters.finish()?;
     let id = call.service.task_service().task_named(&caller, &call.text_segment("name")).await?;
     let task = call.service.task_service().task(&caller, id).await?;
-    Ok(task_response(&call, HttpResponse::Ok(), task))
+    Ok(read_response(&call, &caller, task))
 }
 
 /// Creates or replaces a task by name. The request is idempotent, and an unchanged task is left alone. `name`

@@ -24,7 +24,7 @@ use escapement_responses::tasks::task::{Task, UpcomingFire};
 use escapement_responses::workers::StartedExecutions;
 use escapement_service::schedules::occurrence_input::{PauseBody, pause_request};
 use escapement_service::tasks::redaction::conceal_event;
-use escapement_service::{TaskFilter, TaskState, TaskView};
+use escapement_service::{Caller, TaskFilter, TaskState, TaskView};
 
 use super::executions::summarized_response;
 use crate::cursor::Listing;
@@ -45,6 +45,24 @@ pub(crate) type HandlerResult = Result<HttpResponse, Problem>;
 
 fn with_hold(call: &Call, task: TaskView) -> TaskWithHold<Task> {
     TaskWithHold::new(call.service.task_service().hold(&task), task.into())
+}
+
+/// Adds to each task the verdict that makes it unhealthy. Tasks stay readable while the ledger is not.
+fn with_verdicts(call: &Call, caller: &Caller, tasks: Vec<TaskView>) -> Vec<TaskWithHold<Task>> {
+    let ids = Vec::from_iter(tasks.iter().map(|task| task.id));
+    let standings = call.service.ledger_service().standings(caller.tenant(), &ids).unwrap_or_default();
+    let shown = |task: TaskView| {
+        let problem = standings.get(&task.id).and_then(|standing| standing.problem());
+        let mut shown = with_hold(call, task);
+        shown.verdict = problem.map(|entry| entry.verdict().name().into());
+        shown
+    };
+    tasks.into_iter().map(shown).collect()
+}
+
+/// The response to a read of one task.
+fn read_response(call: &Call, caller: &Caller, task: TaskView) -> HttpResponse {
+    respond_with_task(HttpResponse::Ok(), &with_verdicts(call, caller, vec![task])[0])
 }
 
 pub(crate) fn task_response(
@@ -129,7 +147,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let page =
         call.service.task_service().tasks_on_host(&caller, &filter, host.as_deref(), after, limit).await?;
     Ok(HttpResponse::Ok().json(List {
-        items: page.items.into_iter().map(|task| with_hold(&call, task)).collect::<Vec<_>>(),
+        items: with_verdicts(&call, &caller, page.items),
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
     }))
 }
@@ -166,7 +184,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let task = call.service.task_service().task(&caller, call.task()?).await?;
-    Ok(task_response(&call, HttpResponse::Ok(), task))
+    Ok(read_response(&call, &caller, task))
 }
 
 /// Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is
@@ -220,7 +238,7 @@ pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
 /// The version that `If-Match` requires. If it lists several, the one that the task has.
 pub(crate) async fn expected_version(
     call: &Call,
-    caller: &escapement_service::Caller,
+    caller: &Caller,
     id: TaskId,
 ) -> Result<Option<u32>, Problem> {
     match call.if_match()?.as_deref() {

@@ -60,6 +60,15 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
     ("roll_back_task", None, "", r#"{"version": 1}"#),
     ("run_task_many,run_task_many_by_name", None, "", r#"{"runs": [{}]}"#),
     ("change_occurrence", None, "", r#"{"at": "2026-03-01T13:59:59.999Z", "do": "skip"}"#),
+    (
+        "resolve_occurrence",
+        Some(Subject::FailedOccurrence),
+        "",
+        r#"{"scheduled_at": "$token", "reason": "known"}"#,
+    ),
+    ("get_ledger", None, "", ""),
+    ("get_ledger", None, "format=csv", ""),
+    ("get_ledger", None, "format=html", ""),
     ("backfill_task", None, "", r#"{"from": "2026-03-01T09:00:00Z", "to": "2026-03-01T11:00:00Z"}"#),
     ("cancel_backfill", Some(Subject::Backfill), "", ""),
     ("set_timer,set_timer_by_name", None, "", r#"{"in": "1h"}"#),
@@ -148,6 +157,7 @@ enum Subject {
     Leased,
     /// A run with a failed test case.
     Failed,
+    FailedOccurrence,
     Approval,
     Operation,
     OpenOperation,
@@ -158,7 +168,7 @@ enum Subject {
 struct Target {
     id: String,
     name: String,
-    /// A lease token, the digest of an approval, or the id of a backfill.
+    /// A lease token, the digest of an approval, the id of a backfill, or a scheduled time.
     token: String,
 }
 
@@ -166,7 +176,11 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
     let admin = &world.admin;
     let name = format!("scratch-{}", world.next_number());
     let action = |queue: &str| json!({ "action": { "type": "queue", "queue": queue } });
+    let soon = admin.instant_in(1);
     let fields = match subject {
+        Subject::FailedOccurrence => {
+            with(action("spare"), json!({ "trigger": { "type": "once", "at": soon } }))
+        }
         Subject::Timer => with(action("idle"), json!({ "trigger": { "type": "timer" } })),
         Subject::Backfill => {
             with(action("idle"), json!({ "trigger": { "type": "cron", "expression": "0 * * * *" } }))
@@ -208,6 +222,11 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
         Subject::Failed => {
             target.id = run(admin, &task);
             world.complete(&take(), "failed");
+        }
+        Subject::FailedOccurrence => {
+            admin.node().advance(1);
+            world.complete(&take(), "failed");
+            target.token = soon;
         }
         Subject::Approval => {
             let approvals = admin.list(&format!("/api/approvals?run_id={}", run(admin, &task)));

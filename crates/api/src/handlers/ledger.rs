@@ -1,0 +1,231 @@
+//! Handlers for the ledger: verdicts, their exports, the health that follows from them, and resolving.
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use actix_web::http::header::{CONTENT_DISPOSITION, HeaderMap};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::{Day, Entry, REASON_BYTES_MAX, Verdict};
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::{Field, TIMESTAMP_FORMAT, read, request_body, unknown_name_error};
+use escapement_responses::audit::event::Checkpoint;
+use escapement_responses::ledger::export::{Evidence, scope};
+use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, PAGE_MAX, Selection, dates};
+use escapement_security::Permission;
+use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
+use escapement_service::{Caller, LargeRead};
+use utoipa::ToSchema;
+
+use super::audit::place;
+use crate::cursor::Listing;
+use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
+use crate::problem::Problem;
+use crate::request::{Call, Content};
+
+const PAGE_DEFAULT: usize = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Json,
+    Csv,
+    Html,
+}
+
+const FORMATS: [(&str, Format); 3] = [("json", Format::Json), ("csv", Format::Csv), ("html", Format::Html)];
+
+request_body! {
+    /// The closing of a failed or missing occurrence.
+    #[derive(Debug, ToSchema)]
+    pub(crate) struct OccurrenceResolution("this call") {
+        /// The occurrence's scheduled time, as the ledger lists it.
+        #[schema(example = "2026-12-24T01:00:00Z")]
+        scheduled_at: Timestamp as String = required(Field::instant, TIMESTAMP_FORMAT),
+        /// Why it needs no further action.
+        #[schema(max_length = 1024)]
+        reason: String = required(read::line(REASON_BYTES_MAX)),
+    }
+}
+
+/// Parses a date, or a timestamp for the date that it is written with.
+fn date(text: &str) -> Result<Day, String> {
+    let date = if Timestamp::parse(text).is_ok() { text.get(..10).unwrap_or(text) } else { text };
+    Day::parse(date).ok_or_else(|| "expected a date such as 2026-03-01, or an RFC 3339 timestamp".into())
+}
+
+fn verdicts(text: &str) -> Result<Vec<Verdict>, String> {
+    let named = |name: &str| {
+        let found = Verdict::ALL.into_iter().find(|verdict| verdict.name() == name);
+        found.ok_or_else(|| unknown_name_error(name, &Verdict::ALL.map(Verdict::name)))
+    };
+    text.split(',').map(named).collect()
+}
+
+/// An empty filter would select nothing, which looks like a ledger without problems.
+fn filter(text: &str) -> Result<String, String> {
+    if text.is_empty() { Err("must not be empty".into()) } else { Ok(text.to_owned()) }
+}
+
+/// Returns the verdict of every occurrence that was due on a range of dates, as JSON, CSV or a self-contained page.
+#[utoipa::path(
+    get, path = "/api/ledger", operation_id = "get_ledger", tag = "audit",
+    params(
+        ("from" = Option<String>, Query, description = "The first date, such as `2026-03-01` (default: six days before `to`). A timestamp stands for its date"),
+        ("to" = Option<String>, Query, description = "The last date, inclusive (default: today in UTC). A range can have up to 1,100 days"),
+        ("task" = Option<String>, Query, description = "Filter by the name or id of a task, which may have been deleted"),
+        ("label" = Option<String>, Query, description = "Filter by label: `team=qa`, or `team` for any value"),
+        ("verdict" = Option<String>, Query, description = "Only `items` with one of these verdicts, such as `failed,missing`"),
+        ("format" = Option<String>, Query, description = "`json` (default), `csv` or `html`. The last two are complete, and accept no `verdict`, `limit` or `cursor`"),
+        ("limit" = Option<u32>, Query, description = "Page size, 1 to 10000 (default 100)"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page"),
+        ReadConsistency,
+    ),
+    responses(
+        (status = 200, description = "A page, with the totals of the whole range", body = LedgerPage),
+        (status = 404, description = "Task not found"),
+        (status = 422, description = "The range holds too many occurrences"),
+        (status = 503, description = "The ledger is catching up"),
+    )
+)]
+pub(crate) async fn get(call: Call) -> Result<HttpResponse, Problem> {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let from = parameters.read("from", date);
+    let days = dates(from, parameters.read("to", date), Day::in_utc(call.service.now()));
+    if !(0..DAYS_MAX).contains(&(days.end().0 - days.start().0)) {
+        parameters
+            .refuse("to", format!("must not be before `from`, and the range can have up to {DAYS_MAX} days"));
+    }
+    let query =
+        LedgerQuery { days, task: parameters.read("task", filter), label: parameters.read("label", filter) };
+    let format = parameters.choice("format", &FORMATS).unwrap_or(Format::Json);
+    for name in ["verdict", "limit", "cursor"] {
+        if format != Format::Json && parameters.text(name).is_some() {
+            parameters.refuse(name, "an export is always complete");
+        }
+    }
+    let wanted = parameters.read("verdict", verdicts).unwrap_or_else(|| Verdict::ALL.into());
+    let limit = parameters.number("limit", 1..=PAGE_MAX as u64).and_then(|limit| usize::try_from(limit).ok());
+    let listing = Listing::new("ledger", caller.tenant()).filtered(&format!("{query:?} {wanted:?}"));
+    let after = parameters.cursor(|text| listing.position(text).map(place));
+    parameters.finish()?;
+
+    let _turn = call.service.take_turn(&caller, LargeRead::Report).await;
+    let view = call.service.ledger_service().ledger(&caller, &query).await?;
+    // Signed afterwards, so that the checkpoint covers every event behind the verdicts.
+    let evidence = if format == Format::Html { Some(evidence(&call, &caller).await?) } else { None };
+    let file = format!("attachment; filename=\"ledger-{}-{}.csv\"", query.days.start(), query.days.end());
+
+    let service = call.service.clone();
+    let reader = caller.clone();
+    let render = move || {
+        let reason = |entry: &Entry| service.ledger_service().reason(&reader, entry);
+        let selection = Selection { days: query.days.clone(), view: &view, reason: &reason };
+        if let Some(evidence) = evidence {
+            let mut scope = scope(reader.tenant(), query.task.as_deref(), query.label.as_deref());
+            if !has_everywhere(&reader, Permission::Read) {
+                scope += &format!(", only tasks that {} may read", reader.principal.subject);
+            }
+            return Ok(selection.html(&scope, &evidence));
+        }
+        if format == Format::Csv {
+            return Ok(selection.csv());
+        }
+        let (mut page, last) = selection.page(&wanted, after, limit.unwrap_or(PAGE_DEFAULT));
+        page.next_cursor =
+            last.map(|(at, task)| listing.cursor(&[&at.0.to_be_bytes()[..], &task.0.to_be_bytes()].concat()));
+        serde_json::to_string(&page)
+    };
+    let body = call.service.compute(&caller, render).await.map_err(unserializable)?;
+
+    let mut response = HttpResponse::Ok();
+    match format {
+        Format::Json => response.content_type("application/json"),
+        Format::Csv => {
+            response.content_type("text/csv; charset=utf-8").insert_header((CONTENT_DISPOSITION, file))
+        }
+        Format::Html => response.content_type("text/html; charset=utf-8"),
+    };
+    Ok(response.body(body))
+}
+
+fn unserializable(error: serde_json::Error) -> Problem {
+    tracing::error!(%error, "cannot serialize the ledger");
+    Problem::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new())
+}
+
+/// Whether the caller has a permission in the whole tenant, and not only for some tasks.
+fn has_everywhere(caller: &Caller, permission: Permission) -> bool {
+    caller.principal.limits.is_none() && caller.may(permission).is_ok()
+}
+
+async fn evidence(call: &Call, caller: &Caller) -> Result<Evidence, Problem> {
+    if !has_everywhere(caller, Permission::Audit) {
+        return Ok(Evidence::Unsigned("The user who exported it may not read the audit log.".into()));
+    }
+    let Some(key) = call.shared().and_then(|shared| shared.admission.cluster_key()) else {
+        return Ok(Evidence::Unsigned("The cluster has no signing key.".into()));
+    };
+    let roots = call.service.audit_service().audit_roots(caller, Some(caller.tenant())).await?;
+    let document = serde_json::to_string(&Checkpoint::signed(roots, &key)).map_err(unserializable)?;
+    Ok(Evidence::Checkpoint(document))
+}
+
+fn item(call: &Call, caller: &Caller, task: TaskId, entry: &Entry) -> LedgerItem {
+    let name = call.service.access_service().visible_name(caller, task).unwrap_or_else(|| task.to_string());
+    LedgerItem::of(task, &name, entry, call.service.ledger_service().reason(caller, entry))
+}
+
+/// Lists the tasks whose latest verdict is `failed` or `missing`, and those that were late within the last day.
+#[utoipa::path(
+    get, path = "/api/ledger/health", operation_id = "get_ledger_health", tag = "audit",
+    params(ReadConsistency),
+    responses(
+        (status = 200, description = "The occurrences, newest first", body = LedgerHealth),
+        (status = 503, description = "The ledger is catching up"),
+    )
+)]
+pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+
+    let found = call.service.ledger_service().health(&caller).await?;
+    let mut health = LedgerHealth { unhealthy: Vec::new(), late: Vec::new(), is_partial: found.is_partial };
+    for (task, standing) in &found.tasks {
+        health.unhealthy.extend(standing.problem().map(|entry| item(&call, &caller, *task, entry)));
+        health.late.extend(standing.late.iter().map(|entry| item(&call, &caller, *task, entry)));
+    }
+    for items in [&mut health.unhealthy, &mut health.late] {
+        items.sort_by(|one, other| other.scheduled_at.cmp(&one.scheduled_at));
+    }
+    Ok(HttpResponse::Ok().json(health))
+}
+
+/// Closes a failed or missing occurrence with a reason. It starts nothing. The task may have been deleted.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/{id}/resolve", operation_id = "resolve_occurrence", tag = "tasks",
+    params(TaskInPath, IdempotencyKey),
+    request_body = OccurrenceResolution,
+    responses(
+        (status = 200, description = "The resolved occurrence", body = LedgerItem),
+        (status = 404, description = "Task not found"),
+        (status = 422, description = "Validation failed, or the ledger lists no failed or missing occurrence at that time"),
+    )
+)]
+pub(crate) async fn resolve(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let task = call.task()?;
+    let OccurrenceResolution { scheduled_at, reason } =
+        read::document(node, OccurrenceResolution::read).map_err(Problem::invalid)?;
+
+    let ledger = call.service.ledger_service();
+    let entry = ledger.resolve(&caller, task, scheduled_at, &reason).await?;
+    // Only the ledger has the name of a deleted task.
+    let query = LedgerQuery { days: entry.day..=entry.day, task: Some(task.to_string()), label: None };
+    let mut resolved = item(&call, &caller, task, &entry);
+    if let Some(listed) = ledger.ledger(&caller, &query).await.ok().and_then(|mut view| view.tasks.pop()) {
+        resolved.task_name = listed.name.to_string();
+    }
+    Ok(HttpResponse::Ok().json(resolved))
+}

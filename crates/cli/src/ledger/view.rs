@@ -1,0 +1,81 @@
+//! Formats verdicts for `ledger` and `status`.
+
+use std::ops::RangeInclusive;
+
+use escapement_client::screen::{or_dash, or_empty};
+use escapement_client::table::{Narrow, Table, shortened};
+use escapement_domain::ledger::{Day, Verdict};
+use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, LedgerTask, legend, mark};
+
+/// Rows of each section of `status`.
+const STATUS_ROWS: usize = 20;
+
+/// The tasks by days, the exceptions that the page lists, and the totals.
+pub(super) fn tables(page: &LedgerPage, days: &RangeInclusive<Day>) -> String {
+    let LedgerPage { from, to, as_of, totals, .. } = page;
+    if page.tasks.is_empty() {
+        return format!("nothing was due from {from} to {to}; as of {as_of}\n");
+    }
+
+    let dates = Vec::from_iter((days.start().0..=days.end().0).map(|day| Day(day).to_string()));
+    let range = format!("{from} TO {to}");
+    let mut grid = Table::new(["TASK", ">DUE", ">DONE", ">PROBLEMS", &range]);
+    for task in &page.tasks {
+        let name = shortened(&task.task_name) + if task.is_deleted { " (deleted)" } else { "" };
+        let [due, done, problems] =
+            [task.totals.due, task.totals.done, task.totals.problems].map(|it| it.to_string());
+        grid.row([name, due, done, problems, marks(task, &dates)]);
+    }
+    let mut parts = vec![format!("{grid}{}  . nothing due\n", legend())];
+
+    parts.extend((!page.items.is_empty()).then(|| occurrences(&page.items)));
+    let unlisted = (totals.due - totals.done).saturating_sub(page.items.len() as u64);
+    if unlisted > 0 {
+        parts.push(format!("{unlisted} more exceptions of frequent tasks are only counted\n"));
+    }
+    parts.push(format!("{}; as of {as_of}\n", totals.summary()));
+    parts.join("\n")
+}
+
+/// The worst verdict of each date.
+fn marks(task: &LedgerTask, dates: &[String]) -> String {
+    let mut days = task.days.iter().peekable();
+    let of_date = |date: &String| match days.next_if(|day| day.date == *date) {
+        Some(day) => Verdict::ALL.into_iter().find(|it| it.name() == day.verdict).map_or('*', mark),
+        None => '.',
+    };
+    dates.iter().map(of_date).collect()
+}
+
+fn occurrences(items: &[LedgerItem]) -> String {
+    let mut table = Table::new(["TASK", "SCHEDULED AT", "VERDICT", "EXECUTION", "REASON"])
+        .narrowing(&[Narrow::Below("REASON"), Narrow::Hide("EXECUTION")]);
+    for item in items {
+        table.row([
+            shortened(&item.task_name),
+            item.scheduled_at.clone(),
+            item.verdict.clone(),
+            or_dash(&item.execution_id),
+            or_empty(&item.reason),
+        ]);
+    }
+    table.to_string()
+}
+
+/// The sections of `status` on unhealthy and late tasks; empty if there are none.
+pub(crate) fn health_sections(health: &LedgerHealth) -> String {
+    let mut sections = Vec::new();
+    for (title, items) in [("unhealthy tasks", &health.unhealthy), ("late in the last day", &health.late)] {
+        if items.is_empty() {
+            continue;
+        }
+        let (shown, rest) = items.split_at(items.len().min(STATUS_ROWS));
+        let mut section = format!("{title}\n{}", occurrences(shown));
+        if !rest.is_empty() {
+            let bound = if health.is_partial { "at least " } else { "" };
+            section += &format!("and {bound}{} more; `escapement ledger` lists them\n", rest.len());
+        }
+        sections.push(section);
+    }
+    sections.join("\n")
+}

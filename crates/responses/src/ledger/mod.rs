@@ -1,0 +1,252 @@
+//! The ledger: the verdicts of due occurrences. A node and an offline audit both build their results here.
+
+pub mod export;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::{Counts, Day, Entry, TaskDays, Verdict};
+use escapement_domain::timestamp::Timestamp;
+use escapement_service::ledger::LedgerView;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The dates of a query that names no first one.
+const DAYS_DEFAULT: i32 = 7;
+/// The largest page. Each page reads the whole range, so it is larger than that of other lists.
+pub const PAGE_MAX: usize = 10_000;
+
+/// The position of an occurrence in the list.
+pub type Position = (Timestamp, TaskId);
+
+/// A page of occurrences, with the totals of the whole range.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LedgerPage {
+    /// The first date.
+    pub from: String,
+    /// The last date.
+    pub to: String,
+    /// The time as of which the verdicts hold.
+    pub as_of: String,
+    /// All occurrences of the selected tasks and dates, whatever `verdict` selects.
+    pub totals: LedgerTotals,
+    /// The tasks that have occurrences, by name. Empty after the first page.
+    pub tasks: Vec<LedgerTask>,
+    /// The listed occurrences, oldest first. A task that is due more than 24 times a day lists only its latest exceptions.
+    pub items: Vec<LedgerItem>,
+    /// Pass as `cursor` to get the next page; null on the last page.
+    #[schema(required = true)]
+    pub next_cursor: Option<String>,
+}
+
+/// A due occurrence and its verdict.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LedgerItem {
+    /// The task.
+    pub task_id: String,
+    /// The task's latest name.
+    pub task_name: String,
+    /// The scheduled time.
+    pub scheduled_at: String,
+    /// The date in the time zone of the task's schedule.
+    pub date: String,
+    /// `done`, `late`, `failed`, `missing`, `excused`, `resolved` or `pending`.
+    pub verdict: String,
+    /// Whether it affects health and exit codes: it failed or is missing, except for an overlap without a deadline.
+    pub is_problem: bool,
+    /// The reason in a sentence; null if it is done or pending.
+    #[schema(required = true)]
+    pub reason: Option<String>,
+    /// The execution that succeeded, or else the latest one. It may have been pruned.
+    #[schema(required = true)]
+    pub execution_id: Option<String>,
+}
+
+/// The number of occurrences with each verdict.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
+pub struct LedgerTotals {
+    /// All but the pending ones.
+    pub due: u64,
+    /// The failed and missing ones, except for overlaps without a deadline.
+    pub problems: u64,
+    pub done: u64,
+    pub late: u64,
+    pub failed: u64,
+    pub missing: u64,
+    pub excused: u64,
+    pub resolved: u64,
+    pub pending: u64,
+}
+
+/// The occurrences of one task, counted by date.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LedgerTask {
+    /// The task.
+    pub task_id: String,
+    /// Its latest name.
+    pub task_name: String,
+    /// Whether it was deleted.
+    pub is_deleted: bool,
+    /// All of its occurrences in the range.
+    pub totals: LedgerTotals,
+    /// The dates on which it has occurrences, in order.
+    pub days: Vec<LedgerDay>,
+}
+
+/// The occurrences of a task on one date.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LedgerDay {
+    /// The date in the time zone of the task's schedule.
+    pub date: String,
+    /// The worst verdict among them.
+    pub verdict: String,
+    /// Their number for each verdict that occurs.
+    pub counts: BTreeMap<String, u64>,
+}
+
+/// The scheduled tasks that need attention.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LedgerHealth {
+    /// The latest occurrence of each task for which it failed or is missing. Excused and pending ones do not count.
+    pub unhealthy: Vec<LedgerItem>,
+    /// An occurrence of each task that has succeeded late within the last day.
+    pub late: Vec<LedgerItem>,
+    /// Whether there may be more tasks than are listed.
+    pub is_partial: bool,
+}
+
+impl From<Counts> for LedgerTotals {
+    fn from(counts: Counts) -> Self {
+        let [done, late, failed, missing, excused, resolved, pending] = Verdict::ALL.map(|it| counts.of(it));
+        let (due, problems) = (counts.due(), counts.problems());
+        Self { due, problems, done, late, failed, missing, excused, resolved, pending }
+    }
+}
+
+impl LedgerTotals {
+    /// The totals as one line.
+    pub fn summary(&self) -> String {
+        let Self { due, problems: _, done, late, failed, missing, excused, resolved, pending } = self;
+        format!(
+            "{due} due: {done} done, {late} late, {failed} failed, {missing} missing, {excused} excused, \
+             {resolved} resolved; {pending} pending"
+        )
+    }
+}
+
+impl LedgerItem {
+    /// Converts an occurrence of a task.
+    pub fn of(task: TaskId, name: &str, entry: &Entry, reason: Option<String>) -> Self {
+        Self {
+            task_id: task.to_string(),
+            task_name: name.to_owned(),
+            scheduled_at: entry.at.to_string(),
+            date: entry.day.to_string(),
+            verdict: entry.verdict().name().into(),
+            is_problem: entry.is_problem(),
+            reason,
+            execution_id: entry.execution(task).map(|id| id.to_string()),
+        }
+    }
+}
+
+impl From<&TaskDays> for LedgerTask {
+    fn from(task: &TaskDays) -> Self {
+        let day = |(day, counts): (Day, Counts)| {
+            Some(LedgerDay {
+                date: day.to_string(),
+                verdict: counts.worst()?.name().into(),
+                counts: occurring(counts).map(|(verdict, count)| (verdict.name().into(), count)).collect(),
+            })
+        };
+        Self {
+            task_id: task.task.to_string(),
+            task_name: task.name.to_string(),
+            is_deleted: task.is_deleted,
+            totals: task.totals().into(),
+            days: task.days().into_iter().filter_map(day).collect(),
+        }
+    }
+}
+
+/// The verdicts that occur, with their numbers.
+fn occurring(counts: Counts) -> impl Iterator<Item = (Verdict, u64)> {
+    Verdict::ALL.into_iter().map(move |verdict| (verdict, counts.of(verdict))).filter(|(_, count)| *count > 0)
+}
+
+/// The dates of a query. Without a first one, they are the week that ends with the last.
+pub fn dates(from: Option<Day>, to: Option<Day>, today: Day) -> RangeInclusive<Day> {
+    let to = to.unwrap_or(today);
+    from.unwrap_or(Day((to.0 + 1 - DAYS_DEFAULT).max(0)))..=to
+}
+
+/// Whether an occurrence with this verdict needs an explanation.
+pub fn is_exception(verdict: Verdict) -> bool {
+    !matches!(verdict, Verdict::Done | Verdict::Pending)
+}
+
+/// The character that stands for a verdict in a grid of days.
+pub fn mark(verdict: Verdict) -> char {
+    match verdict {
+        Verdict::Done => '+',
+        Verdict::Late => 'L',
+        Verdict::Failed => 'F',
+        Verdict::Missing => 'M',
+        Verdict::Excused => 'e',
+        Verdict::Resolved => 'r',
+        Verdict::Pending => '?',
+    }
+}
+
+/// Explains the marks.
+pub fn legend() -> String {
+    Verdict::ALL.map(|verdict| format!("{} {}", mark(verdict), verdict.name())).join("  ")
+}
+
+/// The occurrences that a query has selected.
+pub struct Selection<'a> {
+    /// The dates of the query.
+    pub days: RangeInclusive<Day>,
+    /// Its result.
+    pub view: &'a LedgerView,
+    /// Explains a verdict to the reader.
+    pub reason: &'a dyn Fn(&Entry) -> Option<String>,
+}
+
+impl Selection<'_> {
+    fn item(&self, task: &TaskDays, entry: &Entry) -> LedgerItem {
+        LedgerItem::of(task.task, &task.name, entry, (self.reason)(entry))
+    }
+
+    /// A page of the occurrences with some verdicts, without its cursor, and its last position if more follow.
+    pub fn page(
+        &self,
+        verdicts: &[Verdict],
+        after: Option<Position>,
+        limit: usize,
+    ) -> (LedgerPage, Option<Position>) {
+        let position = |(task, entry): &(&TaskDays, &Entry)| (entry.at, task.task);
+        let all = self.view.tasks.iter().flat_map(|task| task.entries.iter().map(move |entry| (task, entry)));
+        let mut listed: Vec<_> =
+            all.filter(|it| verdicts.contains(&it.1.verdict()) && Some(position(it)) > after).collect();
+        let has_more = listed.len() > limit;
+        if has_more {
+            listed.select_nth_unstable_by_key(limit, position);
+            listed.truncate(limit);
+        }
+        listed.sort_unstable_by_key(position);
+
+        let page = LedgerPage {
+            from: self.days.start().to_string(),
+            to: self.days.end().to_string(),
+            as_of: self.view.as_of.to_string(),
+            totals: self.view.totals().into(),
+            tasks: self.view.tasks.iter().filter(|_| after.is_none()).map(LedgerTask::from).collect(),
+            items: listed.iter().map(|(task, entry)| self.item(task, entry)).collect(),
+            next_cursor: None,
+        };
+        (page, listed.last().filter(|_| has_more).map(position))
+    }
+}
