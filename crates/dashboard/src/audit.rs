@@ -1,13 +1,19 @@
-//! The audit page: a tenant's events, newest first.
+//! The audit page: what people did, or all of a tenant's events, newest first.
+
+mod filter;
+mod sentence;
 
 use askama::Template;
 use escapement_audit::json::AuditEvent;
 use escapement_domain::record::Record;
 use escapement_service::read_models::EventQuery;
 
+use self::filter::AuditFilter;
+use self::sentence::{Sentence, sentence};
 use super::csv::pages;
 use super::formatting::{DisplayTime, counted};
-use super::frame::{Frame, Page, PageError, Visitor, encoded};
+use super::frame::{Frame, Page, PageError, Visitor};
+use super::paging::excerpt;
 
 /// Events per page, and events read per batch to find them.
 const ROWS: usize = 50;
@@ -22,8 +28,12 @@ const CSV_HEAD: &str = "seq,log_index,at,tenant,actor,correlation_id,type,data,h
 #[template(path = "audit.html")]
 struct AuditPage {
     frame: Frame,
-    headline: String,
-    kind: String,
+    size: String,
+    filter: AuditFilter,
+    /// Whether it lists the events of the system too.
+    is_all: bool,
+    /// The name, the path and the state of each view.
+    views: [(&'static str, String, bool); 2],
     events: Vec<EventLine>,
     older: Option<String>,
     csv: String,
@@ -36,13 +46,17 @@ struct EventLine {
     /// The affected task, if any, and the page with details.
     task: Option<(String, String)>,
     actor: String,
+    /// What the actor did, before and after the name of the task.
+    action: String,
+    details: String,
     data: String,
     hash: String,
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
-    let kind = parameters.text("type").unwrap_or_default();
+    let mut filter = AuditFilter::read(&mut parameters, visitor.zone);
+    let is_all = parameters.flag("all") || !filter.kind.is_empty();
     let before = parameters.number("before", 0..=u64::MAX);
     parameters.finish()?;
     // Make a linearizable read first, and only then consult local state.
@@ -50,6 +64,13 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     visitor.call.service.audit_service().note_read(&visitor.caller, visitor.caller.tenant(), "events");
     let last = visitor.call.service.audit_service().last_event(visitor.caller.tenant());
     let mut end = before.unwrap_or(last + 1).min(last + 1);
+    if let Some(from) = filter.end {
+        let query = EventQuery { after: 0, limit: 1, from: Some(from), to: None };
+        let later =
+            visitor.call.service.audit_service().audit_events(&visitor.caller, None, None, &query).await?;
+        end = later.records.first().map_or(end, |first| first.header.sequence.min(end));
+    }
+
     let mut events = Vec::new();
     for _ in 0..BATCHES_MAX {
         if end <= 1 || events.len() >= ROWS {
@@ -57,34 +78,44 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         }
         let begin = end.saturating_sub(BATCH_SIZE as u64).max(1);
         let found = read(&visitor, begin - 1, end).await?;
-        let matching = found.iter().rev().filter(|record| kind.is_empty() || record.event.name() == kind);
-        for record in matching {
+        for record in found.iter().rev() {
             if events.len() == ROWS {
                 break;
             }
             end = record.header.sequence;
-            events.push(line(record, &visitor));
+            if filter.admits(&visitor.call.service, &visitor.caller, record) {
+                events.extend(line(record, &visitor, &mut filter, is_all));
+            }
         }
         if events.len() < ROWS {
-            end = begin;
+            let is_past_start = found.first().is_some_and(|oldest| Some(oldest.header.at) < filter.start);
+            end = if is_past_start { 1 } else { begin };
         }
+        tokio::task::yield_now().await;
     }
-    let query = if kind.is_empty() { String::new() } else { format!("type={kind}&") };
+
+    let query = filter.query();
+    let of_people = filter.without_type().query();
     let page = AuditPage {
-        csv: format!("/audit/csv?type={}", encoded(&kind)),
+        csv: format!("/audit/csv?{query}"),
         frame: Frame::new("Audit", "Audit", &visitor),
-        headline: counted(usize::try_from(last).unwrap_or(usize::MAX), "event", "events in the hash chain"),
-        kind,
+        size: counted(usize::try_from(last).unwrap_or(usize::MAX), "event", "events in the hash chain"),
+        views: [
+            ("What people did", format!("/audit?{of_people}"), !is_all),
+            ("All events", format!("/audit?all=true&{query}"), is_all),
+        ],
+        filter,
+        is_all,
         events,
-        older: (end > 1).then(|| format!("/audit?{query}before={end}")),
+        older: (end > 1).then(|| format!("/audit?all={is_all}&before={end}&{query}")),
     };
     Ok(visitor.show(&page))
 }
 
-/// Exports all events, or those of one type, oldest first.
+/// Exports all events, or those that the filters select, oldest first.
 pub(crate) async fn csv(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
-    let kind = parameters.text("type").unwrap_or_default();
+    let filter = AuditFilter::read(&mut parameters, visitor.zone);
     parameters.finish()?;
     let service = visitor.call.service.clone();
     let caller = visitor.caller;
@@ -92,13 +123,14 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
     let read = move |after: u64| {
         let service = service.clone();
         let caller = caller.clone();
-        let kind = kind.clone();
+        let mut filter = filter.clone();
         async move {
             let query = EventQuery { after, limit: BATCH_SIZE, from: None, to: None };
             let page = service.audit_service().audit_events(&caller, None, None, &query).await?;
-            let matching = page.records.iter().filter(|one| kind.is_empty() || one.event.name() == kind);
+            let matching = page.records.iter().filter(|one| filter.admits(&service, &caller, one));
             let rows = matching.map(|record| cells(AuditEvent::of(record, caller.tenant())));
-            Ok((rows.collect(), page.next))
+            let rows = rows.collect();
+            Ok((rows, page.next))
         }
     };
     pages("audit", CSV_HEAD, 0, read).await
@@ -126,24 +158,30 @@ async fn read(visitor: &Visitor, after: u64, end: u64) -> Result<Vec<Record>, Pa
     Ok(page.records.into_iter().filter(|record| record.header.sequence < end).collect())
 }
 
-fn line(record: &Record, visitor: &Visitor) -> EventLine {
-    let tenant = visitor.caller.tenant();
-    let event = AuditEvent::of(record, tenant);
+/// `None` if only the actions of people are wanted, and the event is none.
+fn line(record: &Record, visitor: &Visitor, filter: &mut AuditFilter, is_all: bool) -> Option<EventLine> {
+    if !is_all && record.header.actor.is_empty() {
+        return None;
+    }
+    let event = AuditEvent::of(record, visitor.caller.tenant());
+    let Sentence { action, details } =
+        if is_all { Sentence::default() } else { sentence(record, &event.data)? };
     let task = record.event.task().map(|task| {
-        let name = visitor.call.service.workflow_service().task_name(tenant, task);
         let page = record
             .event
             .execution()
             .map_or_else(|| format!("/tasks/{task}"), |execution| format!("/executions/{execution}"));
-        (name.unwrap_or_else(|| task.to_string()), page)
+        (filter.name_of(&visitor.call.service, &visitor.caller, task), page)
     });
-    EventLine {
+    Some(EventLine {
         seq: event.seq,
         at: visitor.zone.day(record.header.at),
         kind: event.kind,
         task,
         actor: event.actor,
+        action,
+        details: excerpt(visitor.zone.localize(&details)),
         data: format!("{:#}", event.data),
         hash: event.hash,
-    }
+    })
 }

@@ -25,6 +25,7 @@ mod frame;
 mod hooks;
 mod hosts;
 mod incidents;
+mod ledger;
 mod limits;
 mod live;
 mod monitor;

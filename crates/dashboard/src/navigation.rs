@@ -24,6 +24,7 @@ const GROUPS: [(&str, &[Destination]); 5] = [
     (
         "Activity",
         &[
+            ("Ledger", "/ledger", &[Read]),
             ("Executions", "/executions", &[Read]),
             ("Failures", "/failures", &[Read]),
             ("Queues", "/queues", &[Read]),
@@ -51,8 +52,16 @@ const GROUPS: [(&str, &[Destination]); 5] = [
 ];
 
 /// The pages that show a user with only grants their tasks.
-const ON_TASKS: [&str; 7] =
-    ["/approvals", "/tasks", "/monitors", "/timers", "/executions", "/failures", "/bulk-operations"];
+const ON_TASKS: [&str; 8] = [
+    "/approvals",
+    "/tasks",
+    "/monitors",
+    "/timers",
+    "/ledger",
+    "/executions",
+    "/failures",
+    "/bulk-operations",
+];
 
 pub(crate) struct Link {
     pub(crate) name: &'static str,

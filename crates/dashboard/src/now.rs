@@ -6,17 +6,21 @@ use std::sync::Arc;
 use askama::Template;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::{Entry, Standing, Verdict};
 use escapement_domain::replica::placement::BreakerState;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_service::executions::causes::error_of;
+use escapement_service::ledger::Health;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
-use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
-use escapement_service::{Consistency, ServiceError, TaskFilter, TaskView};
+use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder, TaskSurvey};
+use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState, TaskView};
 
 use super::alerts::{ActiveAlert, raised};
 use super::execution_list::{WAITING_STATUSES, task_name};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor};
+use super::ledger::grid::{LedgerGrid, icon};
+use super::ledger::reason;
 use super::output::Line;
 use super::paging::excerpt;
 use super::runs::log::last_lines;
@@ -33,6 +37,8 @@ const RUNNING_INSPECTED_MAX: usize = 500;
 const LINES: usize = 3;
 /// Number of upcoming fires searched for each task's next one.
 const FIRES: usize = 200;
+/// The days of the ledger that are shown.
+const LEDGER_DAYS: i32 = 14;
 
 #[derive(Template)]
 #[template(path = "now.html")]
@@ -52,6 +58,11 @@ struct Now {
     approvals: String,
     failures: Vec<FailedExecution>,
     failing_count: String,
+    /// Whether the ledger is catching up.
+    is_unknown: bool,
+    late: Vec<LateTask>,
+    late_count: String,
+    ledger: Option<LedgerGrid>,
     open: [OpenSection; 2],
     next: Vec<(String, String, DisplayTime)>,
 }
@@ -69,6 +80,8 @@ struct FailedExecution {
     /// The execution's page, or the task's if the execution was retried or pruned.
     path: String,
     has_execution: bool,
+    /// Whether its latest verdict is a problem.
+    is_in_ledger: bool,
     task: String,
     name: String,
     icon: StatusIcon,
@@ -78,6 +91,13 @@ struct FailedExecution {
     causes: Vec<String>,
     lines: Vec<Line>,
     may_retry: bool,
+}
+
+struct LateTask {
+    id: TaskId,
+    name: String,
+    at: DisplayTime,
+    reason: String,
 }
 
 struct OpenExecutionRow {
@@ -106,11 +126,18 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         .survey(caller, &TaskFilter::default(), TaskOrder::LastRun, SURVEYED_TASKS_MAX)
         .await?;
     let failing: Vec<_> = survey.tasks.iter().filter(|task| task.condition.is_failing).collect();
+    let health = match service.ledger_service().health(caller).await {
+        Err(ServiceError::History(_)) => None,
+        health => Some(health?),
+    };
+    let is_unknown = health.is_none();
+    let health = health.unwrap_or_default();
     let mut failures = Vec::new();
     for task in failing.iter().take(ROWS) {
+        let problem = health.tasks.get(&task.id).and_then(Standing::problem);
         match service.task_service().task(caller, task.id).await {
             Err(ServiceError::NoSuchTask) => {}
-            task => failures.push(failure(&visitor, task?, now).await?),
+            task => failures.push(failure(&visitor, task?, problem, now).await?),
         }
     }
     let upcoming = service.schedule_service().upcoming(caller, FIRES).await?;
@@ -130,6 +157,7 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
                 "This tenant is paused after an import".into()
             }
             true => "Nothing is scheduled yet".into(),
+            false if is_unknown && failing.is_empty() => "The health of the tasks is not known yet".into(),
             false => headline(failing.len(), survey.omits_failing, alerts.len(), quiet_period),
         },
         ranges: RANGES,
@@ -143,10 +171,39 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         approvals: super::approvals::summary(&visitor).await?,
         failures,
         failing_count: grouped(failing.len()) + if survey.omits_failing { "+" } else { "" },
+        is_unknown,
+        late: late_tasks(&visitor, &health),
+        late_count: grouped(health.tasks.values().filter(|standing| standing.late.is_some()).count()),
+        ledger: LedgerGrid::of_tasks(&visitor, &notable_tasks(&survey, &health), LEDGER_DAYS).await?,
         open: open_sections(&visitor, now).await?,
         next,
     };
     Ok(visitor.show(&page))
+}
+
+/// The tasks that were late within the last day, the latest first.
+fn late_tasks(visitor: &Visitor, health: &Health) -> Vec<LateTask> {
+    let mut late: Vec<_> =
+        health.tasks.iter().filter_map(|(id, it)| Some((*id, it.late.as_ref()?))).collect();
+    late.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.at));
+    let row = |(id, entry): (TaskId, &Entry)| LateTask {
+        id,
+        name: task_name(visitor, id),
+        at: visitor.zone.day(entry.at),
+        reason: reason(visitor, entry),
+    };
+    late.into_iter().take(ROWS).map(row).collect()
+}
+
+/// The tasks whose days are shown: unhealthy ones, then late ones, then paused ones.
+fn notable_tasks(survey: &TaskSurvey, health: &Health) -> Vec<TaskId> {
+    let mut notable: Vec<_> = survey
+        .tasks
+        .iter()
+        .filter(|it| health.tasks.contains_key(&it.id) || it.state == TaskState::Paused)
+        .collect();
+    notable.sort_by_key(|it| (!it.condition.is_failing, !health.tasks.contains_key(&it.id)));
+    notable.into_iter().take(ROWS).map(|task| task.id).collect()
 }
 
 async fn open_sections(visitor: &Visitor, now: Timestamp) -> Result<[OpenSection; 2], PageError> {
@@ -193,24 +250,34 @@ async fn median_duration(visitor: &Visitor, task: TaskId) -> Result<Option<Span>
     Ok(taken.get(taken.len() / 2).copied())
 }
 
-async fn failure(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<FailedExecution, PageError> {
+async fn failure(
+    visitor: &Visitor,
+    task: TaskView,
+    problem: Option<&Entry>,
+    now: Timestamp,
+) -> Result<FailedExecution, PageError> {
     let service = &visitor.call.service;
     let query = ExecutionQuery { task: Some(task.id), ..ExecutionQuery::newest(1) };
     let latest =
         service.execution_service().executions_by_status(&visitor.caller, &query, &Status::FAILURES).await?;
     let may_operate = visitor.may_operate(&task);
     let name = task.definition.name;
-    let Some(row) = latest.items.first() else {
+    // An older failure does not explain an occurrence that is missing or was cancelled.
+    let explains = |row: &&Row| problem.is_none_or(|entry| entry.execution(task.id) == Some(row.id));
+    let Some(row) = latest.items.first().filter(explains) else {
+        let last_run = task.last_execution.map_or(task.updated_at, |last| last.finished_at);
         return Ok(FailedExecution {
             path: format!("/tasks/{}", task.id),
             has_execution: false,
+            is_in_ledger: problem.is_some(),
             task: task.id.to_string(),
             name,
-            icon: StatusIcon::of(Status::Failed),
-            at: visitor
-                .zone
-                .relative(now, task.last_execution.map_or(task.updated_at, |last| last.finished_at)),
-            reason: "It has not succeeded since its last failure.".into(),
+            icon: icon(problem.map_or(Verdict::Failed, Entry::verdict)),
+            at: visitor.zone.relative(now, problem.map_or(last_run, |entry| entry.at)),
+            reason: match problem {
+                Some(entry) => reason(visitor, entry),
+                None => "It has not succeeded since its last failure.".into(),
+            },
             causes: Vec::new(),
             lines: Vec::new(),
             may_retry: false,
@@ -227,6 +294,7 @@ async fn failure(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<Fa
     Ok(FailedExecution {
         path: format!("/executions/{}", row.id),
         has_execution: true,
+        is_in_ledger: problem.is_some(),
         task: task.id.to_string(),
         name,
         icon: StatusIcon::of(row.status),

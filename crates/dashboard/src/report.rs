@@ -3,11 +3,13 @@
 
 use askama::Template;
 use escapement_api::problem::Problem;
+use escapement_domain::ledger::Counts;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::ValidationError;
 use escapement_service::reports::statistics::{
     EXECUTIONS_MAX, ExecutionAggregates, Statistics, StatisticsQuery,
 };
+use escapement_service::reports::verdicts::{beside, summary};
 
 use super::csv::file;
 use super::formatting::{counted, format_duration, size};
@@ -59,6 +61,8 @@ struct Line {
     page: String,
     name: String,
     has_failed: bool,
+    /// The number that was due, and the verdicts.
+    due: String,
     cells: [String; 11],
 }
 
@@ -67,6 +71,7 @@ struct ReportData {
     /// The index into [`PERIODS`].
     index: usize,
     label: String,
+    selector: Option<(String, Option<String>)>,
     now: Statistics,
     before: Statistics,
 }
@@ -103,12 +108,13 @@ async fn count(visitor: &Visitor, tasks: Option<usize>) -> Result<ReportData, Pa
         let detail = format!("there are more than {EXECUTIONS_MAX} executions: choose a shorter period");
         return Err(Problem::bad_parameters(vec![ValidationError { pointer: "range".into(), detail }]).into());
     };
+    let selector = label.clone();
     let label = match label {
         None => String::new(),
         Some((name, None)) => name,
         Some((name, Some(value))) => format!("{name}={value}"),
     };
-    Ok(ReportData { index, label, now, before })
+    Ok(ReportData { index, label, selector, now, before })
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
@@ -117,7 +123,10 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let of_label =
         if found.label.is_empty() { String::new() } else { format!("&label={}", encoded(&found.label)) };
     let total = &found.now.total;
-    let headline = match total.success_rate() {
+    let reports = visitor.call.service.report_service();
+    let verdicts = reports.verdicts(&visitor.caller, found.now.range, found.selector.clone()).await?;
+    let earlier = reports.verdicts(&visitor.caller, found.before.range, found.selector.clone()).await?;
+    let headline: String = match total.success_rate() {
         None => "No executions finished".into(),
         rate => format!(
             "{} of {} succeeded",
@@ -127,25 +136,46 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     };
     let before = match found.before.total.success_rate() {
         None => String::new(),
-        rate => format!(" It was {} the {} before.", format_rate(rate), unit.to_lowercase()),
+        rate => format!(
+            " It was {} the {} before{}.",
+            format_rate(rate),
+            unit.to_lowercase(),
+            beside(&earlier.total)
+        ),
     };
     let tasks = found.now.tasks.iter().map(|(task, ..)| *task).collect();
-    let before_by_task = visitor
-        .call
-        .service
-        .report_service()
-        .statistics_of(&visitor.caller, &tasks, found.before.range)
-        .await?;
-    let mut lines = vec![Line::of("/tasks".into(), "All".into(), total, found.before.total.success_rate())];
+    let before_by_task = reports.statistics_of(&visitor.caller, &tasks, found.before.range).await?;
+    let mut lines = vec![Line::of(
+        "/tasks".into(),
+        "All".into(),
+        total,
+        found.before.total.success_rate(),
+        &verdicts.total,
+    )];
+    let absent =
+        verdicts.tasks.iter().filter(|(task, (_, counts))| counts.problems() > 0 && !tasks.contains(*task));
+    // If tasks are left out, an absent one may have run.
+    lines.extend(absent.take(if found.now.left_out == Some(0) { ROWS } else { 0 }).map(
+        |(task, (name, counts))| {
+            Line::of(
+                format!("/tasks/{task}"),
+                name.to_string(),
+                &ExecutionAggregates::default(),
+                None,
+                counts,
+            )
+        },
+    ));
     lines.extend(found.now.tasks.iter().map(|(task, name, metrics)| {
         let name = name.clone().unwrap_or_else(|| task.to_string());
         let before = before_by_task.get(task).and_then(ExecutionAggregates::success_rate);
-        Line::of(format!("/tasks/{task}"), name, metrics, before)
+        Line::of(format!("/tasks/{task}"), name, metrics, before, &verdicts.of(*task))
     }));
+    let caveat = verdicts.caveat.as_ref().map(|caveat| format!(" Note: {caveat}.")).unwrap_or_default();
     let page = ReportPage {
         frame: Frame::new("Report", "Report", &visitor),
-        headline,
-        about: format!("Since {}.{before}", visitor.zone.day(found.now.range.0).text),
+        headline: format!("{headline}{}", beside(&verdicts.total)),
+        about: format!("Since {}.{before}{caveat}", visitor.zone.day(found.now.range.0).text),
         periods: PERIODS
             .map(|(key, label, ..)| (label, format!("/report?range={key}{of_label}"), key == name))
             .into(),
@@ -195,7 +225,13 @@ fn columns(steps: &[(Timestamp, ExecutionAggregates)], step: Span, zone: Zone) -
 }
 
 impl Line {
-    fn of(page: String, name: String, metrics: &ExecutionAggregates, before: Option<u64>) -> Self {
+    fn of(
+        page: String,
+        name: String,
+        metrics: &ExecutionAggregates,
+        before: Option<u64>,
+        counts: &Counts,
+    ) -> Self {
         let duration = metrics.duration();
         let lateness = metrics.lateness();
         let duration_cell =
@@ -213,7 +249,7 @@ impl Line {
             duration_cell(metrics.usage.map(|used| used.cpu_ms)),
             metrics.usage.map_or_else(String::new, |used| size(used.peak_memory_bytes)),
         ];
-        Self { page, name, has_failed: metrics.failed() > 0, cells }
+        Self { page, name, has_failed: metrics.failed() > 0, due: summary(counts), cells }
     }
 }
 

@@ -17,6 +17,7 @@ use escapement_documents::tasks::{defaults, lift_finally, minimal_fields, minima
 use escapement_domain::deadline::{Deadline, DeadlineRule};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::{Day, Verdict};
 use escapement_domain::schedule::DisplayedInstant;
 use escapement_domain::start::Hold;
 use escapement_domain::task::definition::Definition;
@@ -27,7 +28,7 @@ use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::schedules::occurrence_input::pause_request;
 use escapement_service::tasks::condition::TaskCondition;
 use escapement_service::tasks::redaction::conceal;
-use escapement_service::{TaskState, TaskView};
+use escapement_service::{ServiceError, TaskState, TaskView};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -37,6 +38,8 @@ use super::chain::Chain;
 use super::execution_list::{parameter_values, status_icon, task_name, trigger_name};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::ledger::grid::{LedgerGrid, days_of, icon};
+use super::ledger::{DEFAULT_DAYS, reason};
 use super::monitor::MonitorSection;
 use super::paging::{count_within, cut_text, excerpt, html_bytes, shrunk};
 use super::task_history::{VersionSummary, latest_versions};
@@ -50,6 +53,8 @@ const COUNTED_JOBS_MAX: usize = 10_000;
 /// The HTML of the definition and of the labels, each.
 const SECTION_BYTES_MAX: usize = 14_000;
 const LINE_MARKUP_BYTES: usize = 70;
+/// How far back the listed runs are looked up in the ledger.
+const LATE_DAYS_MAX: i32 = 1_000;
 /// The parameters of a listed run.
 const PARAMETERS_SHOWN: usize = 3;
 
@@ -70,6 +75,9 @@ struct TaskPage {
     monitor: Option<MonitorSection>,
     graph: Option<Chain>,
     grid: Option<RunGrid>,
+    ledger: Option<LedgerGrid>,
+    /// Why its latest verdict makes it unhealthy, or that its verdicts are unknown.
+    problem: String,
     result_charts: Vec<ResultChart>,
     /// The page, the number and the cause of the last run, if it has failed.
     failure: Option<(String, String, String)>,
@@ -290,6 +298,12 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
     let results = service.alert_service().result_series(&visitor.caller, id).await?;
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
+    let mut runs: Vec<_> = last
+        .iter()
+        .zip(summaries)
+        .map(|(row, steps)| ExecutionListRow::of(visitor, row, steps.text()))
+        .collect();
+    mark_late(visitor, id, &last, &mut runs).await?;
     Ok(TaskPage {
         frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
         id: id.to_string(),
@@ -323,11 +337,9 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         has_timers: matches!(task.definition.trigger, Trigger::Timer { .. }),
         may_create: visitor.may_create(),
         monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
-        runs: last
-            .iter()
-            .zip(summaries)
-            .map(|(row, steps)| ExecutionListRow::of(visitor, row, steps.text()))
-            .collect(),
+        ledger: LedgerGrid::of_tasks(visitor, &[id], DEFAULT_DAYS).await?,
+        problem: problem(visitor, id),
+        runs,
         definition,
         yaml: Vec::new(),
         may_start: visitor.caller.may_start_task(&task).is_ok(),
@@ -349,6 +361,44 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         more_labels: 0,
         pause: Pause::default(),
         pause_errors: Pause::default(),
+    })
+}
+
+/// Marks the runs that succeeded late. `listed` has a row for each of `rows`.
+async fn mark_late(
+    visitor: &Visitor,
+    task: TaskId,
+    rows: &[std::sync::Arc<ExecutionRow>],
+    listed: &mut [ExecutionListRow],
+) -> Result<(), PageError> {
+    let days = || rows.iter().map(|row| Day::in_utc(row.scheduled_at).0);
+    let (Some(first), Some(last)) = (days().min(), days().max()) else { return Ok(()) };
+    // An occurrence has the date of its trigger's zone, or of its predecessor.
+    let found = match days_of(visitor, task, Day(first.max(last - LATE_DAYS_MAX) - 2)..=Day(last + 1)).await {
+        Err(ServiceError::History(_)) => None,
+        found => found?,
+    };
+    for entry in found.iter().flat_map(|found| &found.entries).filter(|it| it.verdict() == Verdict::Late) {
+        if let Some(place) = rows.iter().position(|row| Some(row.id) == entry.execution(task)) {
+            listed[place].icon = icon(Verdict::Late);
+            listed[place].why = reason(visitor, entry);
+        }
+    }
+    Ok(())
+}
+
+fn problem(visitor: &Visitor, task: TaskId) -> String {
+    let Ok(standings) = visitor.call.service.ledger_service().standings(visitor.caller.tenant(), &[task])
+    else {
+        return "The ledger is catching up, so late and missing occurrences are not shown yet.".into();
+    };
+    standings.get(&task).and_then(|standing| standing.problem()).map_or_else(String::new, |entry| {
+        format!(
+            "{}: {}. {}",
+            icon(entry.verdict()).label,
+            visitor.zone.day(entry.at).text,
+            reason(visitor, entry)
+        )
     })
 }
 

@@ -1,4 +1,4 @@
-//! The routes of workflows, approvals, artifacts, tests, hosts, incidents, monitors and timers.
+//! The routes of workflows, approvals, artifacts, tests, hosts, incidents, monitors, timers and the ledger.
 
 use escapement_api::access::{session, session_on_tasks};
 use escapement_api::router::Entry;
@@ -7,7 +7,9 @@ use escapement_security::Permission::{
 };
 
 use crate::monitor::{self, ping_url};
-use crate::{approvals, artifacts, hosts, incidents, test_exemptions, test_results, timers, workflow_run};
+use crate::{
+    approvals, artifacts, hosts, incidents, ledger, test_exemptions, test_results, timers, workflow_run,
+};
 
 pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/tests", test_results::of_task, session_on_tasks(Read)),
@@ -40,6 +42,9 @@ pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/ping", ping_url::show, session_on_tasks(OperateTasks)),
     page!(GET "/tasks/{id}/ping/rotate", ping_url::confirm_rotation, session_on_tasks(OperateTasks)),
     page!(POST "/tasks/{id}/ping/rotate", ping_url::rotate, session_on_tasks(OperateTasks)),
+    page!(GET "/ledger", ledger::show, session_on_tasks(Read)),
+    page!(POST "/tasks/{id}/resolve", ledger::resolve, session_on_tasks(OperateTasks)),
+    page!(POST "/tasks/{id}/backfill", ledger::backfill, session_on_tasks(OperateTasks)),
     page!(GET "/timers", timers::list, session_on_tasks(Read)),
     page!(GET "/tasks/{id}/timers", timers::of_task, session_on_tasks(Read)),
     page!(POST "/tasks/{id}/timers", timers::form::set, session_on_tasks(OperateTasks)),

@@ -178,7 +178,8 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         ),
         summary,
         notice,
-        partial: (is_partial(&query, &survey) && !uses_cursor).then(|| grouped(SURVEYED_TASKS_MAX)),
+        partial: (survey.is_partial && is_partial(&query, &survey) && !uses_cursor)
+            .then(|| grouped(SURVEYED_TASKS_MAX)),
         may_create: visitor.may_create(),
         may_operate: rows.iter().any(|row| row.may_operate),
         may_delete: rows.iter().any(|row| row.may_delete),
@@ -250,6 +251,9 @@ fn summary(query: &ListQuery, survey: &TaskSurvey) -> String {
     let terms = [&query.search, &query.label].into_iter().filter(|term| !term.is_empty());
     let terms: Vec<String> = terms.map(|term| format!("“{term}”")).collect();
     match survey.tasks.iter().filter(|task| task.condition.is_failing).count() {
+        _ if survey.omits_failing && !survey.is_partial => {
+            "The ledger is catching up, so failing tasks may be missing.".into()
+        }
         _ if !terms.is_empty() => format!("Matching {}.", terms.join(" and ")),
         _ if survey.tasks.is_empty() || query.show.is_some() || query.state.is_some() => String::new(),
         0 if !survey.omits_failing => "None is failing.".into(),

@@ -4,6 +4,7 @@ mod editing;
 mod executions;
 mod features;
 mod jobs;
+mod ledger;
 mod lists;
 mod settings;
 mod sizes;

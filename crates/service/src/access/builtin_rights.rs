@@ -66,10 +66,11 @@ fn needs(action: &Action) -> Vec<Need> {
 fn report_needs(parameters: &Value) -> Vec<Need> {
     let mut needs = vec![Need { permission: Permission::Read, field: "operation", value: Value::Null }];
     if parameters["compliance"] == true {
-        // It lists the API keys, too.
-        for permission in [Permission::Audit, Permission::ManageTokens] {
-            needs.push(Need { permission, field: "parameters/compliance", value: Value::Null });
-        }
+        needs.push(Need {
+            permission: Permission::Audit,
+            field: "parameters/compliance",
+            value: Value::Null,
+        });
     }
     if !parameters["notification"].is_null() {
         needs.push(Need {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_audit::fires::{Range, Totals};
+use escapement_audit::fires::{Fire, Range, Totals};
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record, link};
@@ -17,6 +17,7 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::{DIGEST_EVENTS, EventDigest, EventQuery, UNDIGESTED_EVENTS_MAX};
 use crate::schedules::fires::{FiresQuery, Source};
+use crate::tasks::listing::TaskFilter;
 
 /// The event that is logged for every command, whatever it changed.
 const COMMAND_EVENT: &str = "CommandAnswered";
@@ -70,6 +71,16 @@ impl<'a> ReportService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn compliance(self, caller: &Caller, range: Range) -> Result<Compliance, ServiceError> {
+        self.compliance_of(caller, range, None).await
+    }
+
+    /// As [`Self::compliance`], with only the occurrences of the tasks that have a label.
+    pub(super) async fn compliance_of(
+        self,
+        caller: &Caller,
+        range: Range,
+        label: Option<(String, Option<String>)>,
+    ) -> Result<Compliance, ServiceError> {
         caller.may(Permission::Audit)?;
         self.await_history(caller.consistency).await?;
         let mut tally = EventTally::new(range);
@@ -88,19 +99,43 @@ impl<'a> ReportService<'a> {
             executions =
                 models.quarters(tenant, (range.from, range.to))?.iter().map(|(_, it)| it.count()).sum();
         }
-        let query = FiresQuery { range, task: None, after: None, limit: 0 };
+        let limit = if label.is_some() { usize::MAX } else { 0 };
+        let query = FiresQuery { range, task: None, after: None, limit };
         // A reconciliation of more would read many events before it is refused.
         let fires = if executions > EXECUTIONS_MAX as u64 {
             None
         } else {
             match self.schedule_service().audit_fires(caller, None, &query).await {
-                Ok(page) => Some(page.totals),
+                Ok(page) if label.is_none() => Some(page.totals),
+                Ok(page) => {
+                    let filter = TaskFilter { label, ..TaskFilter::default() };
+                    Some(self.totals_of(caller, &page.fires, &filter))
+                }
                 Err(ServiceError::Invalid { .. }) => None,
                 Err(error) => return Err(error),
             }
         };
-        let keys = self.access_service().api_keys(caller).await?;
+        // The audit log shows the same names and roles, so listing them needs no right to manage keys.
+        let keys = self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            let keys = tenant.into_iter().flat_map(|tenant| replica.security().api_keys_of(tenant));
+            keys.map(|(_, stored)| stored.into()).collect()
+        });
         Ok(Compliance { keys, deeds: tally.actions, fires, chain: tally.chain })
+    }
+
+    /// Counts the occurrences of the tasks that fit a filter now, as the statistics do.
+    fn totals_of(self, caller: &Caller, fires: &[Fire], filter: &TaskFilter) -> Totals {
+        let fits =
+            |task| self.task_service().find_task(caller.tenant(), task).is_some_and(|it| filter.fits(&it));
+        let mut known = BTreeMap::new();
+        let mut totals = Totals::default();
+        for fire in fires {
+            if *known.entry(fire.task).or_insert_with(|| fits(fire.task)) {
+                totals.add(fire);
+            }
+        }
+        totals
     }
 
     /// Tallies a tenant's events after `tally.chain.last`. With a `stride`, each whole stretch of that many

@@ -11,14 +11,18 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod text;
+#[doc(hidden)]
+pub mod verdicts;
 
 use escapement_audit::fires::Range;
 use escapement_boxed::boxed;
+use escapement_domain::ledger::{Counts, Verdict};
 use escapement_domain::timestamp::{Span, Timestamp};
 pub use table::table;
 
 use self::compliance::Compliance;
 use self::statistics::{ExecutionAggregates, Statistics, StatisticsQuery};
+use self::verdicts::{PeriodVerdicts, beside};
 use crate::read_models::{QUARTER, UNDIGESTED_EVENTS_MAX};
 use crate::{Caller, LargeRead, Service, ServiceError};
 
@@ -56,6 +60,8 @@ pub struct Report {
     now: Statistics,
     /// The statistics of the previous period.
     before: ExecutionAggregates,
+    verdicts: PeriodVerdicts,
+    verdicts_before: Counts,
     compliance: Option<Compliance>,
     /// The sections on test results.
     tests: Vec<(String, Vec<String>)>,
@@ -113,23 +119,39 @@ impl Report {
         // Without tasks the quarters suffice, but they are exact only for whole quarters.
         let tasks = (from.floor(QUARTER) == from && earlier.floor(QUARTER) == earlier).then_some(0);
         let before = count(earlier, from, None, tasks).await?.total;
+
+        let reports = service.report_service();
+        let verdicts = reports.verdicts(caller, (from, to), query.label.clone()).await?;
+        let verdicts_before = reports.verdicts(caller, (earlier, from), query.label.clone()).await?.total;
         let compliance = if query.compliance {
-            Some(service.report_service().compliance(caller, Range { from, to }).await?)
+            Some(reports.compliance_of(caller, Range { from, to }, query.label.clone()).await?)
         } else {
             None
         };
         let tasks: Vec<_> = now.tasks.iter().map(|(task, ..)| *task).collect();
         let tests = service.test_result_service().report_sections(caller, &tasks, (from, to)).await?;
-        Ok(Self { tenant: caller.tenant().to_owned(), query, now, before, compliance, tests })
+        Ok(Self {
+            tenant: caller.tenant().to_owned(),
+            query,
+            now,
+            before,
+            verdicts,
+            verdicts_before,
+            compliance,
+            tests,
+        })
     }
 
     /// A one-line summary.
     #[must_use]
     pub fn title(&self) -> String {
         let total = &self.now.total;
+        let due = beside(&self.verdicts.total);
         match total.success_rate() {
-            None => format!("{}: no executions finished in {}", self.tenant, self.query.period),
-            Some(rate) => format!("{}: {} of {} succeeded", self.tenant, format_rate(rate), finished(total)),
+            None => format!("{}: no executions finished in {}{due}", self.tenant, self.query.period),
+            Some(rate) => {
+                format!("{}: {} of {} succeeded{due}", self.tenant, format_rate(rate), finished(total))
+            }
         }
     }
 }
@@ -156,24 +178,60 @@ impl Report {
         self.missed().into_iter().chain(self.tests.clone()).chain(costly).chain(examined).collect()
     }
 
-    /// The tasks whose success rate is below the objective.
+    /// Each task with its statistics and verdicts. Those that were due, but have no execution, come first.
+    fn tasks(&self) -> Vec<(String, ExecutionAggregates, Counts)> {
+        let mut absent = self.verdicts.tasks.clone();
+        let mut ran = Vec::new();
+        for (task, name, metrics) in &self.now.tasks {
+            let counts = absent.remove(task).map(|(_, counts)| counts).unwrap_or_default();
+            ran.push((name.clone().unwrap_or_else(|| task.to_string()), metrics.clone(), counts));
+        }
+        // In a partial list, a task may be absent although it ran.
+        let absent = absent.into_values().filter(|(_, it)| self.now.left_out.is_some() || it.problems() > 0);
+        absent
+            .map(|(name, counts)| (name.to_string(), ExecutionAggregates::default(), counts))
+            .chain(ran)
+            .collect()
+    }
+
+    /// The tasks that are below the objective, by their executions or by their verdicts, or have a missing occurrence.
     fn missed(&self) -> Option<(String, Vec<String>)> {
         let objective = u64::from(self.query.objective?);
-        let missed = self.now.tasks.iter().filter_map(|(task, name, metrics)| {
-            let rate = metrics.success_rate().filter(|rate| *rate < objective)?;
-            let name = name.clone().unwrap_or_else(|| task.to_string());
-            Some(format!("{name}: {} of {} succeeded", format_rate(rate), finished(metrics)))
-        });
-        let missed: Vec<String> = missed.collect();
-        let lines = if missed.is_empty() { vec!["every task met it".to_owned()] } else { missed };
+        let mut lines = Vec::new();
+        for (name, metrics, counts) in self.tasks() {
+            let rate = metrics.success_rate();
+            let succeeded = counts.of(Verdict::Done) + counts.of(Verdict::Late);
+            let expected = counts.due() - counts.of(Verdict::Excused);
+            let is_short = counts.of(Verdict::Missing) > 0 || succeeded * 1_000 < objective * expected;
+            if is_short || rate.is_some_and(|rate| rate < objective) {
+                lines.push(match rate {
+                    Some(rate) => {
+                        format!(
+                            "{name}: {} of {} succeeded{}",
+                            format_rate(rate),
+                            finished(&metrics),
+                            beside(&counts)
+                        )
+                    }
+                    None => format!("{name}: {}", verdicts::summary(&counts)),
+                });
+            }
+        }
+
+        if self.verdicts.is_unknown {
+            lines.push("tasks with missing occurrences cannot be listed".to_owned());
+        } else if lines.is_empty() {
+            lines.push(format!("every task met it{}", beside(&self.verdicts.total)));
+        }
         Some((format!("Objective: {} success rate per task", format_rate(objective)), lines))
     }
 
     /// The comparison with the previous period, and the successes due to retries.
     fn comparison(&self) -> Vec<String> {
         let before = self.before.success_rate();
-        let before =
-            before.map(|rate| format!("the success rate in the previous period was {}", format_rate(rate)));
+        let due = beside(&self.verdicts_before);
+        let before = before
+            .map(|rate| format!("the success rate in the previous period was {}{due}", format_rate(rate)));
         let saved = self.now.total.saved;
         let saved = (saved > 0).then(|| format!("{saved} succeeded only after a retry"));
         let partial = self.now.left_out.is_none().then(|| {
@@ -182,7 +240,15 @@ impl Report {
                 self.now.tasks.len()
             )
         });
-        before.into_iter().chain(saved).chain(partial).collect()
+        let unfiltered = (self.compliance.is_some() && self.query.label.is_some())
+            .then(|| "permissions, actions and log integrity cover the whole tenant".to_owned());
+        before
+            .into_iter()
+            .chain(saved)
+            .chain(partial)
+            .chain(self.verdicts.caveat.clone())
+            .chain(unfiltered)
+            .collect()
     }
 }
 

@@ -1,9 +1,11 @@
 //! A report as a standalone HTML page, for archiving, sending and printing.
 
 use askama::Template;
+use escapement_domain::ledger::Counts;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::statistics::ExecutionAggregates;
+use super::verdicts::summary;
 use super::{Report, format_duration, format_rate, format_time};
 
 /// The chart's width, and its height above and below the axis.
@@ -20,7 +22,7 @@ struct ReportPage {
     about: String,
     columns: Vec<Column>,
     width: u64,
-    rows: Vec<[String; 9]>,
+    rows: Vec<[String; 10]>,
     findings: Vec<(String, Vec<String>)>,
 }
 
@@ -41,13 +43,8 @@ impl Report {
     pub fn page(&self) -> String {
         let period = format!("{} to {}", format_time(self.now.range.0), format_time(self.now.range.1));
         let about = std::iter::once(period).chain(self.comparison()).collect::<Vec<_>>().join("; ");
-        let mut rows = vec![row("All".into(), &self.now.total)];
-        rows.extend(
-            self.now
-                .tasks
-                .iter()
-                .map(|(task, name, metrics)| row(name.clone().unwrap_or_else(|| task.to_string()), metrics)),
-        );
+        let mut rows = vec![row("All".into(), &self.now.total, &self.verdicts.total)];
+        rows.extend(self.tasks().into_iter().map(|(name, metrics, counts)| row(name, &metrics, &counts)));
         let steps = &self.now.steps;
         let page = ReportPage {
             title: self.title(),
@@ -62,7 +59,7 @@ impl Report {
     }
 }
 
-fn row(name: String, metrics: &ExecutionAggregates) -> [String; 9] {
+fn row(name: String, metrics: &ExecutionAggregates, counts: &Counts) -> [String; 10] {
     let duration = metrics.duration();
     let lateness = metrics.lateness();
     [
@@ -70,6 +67,7 @@ fn row(name: String, metrics: &ExecutionAggregates) -> [String; 9] {
         metrics.count().to_string(),
         metrics.failed().to_string(),
         metrics.success_rate().map_or_else(String::new, format_rate),
+        summary(counts),
         metrics.retries.to_string(),
         format_duration(duration.map(|duration| duration.p50)),
         format_duration(duration.map(|duration| duration.p90)),

@@ -2,6 +2,7 @@
 
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::ledger::Verdict;
 use escapement_formats::csv::{lines, optional_cell};
 
 use super::statistics::{ExecutionAggregates, Statistics};
@@ -11,6 +12,8 @@ use crate::{Caller, LargeRead, Service, ServiceError};
 
 const HEAD: &str = "task_id,task,runs,succeeded,failed,success_rate,retries,took_p50_ms,took_p90_ms,late_p99_ms,cpu_ms,peak_memory_bytes,start_delay_p99_ms";
 const DETAILS_HEAD: &str = "step_retries,cases_passed,cases_failed,cases_flaky,cases_skipped";
+const VERDICTS: [Verdict; 6] =
+    [Verdict::Done, Verdict::Late, Verdict::Failed, Verdict::Missing, Verdict::Excused, Verdict::Resolved];
 /// Tasks whose test cases are added up.
 const TESTED_TASKS_MAX: usize = 100;
 /// Executions that are read to count the retries of steps: of one task, and of all.
@@ -33,7 +36,7 @@ impl Report {
 }
 
 impl<'a> ReportService<'a> {
-    /// As [`table`], with step retries and test cases. A cell is empty if it does not apply, or cannot be counted in full.
+    /// As [`table`], with step retries, test cases and verdicts. A cell is empty if it does not apply, or cannot be counted in full.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -42,6 +45,7 @@ impl<'a> ReportService<'a> {
         let _turn = self.take_turn(caller, LargeRead::Report).await;
         let range = found.range;
         let mut rows = rows_of(found);
+        let verdicts = self.verdicts(caller, range, None).await?;
         let mut tested = 0;
         let mut budget = ROWS_MAX;
         for (cells, (id, ..)) in rows.iter_mut().zip(&found.tasks) {
@@ -69,9 +73,13 @@ impl<'a> ReportService<'a> {
             let counts =
                 cases.map(|it| [it.passed, it.failed, it.flaky, it.skipped].map(|count| count.to_string()));
             cells.extend(counts.unwrap_or_default());
+            let due = verdicts.tasks.get(id).map(|(_, counts)| counts);
+            cells.push(optional_cell(due.map(|counts| counts.due())));
+            cells.extend(VERDICTS.map(|verdict| optional_cell(due.map(|counts| counts.of(verdict)))));
             tokio::task::coop::consume_budget().await;
         }
-        Ok(format!("{HEAD},{DETAILS_HEAD}\r\n{}", lines(&rows)))
+        let verdicts_head = VERDICTS.map(|verdict| format!("due_{}", verdict.name())).join(",");
+        Ok(format!("{HEAD},{DETAILS_HEAD},due,{verdicts_head}\r\n{}", lines(&rows)))
     }
 
     /// The automatic retries of the steps of a task's runs, and the executions that were read. Stops beyond `rows_max`.

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::verdicts::beside;
 use super::{Report, format_duration, format_time, others, runs};
 
 /// Maximum number of tasks listed individually.
@@ -26,8 +27,9 @@ impl Report {
             let _ = writeln!(text, "{line}");
         }
         text.push('\n');
-        for (task, name, metrics) in self.now.tasks.iter().take(TASKS) {
-            let name = name.clone().unwrap_or_else(|| task.to_string());
+        let tasks = self.tasks();
+        for (name, metrics, counts) in tasks.iter().take(TASKS) {
+            let due = beside(counts);
             let took = format_duration(metrics.duration().map(|duration| duration.p50));
             let took = if took.is_empty() { took } else { format!("; median duration {took}") };
             let rest = Some(others(metrics)).filter(|count| *count > 0);
@@ -38,11 +40,15 @@ impl Report {
             let delay = delay
                 .map(|delay| format!("; start delay p99 {}", format_duration(Some(delay))))
                 .unwrap_or_default();
-            let _ =
-                writeln!(text, "{name}: {}, {} failed{rest}{took}{delay}", runs(metrics), metrics.failed());
+            let _ = writeln!(
+                text,
+                "{name}: {}, {} failed{rest}{due}{took}{delay}",
+                runs(metrics),
+                metrics.failed()
+            );
         }
-        if self.now.tasks.len() > TASKS {
-            let _ = writeln!(text, "and {} more tasks", self.now.tasks.len() - TASKS);
+        if tasks.len() > TASKS {
+            let _ = writeln!(text, "and {} more tasks", tasks.len() - TASKS);
         }
         for (heading, lines) in self.sections() {
             let _ = writeln!(text, "\n{heading}");

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::ledger::{Standing, Verdict};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::TaskService;
 use super::wait_reasons::{queued, waiting_for};
@@ -25,7 +26,7 @@ const UNSERVED_AFTER: Span = Span::seconds(10);
 /// The current condition of a task. Several may apply at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCondition {
-    /// It has neither succeeded nor been resumed since it last failed.
+    /// Its latest verdict is a problem, or it has not succeeded, been resumed or been resolved since it last failed.
     pub is_failing: bool,
     /// An attempt is running.
     pub is_running: bool,
@@ -46,6 +47,14 @@ impl TaskCondition {
             }
         }
         condition
+    }
+
+    /// Applies the task's latest verdict. `last_run` is the end of its last execution.
+    pub(super) fn judge(&mut self, standing: &Standing, last_run: Option<Timestamp>) {
+        let resolved = standing.latest.as_ref().filter(|latest| latest.verdict() == Verdict::Resolved);
+        // A manual run that fails after the resolution is a new failure.
+        let is_closed = resolved.and_then(|it| it.resolution()).is_some_and(|it| Some(it.at) >= last_run);
+        self.is_failing = standing.problem().is_some() || (self.is_failing && !is_closed);
     }
 }
 
@@ -75,13 +84,23 @@ fn queue_of(open: &Execution) -> Option<&str> {
 }
 
 impl TaskService<'_> {
-    /// The condition of a task that the caller has already read.
+    /// The condition of a task that the caller has already read. While the ledger is catching up, only its executions count.
     #[must_use]
     pub fn condition(self, caller: &Caller, id: TaskId) -> TaskCondition {
-        self.deps.machine.read(|replica| {
-            let task = replica.tenant_number(caller.tenant()).and_then(|tenant| replica.task(tenant, id));
-            task.map(|task| TaskCondition::of(task, replica)).unwrap_or_default()
-        })
+        let found = self.deps.machine.read(|replica| {
+            let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
+            Some((
+                TaskCondition::of(task, replica),
+                task.activity.last_execution.map(|last| last.finished_at),
+            ))
+        });
+        let Some((mut condition, last_run)) = found else { return TaskCondition::default() };
+
+        if let Ok(Some(standing)) = self.ledger_service().read(caller.tenant(), |reader| reader.standing(id))
+        {
+            condition.judge(&standing, last_run);
+        }
+        condition
     }
 
     /// Why an execution that the caller has already read is waiting; `None` if it runs or has ended.

@@ -20,6 +20,7 @@ use super::listing::{SCAN_BATCH, TaskFilter};
 use super::view::TaskState;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::ledger::Health;
 
 /// The most tasks that a survey takes from each source: the oldest, the failing, and those with open executions.
 pub const SURVEYED_TASKS_MAX: usize = 10_000;
@@ -71,7 +72,7 @@ pub struct TaskSurvey {
     pub total: Option<usize>,
     /// Whether matching tasks may be missing.
     pub is_partial: bool,
-    /// Whether failing tasks may be missing.
+    /// Whether failing tasks may be missing, because there are too many or the ledger is catching up.
     pub omits_failing: bool,
     /// Whether running or waiting tasks may be missing.
     pub omits_open: bool,
@@ -155,11 +156,17 @@ impl<'a> TaskService<'a> {
             tokio::task::yield_now().await;
         }
         survey.total = Some(survey.tasks.len());
+
+        let health = match self.ledger_service().health(caller).await {
+            Err(ServiceError::History(_)) => Health { is_partial: true, ..Health::default() },
+            health => health?,
+        };
         if survey.is_partial {
             let last = survey.tasks.last().map(|task| task.id);
             let mut others = BTreeSet::new();
             survey.omits_open = !self.find_open(tenant, limit, &mut others);
             survey.omits_failing = !self.find_failing(tenant, limit, &mut others).await;
+            others.extend(health.tasks.iter().filter(|(_, it)| it.problem().is_some()).map(|(id, _)| *id));
             let others: Vec<TaskId> = others.into_iter().filter(|id| Some(*id) > last).collect();
             for batch in others.chunks(ITEMS_PER_TURN) {
                 self.deps.machine.read(|replica| {
@@ -172,8 +179,27 @@ impl<'a> TaskService<'a> {
             survey.total =
                 is_unfiltered.then(|| self.deps.machine.read(|replica| replica.used(tenant).tasks as usize));
         }
+        let is_judged = self.apply_verdicts(caller.tenant(), &health, &mut survey.tasks).await;
+        survey.omits_failing |= health.is_partial || !is_judged;
         survey.sort(order);
         Ok(survey)
+    }
+
+    /// Judges the tasks whose verdict can change their condition. Returns whether the ledger could be read.
+    async fn apply_verdicts(self, tenant: &str, health: &Health, tasks: &mut [SurveyedTask]) -> bool {
+        for batch in tasks.chunks_mut(ITEMS_PER_TURN) {
+            let suspects =
+                batch.iter().filter(|it| it.condition.is_failing || health.tasks.contains_key(&it.id));
+            let ids: Vec<TaskId> = suspects.map(|task| task.id).collect();
+            let Ok(standings) = self.ledger_service().standings(tenant, &ids) else { return false };
+            for task in batch {
+                if let Some(standing) = standings.get(&task.id) {
+                    task.condition.judge(standing, task.last_run);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        true
     }
 
     /// Adds the tasks of the oldest open executions. Returns whether those were all.

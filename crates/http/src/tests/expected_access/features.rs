@@ -1,4 +1,4 @@
-//! The access to workflows, approvals, artifacts, tests, hosts, incidents, monitors and timers.
+//! The access to workflows, approvals, artifacts, tests, hosts, incidents, monitors, timers and the ledger.
 
 use super::Needs::{self, NoLimits};
 use super::OPERATE;
@@ -6,6 +6,8 @@ use super::Reads::{self, Cookie};
 
 pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Cookie, "tasks.read", NoLimits, "GET:/incidents GET:/monitors GET:/timers GET:/tasks/{id}/timers"),
+    (Cookie, "tasks.read", NoLimits, "GET:/ledger"),
+    (Cookie, OPERATE, NoLimits, "POST:/tasks/{id}/resolve POST:/tasks/{id}/backfill"),
     (Cookie, "agents.read", NoLimits, "GET:/hosts/{name}"),
     (Cookie, "agents.manage", NoLimits, "GET:/hosts/{name}/labels POST:/hosts/{name}/labels"),
     (Cookie, "agents.manage", NoLimits, "GET:/hosts/{name}/revoke POST:/hosts/{name}/revoke"),

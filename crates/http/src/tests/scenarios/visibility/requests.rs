@@ -142,6 +142,10 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
     ("POST /tasks/{id}/tests/quarantine", None, "", "case=suite.plain&reason=flaky&until=2026-04-01T10:00"),
     ("POST /tasks/{id}/timers", None, "", "key=plain&when=in 30m"),
     ("POST /tasks/{id}/timers/cancel", None, "", "key=plain"),
+    ("GET /ledger", None, "", ""),
+    ("GET /ledger", None, "task=$each", ""),
+    ("POST /tasks/{id}/resolve", Some(Subject::Cancelled), "", "at=$token&reason=known"),
+    ("POST /tasks/{id}/backfill", Some(Subject::Cancelled), "", "at=$token"),
     ("POST /zone", None, "", "zone=UTC"),
 ];
 
@@ -159,6 +163,8 @@ enum Subject {
     Failed,
     FailedOccurrence,
     Approval,
+    /// A task whose scheduled run was cancelled.
+    Cancelled,
     Operation,
     OpenOperation,
 }
@@ -187,6 +193,10 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
         }
         Subject::Leased => action("spare"),
         Subject::Failed => json!({ "steps": { "build": action("spare") } }),
+        Subject::Cancelled => with(
+            action("idle"),
+            json!({ "trigger": { "type": "interval", "every": "1s", "anchor": instant(0) } }),
+        ),
         Subject::Approval => json!({ "steps": { "build": { "approval": {} } } }),
         Subject::Task | Subject::Queued | Subject::Closed | Subject::Operation | Subject::OpenOperation => {
             action("idle")
@@ -232,6 +242,13 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
             let approvals = admin.list(&format!("/api/approvals?run_id={}", run(admin, &task)));
             target.id = text(&approvals[0], "id");
             target.token = text(&approvals[0], "digest");
+        }
+        Subject::Cancelled => {
+            admin.node().advance(2_000);
+            admin.node().fire(task.parse().expect("an id"), None);
+            let fired = admin.list(&format!("/api/executions?task_id={task}")).remove(0);
+            admin.post(&format!("/api/executions/{}/cancel", text(&fired, "id")), &Value::Null);
+            target.token = text(&fired, "scheduled_at");
         }
         Subject::Operation | Subject::OpenOperation => {
             run(admin, &task);

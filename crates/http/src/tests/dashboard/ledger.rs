@@ -1,0 +1,225 @@
+//! The verdicts on the overview, in lists and reports and on the ledger page, and the audit page.
+
+use actix_web::http::Method;
+use escapement_domain::command::Programs;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_security::Role::{self, Admin, Viewer};
+use escapement_security::{CustomRole, Permission};
+use escapement_service::testing::NOW;
+use serde_json::{Value, json};
+
+use super::{get_page, submit};
+use crate::tests::{Api, ApiRequest, manual, text, with};
+
+fn start() -> Api {
+    let api = Api::start_with(None);
+    api.node.worker(Programs::Any);
+    api
+}
+
+/// The scheduled time on the given day of a test, which begins on 1 March.
+fn night(number: u64) -> Timestamp {
+    NOW.plus(Span::hours(24 * number))
+}
+
+/// Creates a daily task that `olga` owns.
+async fn nightly(api: &Api, name: &str, fields: Value) -> TaskId {
+    let trigger = json!({ "trigger": { "type": "cron", "expression": "0 12 * * *", "timezone": "UTC" } });
+    let request =
+        ApiRequest::of(Method::POST, "/api/scheduled-tasks").token(&api.token("olga", "acme", &[Admin]));
+    let created = api.send(request.json(&with(with(manual(name), trigger), fields))).await.expect(201);
+    text(&created, "id").parse().expect("an id")
+}
+
+/// Fires what is due in a night, and returns the execution of a task.
+fn reach(api: &Api, task: TaskId, number: u64) -> ExecutionId {
+    api.node.advance(night(number).0 - api.node.service.now().0);
+    api.node.settle();
+    ExecutionId::of(task, Occurrence::Scheduled(night(number)), night(number))
+}
+
+async fn disable_owner(api: &Api) {
+    assert_eq!(api.post("/api/disabled-users", &json!({ "subject": "olga" })).await.status, 204);
+}
+
+async fn page_with(api: &Api, path: &str, role: Role, parts: &[&str]) -> String {
+    let page = get_page(api, path, role).await;
+    for part in parts {
+        assert!(page.status == 200 && page.text.contains(part), "{part} in {path}: {}", page.text);
+    }
+    page.text
+}
+
+async fn resolve(api: &Api, task: TaskId, number: u64, role: Role) -> u16 {
+    let at = night(number).to_string();
+    submit(api, &format!("/tasks/{task}/resolve"), role, &[("at", &at), ("reason", "copied by hand")])
+        .await
+        .status
+}
+
+#[actix_web::test]
+async fn a_task_whose_owner_is_disabled_is_failing_until_it_is_resolved() {
+    let api = start();
+    api.create(manual("another")).await;
+    let task = nightly(&api, "backup", json!({})).await;
+    api.node.succeed(reach(&api, task, 1));
+    page_with(&api, "/", Viewer, &["All tasks are healthy"]).await;
+
+    disable_owner(&api).await;
+    reach(&api, task, 2);
+    page_with(&api, "/", Viewer, &["One task needs attention", "owner was disabled."]).await;
+    page_with(&api, "/tasks?show=failing", Viewer, &["1 failing task", "aria-label=\"Failing\""]).await;
+    let list = page_with(&api, "/tasks", Viewer, &["One is failing."]).await;
+    assert!(list.find(">backup<") < list.find(">another<"), "{list}");
+    page_with(&api, &format!("/tasks/{task}"), Viewer, &["Missing: Tue 3 Mar"]).await;
+    let ledger = page_with(&api, "/ledger", Viewer, &["1 occurrence was not done", ">1 of 2<"]).await;
+    assert!(!ledger.contains("Resolve with a reason") && !ledger.contains("Run for this date"));
+    page_with(&api, "/ledger", Admin, &["Resolve with a reason", "Run for this date"]).await;
+
+    assert_eq!(resolve(&api, task, 2, Viewer).await, 403);
+    assert_eq!(resolve(&api, task, 1, Admin).await, 422);
+    assert_eq!(resolve(&api, task, 2, Admin).await, 303);
+    page_with(&api, "/", Viewer, &["All tasks are healthy"]).await;
+    page_with(&api, "/ledger", Viewer, &["resolved by ada: copied by hand"]).await;
+}
+
+#[actix_web::test]
+async fn resolving_closes_a_failure_but_not_a_later_one() {
+    let api = start();
+    let task = nightly(&api, "backup", json!({})).await;
+    let run = reach(&api, task, 1);
+    api.node.fail(run);
+    page_with(&api, "/ledger", Admin, &[&format!("action=\"/executions/{run}/retry\"")]).await;
+    assert_eq!(resolve(&api, task, 1, Admin).await, 303);
+    page_with(&api, "/tasks", Viewer, &["None is failing."]).await;
+
+    api.node.advance(1_000);
+    let started = api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).await.expect(202);
+    api.node.fail(text(&started, "id").parse().expect("an id"));
+    page_with(&api, "/", Viewer, &["One task needs attention", "exit code 1"]).await;
+}
+
+#[actix_web::test]
+async fn late_and_paused_nights_are_marked() {
+    let api = start();
+    let task = nightly(&api, "backup", json!({ "labels": { "control": "erp" } })).await;
+    let path = format!("/tasks/{task}");
+    api.node.succeed(reach(&api, task, 1));
+    submit(&api, &format!("{path}/pause"), Admin, &[("reason", "migration")]).await;
+    reach(&api, task, 2);
+    api.node.advance(1_000);
+    submit(&api, &format!("{path}/resume"), Admin, &[]).await;
+    api.node.fail(reach(&api, task, 3));
+    api.node.succeed(reach(&api, task, 4));
+
+    api.node.advance(1_000);
+    let at = night(3).to_string();
+    assert_eq!(submit(&api, &format!("{path}/backfill"), Admin, &[("at", &at)]).await.status, 303);
+    let running = api.get("/api/executions?status=running").await.expect(200);
+    api.node.succeed(text(&running["items"][0], "id").parse().expect("an id"));
+
+    let paused = "3 Mar: excused (paused by ada: migration)";
+    page_with(&api, &path, Viewer, &[paused, "4 Mar: late", "aria-label=\"Late\""]).await;
+    page_with(&api, "/", Viewer, &["Late in the last day", paused]).await;
+    page_with(&api, "/ledger?label=control&task=backup", Viewer, &["1 occurrence was late", ">2 of 4<"])
+        .await;
+    page_with(&api, "/ledger?from=&to=2026-03-02&task=", Viewer, &["Everything that was due was done<"])
+        .await;
+    page_with(&api, "/ledger?label=other", Viewer, &["Nothing was due"]).await;
+    assert_eq!(get_page(&api, "/ledger?from=yesterday", Viewer).await.status, 400);
+    assert_eq!(get_page(&api, "/ledger?task=bakcup", Viewer).await.status, 404);
+}
+
+#[actix_web::test]
+async fn the_ledger_of_many_tasks_is_paged() {
+    let api = start();
+    let mut task = nightly(&api, "first", json!({})).await;
+    for number in 0..30 {
+        task = nightly(&api, &format!("{number:x<100}"), json!({})).await;
+    }
+    disable_owner(&api).await;
+    for number in 1..=30 {
+        reach(&api, task, number);
+    }
+    let page =
+        page_with(&api, "/ledger", Admin, &["930 occurrences were not done", "More tasks", "not_done="])
+            .await;
+    assert!(page.len() < 100_000, "{} bytes", page.len());
+    let last = page_with(&api, "/ledger?start=30&not_done=929", Admin, &["Mon 2 Mar"]).await;
+    assert!(!last.contains("More tasks") && !last.contains("Older"), "{last}");
+}
+
+#[actix_web::test]
+async fn a_report_shows_what_was_due_beside_each_rate() {
+    let api = start();
+    let task = nightly(&api, "backup", json!({ "labels": { "team": "ops" } })).await;
+    for number in 1..=4 {
+        api.node.succeed(reach(&api, task, number));
+    }
+    let report = async |query: &str| api.get(&format!("/api/report?format=text&{query}")).await.text;
+    assert!(report("objective=1").await.contains("every task met it (4 due: 4 done)"));
+
+    nightly(&api, "other", json!({})).await;
+    disable_owner(&api).await;
+    reach(&api, task, 5);
+    let rate = "100.0 % of 4 executions succeeded (5 due: 4 done, 1 missing)";
+    let judged = report("objective=0.5&label=team").await;
+    assert!(judged.contains(&format!("- backup: {rate}")) && !judged.contains("met it"), "{judged}");
+    page_with(&api, "/report?label=team", Viewer, &[rate]).await;
+    page_with(&api, "/report/csv", Viewer, &[",due,due_done,", ",5,4,0,0,1,0,0\r\n"]).await;
+
+    for (label, skipped) in [("", "- skipped: 2\n"), ("&label=team", "- skipped: 1\n")] {
+        let compliance = report(&format!("compliance=true{label}")).await;
+        assert!(compliance.contains(skipped), "{compliance}");
+    }
+}
+
+#[actix_web::test]
+async fn the_compliance_report_needs_no_right_to_manage_tokens() {
+    let api = start();
+    api.key("ci", json!({ "roles": ["viewer"] })).await;
+    let audit =
+        Role::Custom(CustomRole { name: "audit.read".into(), permissions: vec![Permission::Audit] }.into());
+    let report = async |roles: &[Role]| {
+        let request = ApiRequest::of(Method::GET, "/api/report?format=text&compliance=true");
+        api.send(request.token(&api.token("vera", "acme", roles))).await
+    };
+    assert_eq!(report(&[Viewer]).await.status, 403);
+    let allowed = report(&[Viewer, audit]).await.text;
+    assert!(allowed.contains("API key ci: viewer"), "{allowed}");
+}
+
+#[actix_web::test]
+async fn the_audit_page_says_what_people_did_and_filters_it() {
+    let api = start();
+    let task = nightly(&api, "backup", json!({})).await;
+    api.create(manual("another")).await;
+    api.node.fail(reach(&api, task, 1));
+    resolve(&api, task, 1, Admin).await;
+    reach(&api, task, 2);
+    disable_owner(&api).await;
+
+    let link = format!("<a href=\"/tasks/{task}\">backup</a>");
+    let created = format!("<b>olga</b> created the task {link}.");
+    let resolved = format!(
+        "resolved an occurrence of {link} due 2 Mar 2026, 12:00:00 with the reason “copied by hand”."
+    );
+    let all = [&*created, ">another<", &*resolved, "disabled the user olga."];
+    for (query, expected) in [
+        ("", [true, true, true, true]),
+        ("person=olga", [true, false, false, false]),
+        ("task=backup", [true, false, true, false]),
+        ("from=2026-03-02&to=2026-03-02", [false, false, true, false]),
+    ] {
+        let page = get_page(&api, &format!("/audit?{query}"), Admin).await.text;
+        assert_eq!(all.map(|part| page.contains(part)), expected, "{query}: {page}");
+        assert!(!page.contains("TaskFailed"), "{page}");
+    }
+    page_with(&api, "/audit?all=true&task=backup", Admin, &["TaskFailed"]).await;
+    assert_eq!(
+        get_page(&api, "/audit/csv?person=olga&type=TaskCreated", Admin).await.text.lines().count(),
+        2
+    );
+}
