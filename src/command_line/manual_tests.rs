@@ -9,11 +9,12 @@ use clap::error::ErrorKind;
 use super::CommandLine;
 
 /// Placeholders used in the manual, and values to substitute for them.
-const PLACEHOLDERS: [(&str, &str); 7] = [
+const PLACEHOLDERS: [(&str, &str); 8] = [
     ("T", "2026-03-01"),
     ("…", "2026-03-01"),
     ("N", "3"),
     ("$id", "3"),
+    ("$at", "2026-03-01"),
     ("SEQ", "7"),
     ("ID", SOME_ID),
     ("BACKFILL", SOME_ID),

@@ -154,7 +154,8 @@ impl LedgerCommand {
     }
 
     fn query(&self, now: Timestamp) -> Result<LedgerQuery, Failure> {
-        let days = dates(self.from, self.to, local_date(now));
+        // West of Greenwich, schedules in UTC reach the next date in the evening.
+        let days = dates(self.from, self.to, local_date(now).max(Day::in_utc(now)));
         if !(0..DAYS_MAX).contains(&(days.end().0 - days.start().0)) {
             let problem =
                 format!("--to must not be before --from, and the range can have up to {DAYS_MAX} days");

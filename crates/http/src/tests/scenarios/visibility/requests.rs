@@ -234,7 +234,7 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
             world.complete(&take(), "failed");
         }
         Subject::FailedOccurrence => {
-            admin.node().advance(1);
+            admin.pass(1);
             world.complete(&take(), "failed");
             target.token = soon;
         }
