@@ -12,7 +12,7 @@ use escapement_responses::ledger::export::{Evidence, scope};
 use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, PAGE_MAX, Selection, dates};
 use escapement_security::Permission;
 use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
-use escapement_service::{Caller, LargeRead};
+use escapement_service::{Caller, LargeRead, ServiceError};
 use utoipa::ToSchema;
 
 use super::audit::place;
@@ -220,11 +220,19 @@ pub(crate) async fn resolve(call: Call, body: Content) -> Result<HttpResponse, P
         read::document(node, OccurrenceResolution::read).map_err(Problem::invalid)?;
 
     let ledger = call.service.ledger_service();
+    // Only the ledger knows a deleted task. The date of an occurrence is near that of its time in UTC.
+    let day = Day::in_utc(scheduled_at);
+    let query =
+        LedgerQuery { days: Day(day.0 - 2)..=Day(day.0 + 1), task: Some(task.to_string()), label: None };
+    let listed = match ledger.ledger(&caller, &query).await {
+        Err(ServiceError::NoTaskNamed { .. }) => return Err(ServiceError::NoSuchTask.into()),
+        // The caller may be allowed to resolve without being allowed to read.
+        found => found.ok().and_then(|mut view| view.tasks.pop()),
+    };
+
     let entry = ledger.resolve(&caller, task, scheduled_at, &reason).await?;
-    // Only the ledger has the name of a deleted task.
-    let query = LedgerQuery { days: entry.day..=entry.day, task: Some(task.to_string()), label: None };
     let mut resolved = item(&call, &caller, task, &entry);
-    if let Some(listed) = ledger.ledger(&caller, &query).await.ok().and_then(|mut view| view.tasks.pop()) {
+    if let Some(listed) = listed {
         resolved.task_name = listed.name.to_string();
     }
     Ok(HttpResponse::Ok().json(resolved))
