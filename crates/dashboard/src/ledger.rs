@@ -4,6 +4,7 @@ pub(crate) mod grid;
 
 use std::cmp::Reverse;
 
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
@@ -292,6 +293,17 @@ pub(crate) fn reason(visitor: &Visitor, entry: &Entry) -> String {
         reason.push('.');
     }
     excerpt(reason)
+}
+
+/// The exports of `GET /api/ledger`. A page cannot link there, because the API accepts no session.
+pub(crate) async fn evidence(visitor: Visitor) -> Page {
+    let mut response = escapement_api::handlers::ledger::get(visitor.call).await?;
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) {
+        headers.insert(CONTENT_DISPOSITION, HeaderValue::from_static("attachment; filename=\"ledger.html\""));
+    }
+    Ok(response)
 }
 
 /// Names an occurrence by its scheduled time.

@@ -85,7 +85,7 @@ fn filter(text: &str) -> Result<String, String> {
         (status = 503, description = "The ledger is catching up"),
     )
 )]
-pub(crate) async fn get(call: Call) -> Result<HttpResponse, Problem> {
+pub async fn get(call: Call) -> Result<HttpResponse, Problem> {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let from = parameters.read("from", date);

@@ -9,7 +9,8 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 pub mod executions;
 pub(crate) mod hooks;
-pub(crate) mod ledger;
+#[doc(hidden)]
+pub mod ledger;
 pub(crate) mod limits;
 pub(crate) mod monitors;
 pub(crate) mod notifications;

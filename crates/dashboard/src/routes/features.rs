@@ -43,6 +43,7 @@ pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/ping/rotate", ping_url::confirm_rotation, session_on_tasks(OperateTasks)),
     page!(POST "/tasks/{id}/ping/rotate", ping_url::rotate, session_on_tasks(OperateTasks)),
     page!(GET "/ledger", ledger::show, session_on_tasks(Read)),
+    page!(GET "/ledger/evidence", ledger::evidence, session_on_tasks(Read)),
     page!(POST "/tasks/{id}/resolve", ledger::resolve, session_on_tasks(OperateTasks)),
     page!(POST "/tasks/{id}/backfill", ledger::backfill, session_on_tasks(OperateTasks)),
     page!(GET "/timers", timers::list, session_on_tasks(Read)),

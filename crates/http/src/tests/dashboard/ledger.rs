@@ -133,6 +133,22 @@ async fn late_and_paused_nights_are_marked() {
 }
 
 #[actix_web::test]
+async fn the_evidence_has_the_filter_of_the_page() {
+    let api = start();
+    nightly(&api, "unwanted", json!({})).await;
+    let task = nightly(&api, "backup", json!({})).await;
+    api.node.fail(reach(&api, task, 1));
+    let page = page_with(&api, "/ledger?task=backup", Viewer, &["Download evidence"]).await;
+    let links: Vec<_> = page.split('"').filter(|part| part.starts_with("/ledger/evidence")).collect();
+    assert_eq!(links.len(), 2);
+    for link in links {
+        let file = get_page(&api, &link.replace("&amp;", "&").replace("&#38;", "&"), Viewer).await;
+        assert!(file.header("content-disposition").is_some_and(|it| it.starts_with("attachment")), "{link}");
+        assert!(file.text.contains("backup") && !file.text.contains("unwanted"), "{}", file.text);
+    }
+}
+
+#[actix_web::test]
 async fn the_ledger_of_many_tasks_is_paged() {
     let api = start();
     let mut task = nightly(&api, "first", json!({})).await;

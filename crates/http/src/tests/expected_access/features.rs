@@ -6,7 +6,7 @@ use super::Reads::{self, Cookie};
 
 pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Cookie, "tasks.read", NoLimits, "GET:/incidents GET:/monitors GET:/timers GET:/tasks/{id}/timers"),
-    (Cookie, "tasks.read", NoLimits, "GET:/ledger"),
+    (Cookie, "tasks.read", NoLimits, "GET:/ledger GET:/ledger/evidence"),
     (Cookie, OPERATE, NoLimits, "POST:/tasks/{id}/resolve POST:/tasks/{id}/backfill"),
     (Cookie, "agents.read", NoLimits, "GET:/hosts/{name}"),
     (Cookie, "agents.manage", NoLimits, "GET:/hosts/{name}/labels POST:/hosts/{name}/labels"),

@@ -144,6 +144,8 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
     ("POST /tasks/{id}/timers/cancel", None, "", "key=plain"),
     ("GET /ledger", None, "", ""),
     ("GET /ledger", None, "task=$each", ""),
+    ("GET /ledger/evidence", None, "format=csv", ""),
+    ("GET /ledger/evidence", None, "format=html", ""),
     ("POST /tasks/{id}/resolve", Some(Subject::Cancelled), "", "at=$token&reason=known"),
     ("POST /tasks/{id}/backfill", Some(Subject::Cancelled), "", "at=$token"),
     ("POST /zone", None, "", "zone=UTC"),
