@@ -325,7 +325,8 @@ impl<'a> TestResultService<'a> {
                     .extend(run.problems.iter().map(|problem| format!("execution {}: {problem}", run.id)));
             }
             let is_cut = is_cut || is_exhausted;
-            Ok(Window { history, runs, problems: bounded(problems), is_cut, exemptions, now })
+            let overriding = service.task_service().overriding_runs(&task, &rows);
+            Ok(Window { history, runs, problems: bounded(problems), is_cut, exemptions, overriding, now })
         };
         self.offload(caller.tenant(), fold).await
     }

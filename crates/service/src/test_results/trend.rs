@@ -133,14 +133,28 @@ pub(super) struct Window {
     /// Whether older runs are left out for their size.
     pub(super) is_cut: bool,
     pub(super) exemptions: Exemptions,
+    /// The manual runs that override a default or a schedule's value.
+    pub(super) overriding: BTreeSet<ExecutionId>,
     pub(super) now: Timestamp,
 }
 
 impl Window {
-    /// A case's status in each run; `None` in one that is excluded from flakiness.
+    /// A case's status in each run; `None` in one that is excluded from flakiness. An overriding run cannot end a failure
+    /// of the regular runs.
     pub(super) fn statuses(&self, case: &Case) -> Vec<Option<CaseStatus>> {
         let counted = |(run, record): &(TestRun, Option<usize>)| record.filter(|_| run.exclusion.is_none());
-        self.runs.iter().map(|run| Some(case.outcome(counted(run)?)?.status)).collect()
+        let mut statuses = Vec::new();
+        let mut fails_regularly = false;
+        for run in &self.runs {
+            let status = counted(run).and_then(|record| case.outcome(record)).map(|it| it.status);
+            let has_failed = status == Some(CaseStatus::Failed);
+            let is_overriding = self.overriding.contains(&run.0.id);
+            if !is_overriding && status.is_some() {
+                fails_regularly = has_failed;
+            }
+            statuses.push(status.filter(|_| has_failed || !(is_overriding && fails_regularly)));
+        }
+        statuses
     }
 
     pub(super) fn records(&self) -> impl DoubleEndedIterator<Item = usize> {
@@ -171,7 +185,11 @@ impl Window {
 
         // A case that its step no longer reports has been removed or renamed, unless its shard is running or has crashed.
         let is_whole = |run: &TestRun| run.counts.is_some() && run.status.is_final() && !run.is_incomplete;
-        let recent = &self.runs[self.runs.iter().rposition(|(run, _)| is_whole(run)).unwrap_or(0)..];
+        // An overriding run may be of a commit that does not have the case.
+        let regular =
+            self.runs.iter().rposition(|(run, _)| is_whole(run) && !self.overriding.contains(&run.id));
+        let last_whole = regular.or_else(|| self.runs.iter().rposition(|(run, _)| is_whole(run)));
+        let recent = &self.runs[last_whole.unwrap_or(0)..];
         let exists = |case: &&Case| {
             !places.contains(&case.place)
                 || recent.iter().any(|(_, it)| it.and_then(|it| case.outcome(it)).is_some())

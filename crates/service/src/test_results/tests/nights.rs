@@ -62,7 +62,7 @@ fn window(nights: &[(u8, &[(&str, &str)])]) -> Window {
     let exemptions = Exemptions::default();
     let mut runs = runs_of(&history, &[], ExecutionQuery::newest(30), now);
     annotate(&mut runs, &history, &exemptions);
-    Window { history, runs, problems: Vec::new(), is_cut: false, exemptions, now }
+    Window { history, runs, problems: Vec::new(), is_cut: false, exemptions, overriding: [].into(), now }
 }
 
 /// Runs without a matrix, separated by spaces.
@@ -73,6 +73,23 @@ fn plain(nights: &str) -> Window {
 
 fn latest_news(window: &Window) -> News {
     News::of(window, window.runs.last().expect("a run").0.id)
+}
+
+#[test]
+fn an_overriding_run_fixes_only_the_cases_that_fail_in_overriding_runs() {
+    use super::super::trend::CaseGroup::{Fixed, NewlyFailing};
+
+    for (nights, overriding, expected) in [
+        ("ab Ab ab", vec![3], NewlyFailing),
+        ("ab Ab b", vec![3], NewlyFailing),
+        ("ab Ab Ab ab", vec![3, 4], NewlyFailing),
+        ("ab Ab ab ab", vec![3], Fixed),
+        ("ab Ab ab", vec![2, 3], Fixed),
+    ] {
+        let overriding = overriding.into_iter().map(ExecutionId).collect();
+        let trend = Window { overriding, ..plain(nights) }.trend();
+        assert_eq!(Vec::from_iter(trend.cases.iter().map(|case| case.group)), [expected], "{nights}");
+    }
 }
 
 const ONE: &str = r#""shard":"1/2""#;
