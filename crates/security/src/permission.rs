@@ -115,6 +115,13 @@ impl Role {
     pub const BUILT_IN: [Self; 5] =
         [Self::Viewer, Self::Editor, Self::Operator, Self::Admin, Self::ClusterAdmin];
 
+    /// The built-in role that reads everything an audit needs, and changes nothing. It is no variant, because the enum is
+    /// released, and because a configured role of its name takes precedence.
+    fn auditor() -> Self {
+        let permissions = vec![Permission::Read, Permission::Audit, Permission::ReadAgents];
+        Self::Custom(Arc::new(CustomRole { name: "auditor".into(), permissions }))
+    }
+
     /// Returns the name in tokens and on the command line.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -147,14 +154,23 @@ impl Role {
 pub struct CustomRoles(pub Vec<Role>);
 
 impl CustomRoles {
+    /// The built-in and the custom roles.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all(&self) -> Vec<Role> {
+        let auditor = Some(Role::auditor()).filter(|it| self.0.iter().all(|own| own.name() != it.name()));
+        Role::BUILT_IN.into_iter().chain(auditor).chain(self.0.iter().cloned()).collect()
+    }
+
     /// The built-in or custom role with this name.
     ///
     /// # Errors
     /// A message that suggests valid names.
     pub fn named(&self, name: &str) -> Result<Role, String> {
         let found = Role::BUILT_IN.iter().chain(&self.0).find(|role| role.name() == name);
-        found.cloned().ok_or_else(|| {
-            let names: Vec<&str> = Role::BUILT_IN.iter().chain(&self.0).map(Role::name).collect();
+        found.cloned().or_else(|| Some(Role::auditor()).filter(|role| role.name() == name)).ok_or_else(|| {
+            let all = self.all();
+            let names: Vec<&str> = all.iter().map(Role::name).collect();
             unknown_name_error(name, &names)
         })
     }
@@ -265,6 +281,20 @@ mod tests {
         assert_eq!(has, ["tasks.operate-own", "secrets.manage"]);
         assert!(maintainer.may_operate("ada").is_ok() && maintainer.may_operate("bob").is_err());
         assert!(Permission::ALL.iter().all(|permission| ada(vec![]).may(*permission).is_err()));
+    }
+
+    #[test]
+    fn the_auditor_only_reads_unless_the_configuration_defines_it() {
+        let of = |roles: &CustomRoles| -> Vec<&str> {
+            let role = roles.named("auditor").expect("a role");
+            Permission::ALL.iter().filter(|it| role.has(**it)).map(|it| it.name()).collect()
+        };
+        assert_eq!(of(&CustomRoles::default()), ["tasks.read", "audit.read", "agents.read"]);
+
+        let own = CustomRole { name: "auditor".into(), permissions: vec![Permission::ManageLegalHolds] };
+        let configured = CustomRoles(vec![Role::Custom(Arc::new(own))]);
+        assert_eq!(of(&configured), ["legal-holds.manage"]);
+        assert_eq!(configured.all().len(), Role::BUILT_IN.len() + 1);
     }
 
     /// The table in the documentation matches this one.

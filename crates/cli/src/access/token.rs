@@ -16,10 +16,9 @@ use escapement_client::zone::Zone;
 use escapement_client::{system, with_node};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration::{LenientDuration, parse_with_months};
-use escapement_formats::json::unknown_name_error;
 use escapement_formats::text;
 use escapement_responses::access::{ApiKey, NewApiKey};
-use escapement_security::{CustomRole, Keys, MintError, Role, TrustSettings};
+use escapement_security::{CustomRole, CustomRoles, Keys, MintError, Role, TrustSettings};
 use escapement_service::access::input::TokenToRevoke;
 use serde_json::{Value, json};
 
@@ -30,7 +29,7 @@ const MINT_EXAMPLES: &str = "Examples:
   escapement token mint --key-file keys/jwt.key --subject ci --tenant acme --role editor
   escapement token mint --key-file keys/jwt.key --subject ada --tenant acme --role admin --role cluster-admin --ttl 8h
 
-viewer reads its tenant's tasks and executions; editor also writes and runs its own tasks; operator also runs, pauses, cancels and retries all of the tenant's; admin also audits and manages the tenant. cluster-admin is separate: membership, backups and every tenant's audit log. `escapement token revoke --jwt FILE` revokes a token.";
+viewer reads its tenant's tasks and executions; editor also writes and runs its own tasks; operator also runs, pauses, cancels and retries all of the tenant's; admin also audits and manages the tenant. auditor reads tasks, the ledger, reports and the audit log, and changes nothing. cluster-admin is separate: membership, backups and every tenant's audit log. `escapement token revoke --jwt FILE` revokes a token.";
 
 const REVOKE_EXAMPLES: &str = "Examples:
   escapement token revoke ci                         an API key, by its name
@@ -312,9 +311,7 @@ fn mint(
 
 /// Reads the name of a built-in role.
 fn parse_role(text: &str) -> Result<Role, String> {
-    let names: Vec<&str> = Role::BUILT_IN.iter().map(Role::name).collect();
-    let found = Role::BUILT_IN.iter().find(|role| role.name() == text);
-    found.cloned().ok_or_else(|| unknown_name_error(text, &names))
+    CustomRoles::default().named(text)
 }
 
 fn parse_ttl(text: &str) -> Result<LenientDuration, String> {
@@ -332,7 +329,7 @@ mod tests {
 
     #[test]
     fn every_role_can_be_typed_by_its_name() {
-        for role in Role::BUILT_IN {
+        for role in CustomRoles::default().all() {
             assert_eq!(parse_role(role.name()), Ok(role));
         }
         assert!(parse_role("edtor").is_err_and(|problem| problem.contains("did you mean `editor`")));

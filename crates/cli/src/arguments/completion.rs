@@ -9,7 +9,7 @@ use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_responses::List;
 use escapement_responses::received::Task;
-use escapement_security::Role;
+use escapement_security::CustomRoles;
 
 /// Maximum number of names offered, followed by the timeout for fetching them.
 const NAMES_MAX: u32 = 200;
@@ -28,7 +28,8 @@ pub(crate) fn task_names() -> ArgValueCompleter {
 pub(crate) fn role_names() -> ArgValueCompleter {
     ArgValueCompleter::new(|prefix: &OsStr| {
         let prefix = prefix.to_string_lossy();
-        let fitting = Role::BUILT_IN.into_iter().filter(|role| role.name().starts_with(&*prefix));
+        let fitting =
+            CustomRoles::default().all().into_iter().filter(|role| role.name().starts_with(&*prefix));
         fitting.map(|role| CompletionCandidate::new(role.name())).collect()
     })
 }

@@ -30,8 +30,7 @@ impl Setting for ApiKeys {
         let may_grant = |role: &Role| {
             Permission::ALL.iter().all(|right| !role.has(*right) || visitor.caller.may(*right).is_ok())
         };
-        let roles: Vec<Role> =
-            Role::BUILT_IN.into_iter().chain(custom_roles(visitor).0).filter(may_grant).collect();
+        let roles: Vec<Role> = custom_roles(visitor).all().into_iter().filter(may_grant).collect();
         let key = [
             Field::setting_name(),
             Field::new(Checkboxes, "roles", "Roles")

@@ -187,7 +187,8 @@ impl AccessService<'_> {
         };
         // The service does not know custom roles. They pass here, and are checked when an attempt starts.
         let role = |name: &Arc<str>| {
-            CustomRoles::default().named(name).unwrap_or_else(|_| role_with(Permission::ALL.iter().copied()))
+            let fixed = Role::BUILT_IN.into_iter().find(|role| role.name() == &**name);
+            fixed.unwrap_or_else(|| role_with(Permission::ALL.iter().copied()))
         };
         let previous = definition.author.as_deref();
         let labels = self.deps.machine.read(|replica| granted_labels(replica, tenant, owner, previous));
