@@ -88,6 +88,7 @@ const KEYS: [(&str, &[&str]); 13] = [
             "keep_output",
             "keep_artifacts",
             "keep_executions",
+            "keep_verdicts",
             "keep_history_bytes",
             "lease",
             "stop_timeout",

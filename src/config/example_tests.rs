@@ -105,11 +105,12 @@ fn effective(text: &str, uncommented: &[usize]) -> Result<String, String> {
     let mut config =
         Config::parse(Path::new("cluster.toml"), &text, Vec::new()).map_err(|error| error.to_string())?;
     let history_bytes = config.keep_history_bytes();
+    let verdicts = config.keep_verdicts();
     // It lists which keys are written, not what they mean.
     config.settings = Settings::default();
     // The node resolves this default later, when it knows the size of the disk.
     config.storage.reserve_bytes.get_or_insert(RESERVE_BYTES);
-    Ok(format!("{config:?} {history_bytes:?}"))
+    Ok(format!("{config:?} {history_bytes:?} {verdicts:?}"))
 }
 
 /// Describes each commented-out key that is neither a default nor a listed example.

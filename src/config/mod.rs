@@ -31,6 +31,7 @@ pub use endpoint::Endpoint;
 use escapement_domain::configuration::Settings;
 use escapement_domain::identifier::NodeId;
 use escapement_executor::{Cidr, EgressRule, ProcessPolicy, ProcessRules, Route};
+use escapement_formats::duration::parse_with_months;
 use escapement_formats::text;
 use escapement_security::{KeyError, Keys, TrustSettings, Vault};
 use escapement_store::ArchiveLocation;
@@ -257,6 +258,14 @@ impl Config {
         // Not a field, because users of the library may construct these structs.
         let key = "execution.keep_history_bytes";
         value::Entry::in_variable(key, self.settings.get(key)?).number()
+    }
+
+    /// How long the ledger keeps verdicts.
+    pub(crate) fn keep_verdicts(&self) -> Duration {
+        let key = "execution.keep_verdicts";
+        let entry = self.settings.get(key).map(|text| value::Entry::in_variable(key, text));
+        let length = entry.and_then(|entry| parse_with_months(entry.text()?));
+        length.map_or(sections::KEEP_VERDICTS, |length| length.time)
     }
 
     /// The size at which a file of events is finished, if it is set.

@@ -37,6 +37,8 @@ const LEASE_MAX: Duration = Duration::from_secs(600);
 /// The default time for running attempts when a node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The default retention of verdicts: a year, and the time to audit it.
+pub(super) const KEEP_VERDICTS: Duration = DAY.saturating_mul(400);
 
 /// Reads the keys of one section.
 pub(super) struct Reader<'a> {
@@ -271,7 +273,8 @@ fn execution(
     let within = Duration::from_secs(1)..=SPAN_MAX.into();
     let keep_output = reader.duration("keep_output", DAY * 7, keep, &within);
     let keep_executions = reader.duration("keep_executions", DAY * 30, keep, &within);
-    // Only validated here: `Config::keep_history_bytes` returns it.
+    // Only validated here: `Config::keep_verdicts` and `Config::keep_history_bytes` return them.
+    reader.duration("keep_verdicts", KEEP_VERDICTS, keep, &within);
     reader.number("keep_history_bytes", 0, 16 << 20..=1 << 50);
     ExecutionConfig {
         slots: u32::try_from(slots).unwrap_or(SLOTS_MAX),

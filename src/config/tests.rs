@@ -490,3 +490,11 @@ fn history_is_limited_only_by_a_valid_size() {
         assert!(errors(&text(invalid), &[])[0].contains("execution.keep_history_bytes"));
     }
 }
+
+#[test]
+fn verdicts_are_kept_for_400_days_unless_a_valid_duration_is_set() {
+    let text = |value: &str| with(&format!("[execution]\nkeep_verdicts = {value} # audited"));
+    assert_eq!(parse(&with(""), &[]).expect("valid").keep_verdicts(), DAY * 400);
+    assert_eq!(parse(&text("\"800d\""), &[]).expect("valid").keep_verdicts(), DAY * 800);
+    assert!(errors(&text("\"0s\""), &[])[0].contains("execution.keep_verdicts"));
+}

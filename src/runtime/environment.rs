@@ -85,7 +85,7 @@ pub(super) fn build_environment(
         id_tokens,
         artifacts: None,
     };
-    let retention = Retention::of(&execution);
+    let retention = Retention::of(config);
     let slots = execution.slots;
     let executor_clock = clock.clone();
     let rules = execution.programs.clone();

@@ -35,6 +35,7 @@ mod scrub;
 mod settings;
 mod shards;
 mod spare_space;
+mod task_health;
 mod temporary;
 mod zone_updates;
 

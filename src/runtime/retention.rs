@@ -1,4 +1,4 @@
-//! Retention of finished executions, captured output and, if configured, old events, by age and by size.
+//! Retention of finished executions, captured output, verdicts and, if configured, old events, by age and by size.
 //!
 //! Each node prunes its own data in small batches, so that nothing is blocked for long.
 
@@ -22,7 +22,7 @@ use escapement_service::Service;
 
 use super::disk::history_size;
 use super::history_limit::HistoryLimit;
-use crate::config::{Config, ExecutionConfig, KeepEvents};
+use crate::config::{Config, KeepEvents};
 
 /// Rows removed per batch.
 const PRUNE_BATCH_SIZE: usize = 1_000;
@@ -76,17 +76,22 @@ impl PruneTimer {
     }
 }
 
-/// How long a node keeps executions and their output.
+/// How long a node keeps executions, their output and verdicts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retention {
     executions: Duration,
     output: Duration,
+    verdicts: Duration,
 }
 
 impl Retention {
     /// The configured retention.
-    pub(super) fn of(config: &ExecutionConfig) -> Self {
-        Self { executions: config.keep_executions, output: config.keep_output }
+    pub(super) fn of(config: &Config) -> Self {
+        Self {
+            executions: config.execution.keep_executions,
+            output: config.execution.keep_output,
+            verdicts: config.keep_verdicts(),
+        }
     }
 
     /// Prunes, and maintains the rollups of what remains, for the lifetime of the node.
@@ -99,7 +104,7 @@ impl Retention {
     }
 
     async fn prune_periodically(self, machine: &Machine, projections: &Projections, timer: &PruneTimer) {
-        let pause = (self.executions.min(self.output) / RUNS_PER_PERIOD)
+        let pause = (self.executions.min(self.output).min(self.verdicts) / RUNS_PER_PERIOD)
             .clamp(PRUNE_INTERVAL_MIN, PRUNE_INTERVAL_MAX);
         loop {
             timer.wait(pause).await;
@@ -124,10 +129,15 @@ impl Retention {
         let own = own_retentions(machine).await;
         let of_tasks = prune_tasks(&own, projections, now).await?;
         let pruned = self.prune(projections, now, &own).await?;
+
+        let cutoff = now.minus(span(self.verdicts));
+        while projections.prune_verdicts(cutoff).map_err(|error| error.to_string())? > 0 {
+            tokio::task::yield_now().await;
+        }
         Ok(Pruned { executions: pruned.executions + of_tasks, ..pruned })
     }
 
-    /// Prunes what has expired at `now`, except the executions of the tasks in `own`.
+    /// Prunes what has expired at `now`, except verdicts and the executions of the tasks in `own`.
     async fn prune(
         self,
         projections: &Projections,
@@ -318,7 +328,8 @@ impl EventRetention {
 
         // Events first, so that nothing is deleted while the archive is unavailable.
         self.prune_events(&|_| Some(cutoff)).await?;
-        let nothing = Retention { executions: Duration::ZERO, output: Duration::ZERO };
+        let nothing =
+            Retention { executions: Duration::ZERO, output: Duration::ZERO, verdicts: Duration::MAX };
         let pruned = nothing.prune(&self.projections, cutoff, &BTreeMap::new()).await?;
         if pruned != Pruned::default() {
             tracing::info!(before = %cutoff, pruned.executions, "pruned history beyond execution.keep_history_bytes");

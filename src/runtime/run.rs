@@ -429,11 +429,7 @@ fn spawn_background_tasks(
     actix_web::rt::spawn(async move { service.schedule_service().keep_schedules_indexed().await });
     let machine = node.machine.clone();
     let projections = node.projections.clone();
-    actix_web::rt::spawn(Retention::of(&config.execution).run(
-        machine.clone(),
-        projections.clone(),
-        timer.clone(),
-    ));
+    actix_web::rt::spawn(Retention::of(config).run(machine.clone(), projections.clone(), timer.clone()));
     node.service.alert_service().watch_disks(config.keep_history_bytes());
     actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
     let group = node.group.clone();
@@ -459,6 +455,7 @@ fn spawn_background_tasks(
     actix_web::rt::spawn(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
     actix_web::rt::spawn(super::memory::keep_limits_current(node, timer.disk_space.clone()));
     sample_raft_on_scrape(node.group.clone(), &metrics);
+    actix_web::rt::spawn(super::task_health::sample(node.service.clone(), metrics.clone()));
     actix_web::rt::spawn(sample_gauges(machine, projections, metrics));
 }
 

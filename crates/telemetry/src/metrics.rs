@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::{DiskUse, DiskUseExtension};
 use escapement_domain::execution::usage::Usage;
+use escapement_domain::ledger::{Counts, Verdict};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -96,6 +97,12 @@ pub struct OutcomeLabels {
 struct BreakerLabels {
     /// The circuit breaker state.
     state: &'static str,
+}
+
+/// The labels of the gauge of unhealthy tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct VerdictLabels {
+    verdict: &'static str,
 }
 
 /// The labels of the gauges of disk and memory usage.
@@ -185,6 +192,7 @@ pub struct Metrics {
     /// Metrics of the memory accounts.
     pub memory: MemoryMetrics,
     disk_used: Family<KindLabels, Gauge<u64, AtomicU64>>,
+    unhealthy_tasks: Family<VerdictLabels, Gauge<u64, AtomicU64>>,
     executions: Family<OutcomeLabels, Counter>,
     spans: Family<SpanLabels, Counter>,
     /// Failed attempts that are retried.
@@ -254,6 +262,7 @@ impl Metrics {
             monitors: MonitorMetrics::default(),
             memory: MemoryMetrics::default(),
             disk_used: Family::default(),
+            unhealthy_tasks: Family::default(),
             executions: Family::default(),
             spans: Family::default(),
             retries: Counter::default(),
@@ -313,6 +322,11 @@ impl Metrics {
         self.damage.register(registry);
         self.notifications.register(registry);
         self.monitors.register(registry);
+        registry.register(
+            "unhealthy_tasks",
+            "Tasks of all tenants whose latest verdict is failed or missing; absent while the ledger cannot be read",
+            self.unhealthy_tasks.clone(),
+        );
         self.memory.register(registry);
         self.agents.register(registry);
         registry.register("spans", "Trace spans, exported or dropped", self.spans.clone());
@@ -350,6 +364,17 @@ impl Metrics {
         }
         for (state, count) in counts {
             self.breakers.get_or_create(&BreakerLabels { state }).set(count);
+        }
+    }
+
+    /// Sets the number of unhealthy tasks by their latest verdict. `None` removes the series, because 0 would mean healthy.
+    #[doc(hidden)]
+    pub fn unhealthy_tasks_are(&self, counts: Option<&Counts>) {
+        let Some(counts) = counts else { return self.unhealthy_tasks.clear() };
+        for verdict in [Verdict::Failed, Verdict::Missing] {
+            self.unhealthy_tasks
+                .get_or_create(&VerdictLabels { verdict: verdict.name() })
+                .set(counts.of(verdict));
         }
     }
 
@@ -465,6 +490,15 @@ mod tests {
             format!("escapement_build_info{{version=\"{}\",node=\"2\"}} 1", env!("CARGO_PKG_VERSION"));
         check(&metrics, &build);
         check(&metrics, "# EOF");
+    }
+
+    #[test]
+    fn unhealthy_tasks_are_absent_while_they_are_unknown() {
+        let metrics = Metrics::new(1);
+        metrics.unhealthy_tasks_are(Some(&Counts::default()));
+        check(&metrics, "escapement_unhealthy_tasks{verdict=\"missing\"} 0");
+        metrics.unhealthy_tasks_are(None);
+        assert!(!metrics.encode().contains("escapement_unhealthy_tasks{"));
     }
 
     #[test]

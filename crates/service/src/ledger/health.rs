@@ -1,14 +1,14 @@
 //! The health of scheduled tasks, by their latest verdicts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Standing;
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::ledger::{Counts, Standing};
 use escapement_security::Permission;
 
 use super::LedgerService;
-use crate::caller::Caller;
+use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 
 /// The unhealthy or late tasks that are looked at.
@@ -57,6 +57,27 @@ impl<'a> LedgerService<'a> {
             tokio::task::yield_now().await;
         }
         Ok(health)
+    }
+
+    /// The latest verdicts of the unhealthy tasks of all tenants, as this node knows them.
+    ///
+    /// # Errors
+    /// As [`Self::health`].
+    #[boxed('a)]
+    pub async fn unhealthy_tasks(self) -> Result<Counts, ServiceError> {
+        self.await_history(Consistency::Local).await?;
+        let tenants: BTreeSet<_> = self.deps.machine.read(|replica| {
+            let numbers = (0..).map(TenantId).take(replica.tenants().len());
+            numbers.filter_map(|tenant| replica.tenant_name(tenant).cloned()).collect()
+        });
+
+        let mut counts = Counts::default();
+        for tenant in tenants {
+            let health = self.health_of_tenant(&tenant).await?;
+            health.tasks.values().filter_map(Standing::problem).for_each(|entry| counts.add(entry, 1));
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(counts)
     }
 
     /// The health of a few tasks that the caller has already read, as this node knows it.
