@@ -132,6 +132,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/disabled-users", "admin", 200, ""),
     ("POST", "/api/disabled-users", "admin", 204, r#"{"subject": "x"}"#),
     ("DELETE", "/api/disabled-users/{name}", "admin", 204, ""),
+    ("GET", "/api/owners/{name}/tasks", "viewer", 200, ""),
+    ("PUT", "/api/scheduled-tasks/{id}/owner", "admin", 404, r#"{"owner": "key:x"}"#),
     ("GET", "/api/notifications", "viewer", 200, ""),
     ("GET", "/api/notifications/{name}", "viewer", 404, ""),
     ("DELETE", "/api/notifications/{name}", "admin", 404, ""),

@@ -27,7 +27,7 @@ use crate::handlers::limits::{breakers, gates, quotas};
 use crate::handlers::monitors::{self, ping_keys, pings};
 use crate::handlers::reports::{self, statistics};
 use crate::handlers::schedules::{self, calendars, occurrences};
-use crate::handlers::tasks::{self, apply, batch, bulk, by_name, versions};
+use crate::handlers::tasks::{self, apply, batch, bulk, by_name, owners, versions};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{
@@ -149,6 +149,8 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(users::list, token(ManageTokens, Closed)),
     operation!(users::disable, token(ManageTokens, Closed)),
     operation!(users::enable, token(ManageTokens, Closed)),
+    operation!(owners::list, token(Read, Closed)),
+    operation!(owners::put, token(ManageTokens, UnlimitedKeysOnly)),
     // Agents and join tokens
     operation!(join_tokens::list, token(ManageAgents, Closed)),
     operation!(join_tokens::create, token(ManageAgents, UnlimitedKeysOnly)),

@@ -116,7 +116,9 @@ impl Problem {
             404 if self.code == "no_such_timer" => "see what is pending with `escapement timer list TASK`",
             409 if self.code == "timer_fired" => "check it with `escapement execution show ID`",
             404 => return self.not_found_advice(),
-            409 if self.code == "owner_disabled" => "see who is disabled with `user disabled`",
+            409 if self.code == "owner_disabled" => {
+                "see who is disabled with `user disabled`, and give their tasks another owner with `user transfer`"
+            }
             409 if self.code == "task_awaited" => {
                 "`task show ID` shows each; delete them first, or change their triggers and calls"
             }

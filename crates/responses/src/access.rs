@@ -123,6 +123,16 @@ pub struct DisabledUser {
     pub disabled_by: String,
 }
 
+/// A task of one owner.
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct OwnedTask {
+    /// The task's id.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+}
+
 impl From<DisabledUserView> for DisabledUser {
     fn from(view: DisabledUserView) -> Self {
         Self {

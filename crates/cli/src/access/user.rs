@@ -1,20 +1,28 @@
-//! `user`: disables and enables users and service accounts.
+//! `user`: disables and enables users and service accounts, and gives their tasks to others.
 
 use clap::Subcommand;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
-use escapement_client::table::Table;
+use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_responses::access::DisabledUser;
-use escapement_service::access::input::UserToDisable;
+use escapement_responses::access::{DisabledUser, OwnedTask};
+use escapement_service::access::input::{UserToDisable, WantedOwner};
 
 use crate::arguments::listing::ListOptions;
 
 const DISABLE_EXAMPLES: &str = "Examples:
   escapement user disable ada
 
+It lists the tasks that stop. To keep them running, give them another owner with `escapement user transfer`.
+
 The user's tokens are rejected, and occurrences of the tasks they own are skipped with a reason, until `escapement user enable ada`. Executions that are already queued still run. Manual starts, retries and backfills are rejected.";
+
+const TRANSFER_EXAMPLES: &str = "Examples:
+  escapement user transfer ada --to key:deploy
+  escapement user transfer ada --to grace --task nightly
+
+The new owner must have the rights to save each task. A person's roles are known only from their token, so name an API key or yourself. The tasks keep their ids and their history.";
 
 /// Commands on users.
 #[derive(Debug, Subcommand)]
@@ -34,6 +42,19 @@ pub(crate) enum UserCommand {
     },
     /// List disabled users
     Disabled(ListOptions),
+    /// Give a user's tasks to another owner
+    #[command(after_long_help = TRANSFER_EXAMPLES)]
+    Transfer {
+        /// The current owner
+        #[arg(value_name = "SUBJECT")]
+        subject: String,
+        /// The new owner: an API key as `key:NAME`, or yourself
+        #[arg(long, value_name = "SUBJECT")]
+        to: String,
+        /// Only the task with this name or id; can be repeated
+        #[arg(long = "task", value_name = "TASK")]
+        tasks: Vec<String>,
+    },
 }
 
 impl UserCommand {
@@ -45,8 +66,10 @@ impl UserCommand {
                     .execute(&Request::post(["api", "disabled-users"]).with_fresh_key()?.json(&body)?)
                     .await?;
                 note(&format!("disabled {}", body.subject));
+                note_stopped_tasks(&body.subject, client).await;
                 Ok(())
             }
+            Self::Transfer { subject, to, tasks } => transfer(&subject, to, &tasks, client).await,
             Self::Enable { subject } => {
                 client
                     .execute(&Request::delete(["api", "disabled-users", &subject]).with_fresh_key()?)
@@ -59,6 +82,55 @@ impl UserCommand {
             }
         }
     }
+}
+
+async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTask>, Failure> {
+    let mut tasks: Vec<OwnedTask> =
+        client.fetch_all(&Request::get(["api", "owners", owner, "tasks"])).await?;
+    tasks.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(tasks)
+}
+
+/// The user is disabled already, so an older node or a caller who cannot read tasks is no failure.
+async fn note_stopped_tasks(owner: &str, client: &Client) {
+    match tasks_of(owner, client).await {
+        Ok(tasks) if tasks.is_empty() => {}
+        Ok(tasks) => {
+            note("these tasks no longer run:");
+            for task in &tasks {
+                note(&format!("  {}", visible(&task.name)));
+            }
+            note(&format!("give them another owner with `escapement user transfer {owner} --to OWNER`"));
+        }
+        Err(failure) => note(&format!("cannot list the tasks that no longer run: {failure}")),
+    }
+}
+
+async fn transfer(from: &str, to: String, chosen: &[String], client: &Client) -> Result<(), Failure> {
+    let mut tasks = tasks_of(from, client).await?;
+    let is_named = |task: &OwnedTask, name: &String| task.name == *name || task.id == *name;
+    if let Some(name) = chosen.iter().find(|name| !tasks.iter().any(|task| is_named(task, name))) {
+        return Err(Failure::stopped(format!("{from} owns no task `{}`", visible(name))));
+    }
+    tasks.retain(|task| chosen.is_empty() || chosen.iter().any(|name| is_named(task, name)));
+    if tasks.is_empty() {
+        return Err(Failure::stopped(format!("{from} owns no tasks")));
+    }
+
+    // One task that the new owner may not have must not keep the others stopped.
+    let body = WantedOwner { owner: to };
+    let mut last_failure = None;
+    for task in &tasks {
+        let request = Request::put(["api", "scheduled-tasks", &task.id, "owner"]).json(&body)?;
+        match client.execute(&request).await {
+            Ok(_) => note(&format!("gave {} to {}", visible(&task.name), body.owner)),
+            Err(failure) => {
+                note(&format!("cannot transfer {}: {failure}", visible(&task.name)));
+                last_failure = Some(failure);
+            }
+        }
+    }
+    last_failure.map_or(Ok(()), Err)
 }
 
 fn table(users: &[DisabledUser], zone: Zone) -> String {

@@ -159,7 +159,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     ),
     (Bearer, "audit.read-all", NoReach, "read_audit_base"),
     (Bearer, "secrets.manage", NoReach, "put_secret list_secrets delete_secret"),
-    (Bearer, "tokens.manage", NoLimits, "create_api_key put_grant"),
+    (Bearer, "tokens.manage", NoLimits, "create_api_key put_grant change_task_owner"),
+    (Bearer, "tasks.read", NoReach, "list_owned_tasks"),
     (
         Bearer,
         "tokens.manage",

@@ -93,6 +93,17 @@ request_body! {
 }
 
 request_body! {
+    /// The new owner of a task.
+    #[doc(hidden)]
+    #[derive(Debug, ToSchema)]
+    pub struct WantedOwner("an owner") {
+        /// The caller's own `sub`, or `key:NAME` for an API key.
+        #[schema(example = "key:deploy")]
+        owner: String = required(read::line(SUBJECT_BYTES_MAX)),
+    }
+}
+
+request_body! {
     /// The user to disable.
     #[derive(Debug, ToSchema)]
     pub struct UserToDisable("a user to be disabled") {
@@ -196,6 +207,15 @@ pub fn token_to_revoke(node: Node<'_>) -> Result<(String, Option<Timestamp>), Ve
 /// All validation errors, at least one.
 pub fn user_to_disable(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
     read::document(node, UserToDisable::read).map(|body| body.subject)
+}
+
+/// Validates the new owner of a task.
+///
+/// # Errors
+/// The validation errors.
+#[doc(hidden)]
+pub fn wanted_owner(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
+    read::document(node, WantedOwner::read).map(|body| body.owner)
 }
 
 fn queues(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<str>>> {

@@ -19,6 +19,7 @@ mod names;
 mod narrowing;
 mod offline;
 mod overrides;
+mod owners;
 pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;

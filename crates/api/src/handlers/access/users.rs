@@ -13,7 +13,7 @@ use crate::request::{Call, Content};
 type HandlerResult = Result<HttpResponse, Problem>;
 
 /// Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-/// own are skipped.
+/// own are skipped. `GET /api/owners/{name}/tasks` lists those tasks.
 #[utoipa::path(
     post, path = "/api/disabled-users", operation_id = "disable_user", tag = "security",
     params(IdempotencyKey),

@@ -1,0 +1,118 @@
+//! The incidents that follow from verdicts, for a notification with the default events.
+
+use escapement_service::testing::caller;
+
+use super::*;
+
+/// The open incidents, as subject and kind. Saving a notification makes it read the events so far.
+fn incidents(api: &Client) -> Vec<String> {
+    let path = "/api/notifications/on-call";
+    // A notification that stays the same is not saved.
+    let minutes = event_log(api).len() + 1;
+    let channel = json!({ "type": "slack", "url": "https://hooks.example/x" });
+    api.put(path, &json!({ "channel": channel, "late_after": format!("{minutes}m") }));
+
+    let open = api.get(path)["incidents"].as_array().cloned().expect("a list");
+    let mut open: Vec<_> =
+        open.iter().map(|it| format!("{} {}", text(it, "subject"), text(it, "kind"))).collect();
+    open.sort();
+    open
+}
+
+fn start() -> Client {
+    let api = Client::start();
+    assert!(incidents(&api).is_empty());
+    api
+}
+
+/// Lets the next occurrence fail, and returns its scheduled time.
+fn fail_next(api: &Client, task: &str) -> Timestamp {
+    api.pass(1_000);
+    let execution = executions(api, task).remove(0);
+    api.fail(&text(&execution, "id"));
+    Timestamp(millis(&execution["scheduled_at"]))
+}
+
+fn resolve(api: &Client, task: &str, at: Timestamp) {
+    let ada = caller("ada", "acme", &[Role::Admin]);
+    let ledger = api.node().service.ledger_service();
+    api.system.block_on(ledger.resolve(&ada, task.parse().expect("an id"), at, "by hand")).expect("resolved");
+}
+
+#[test]
+fn a_disabled_owner_opens_one_incident_for_a_chain() {
+    let api = start();
+    let edd = api.user("edd", "acme", Role::Editor);
+    let first = edd.create_id(&noop("first", &every_second()));
+    edd.create(&noop("second", &json!({ "type": "after", "tasks": [first] })));
+    api.post("/api/disabled-users", &json!({ "subject": "edd" })).expect(204);
+    api.pass(1_000);
+    assert_eq!(incidents(&api), ["first missed"]);
+}
+
+#[test]
+fn an_overlap_opens_an_incident_only_with_a_deadline() {
+    let api = start();
+    api.create(&with(noop("free", &every_second()), json!({ "overlap": "skip" })));
+    api.create(&with(noop("bound", &every_second()), json!({ "overlap": "skip", "deadline": "1h" })));
+    api.pass(1_000);
+    api.pass(1_000);
+    assert_eq!(incidents(&api), ["bound missed"]);
+}
+
+#[test]
+fn a_misfire_opens_an_incident_and_a_manual_pause_does_not() {
+    let api = start();
+    let misfire = json!({ "misfire": { "policy": "skip", "grace": "500ms" } });
+    let paused = api.create_id(&with(noop("paused", &every_second()), misfire.clone()));
+    api.create(&with(noop("stalled", &every_second()), misfire));
+    api.post(&format!("/api/scheduled-tasks/{paused}/pause"), &Value::Null).expect(200);
+    api.node().advance(3_700);
+    api.post(&format!("/api/scheduled-tasks/{paused}/resume"), &Value::Null).expect(200);
+    api.pass(0);
+    assert_eq!(incidents(&api), ["stalled missed"]);
+}
+
+#[test]
+fn the_incident_of_an_automatic_pause_outlasts_the_failure() {
+    let api = start();
+    let task = api.create_id(&with(noop("beat", &every_second()), json!({ "pause_after_failures": 1 })));
+    let at = fail_next(&api, &task);
+    assert_eq!(incidents(&api), ["beat failure", "beat missed"]);
+    resolve(&api, &task, at);
+    assert_eq!(incidents(&api), ["beat missed"]);
+}
+
+#[test]
+fn resolving_ends_an_incident_unless_a_later_occurrence_has_failed() {
+    let api = start();
+    let task = api.create_id(&noop("beat", &every_second()));
+    let first = fail_next(&api, &task);
+    let second = fail_next(&api, &task);
+    resolve(&api, &task, first);
+    assert_eq!(incidents(&api), ["beat failure"]);
+    resolve(&api, &task, second);
+    assert!(incidents(&api).is_empty());
+}
+
+#[test]
+fn only_a_manual_run_with_the_values_of_the_schedule_ends_its_incident() {
+    let api = start();
+    let trigger = with(every_second(), json!({ "parameters": { "suite": "full" } }));
+    let parameters = json!({
+        "ref": { "type": "string", "default": "main" },
+        "suite": { "type": "string", "default": "quick" },
+    });
+    let task = api.create_id(&with(noop("nightly", &trigger), json!({ "parameters": parameters })));
+    fail_next(&api, &task);
+
+    for (values, open) in [
+        (json!({ "suite": "full", "ref": "v1" }), 1),
+        (json!({ "suite": "quick" }), 1),
+        (json!({ "suite": "full", "ref": "main" }), 0),
+    ] {
+        api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({ "parameters": values })).expect(202);
+        api.succeed_running();
+        assert_eq!(incidents(&api).len(), open, "{values}");
+    }
+}

@@ -1,0 +1,131 @@
+//! Lists the tasks of an owner, and gives a task another owner.
+//!
+//! Invariant: a task gets only an owner who could save it. A person's roles are known only from their own token, so the new
+//! owner is the caller or an API key.
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
+use escapement_domain::codec::Since;
+use escapement_domain::command::Request;
+use escapement_domain::extension::RequestExtension;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::security::API_KEY_SUBJECT;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::state::Task;
+use escapement_formats::json::ValidationError;
+use escapement_security::Permission;
+
+use super::TaskService;
+use super::view::TaskView;
+use crate::access::steps::StepUse;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+fn refused(details: impl IntoIterator<Item = String>) -> ServiceError {
+    let error = |detail| ValidationError { pointer: "/owner".into(), detail };
+    ServiceError::Invalid { faults: details.into_iter().map(error).collect() }
+}
+
+impl<'a> TaskService<'a> {
+    /// The tasks of an owner, in the order of their ids.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[doc(hidden)]
+    #[boxed('a)]
+    pub async fn owned_by(self, caller: &Caller, owner: &str) -> Result<Vec<TaskId>, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let tenant = self.tenant_number(caller.tenant());
+
+        let mut found = Vec::new();
+        let chunk_at =
+            |index: usize| self.deps.machine.read(|state| state.tasks().chunks().get(index).cloned());
+        for chunk in (0..).map_while(chunk_at) {
+            let owned =
+                chunk.0.iter().flatten().filter(|it| Some(it.tenant) == tenant && *it.owner == *owner);
+            found.extend(owned.filter(|task| caller.reaches(task)).map(|task| task.id));
+            tokio::task::coop::consume_budget().await;
+        }
+        found.sort_unstable();
+        Ok(found)
+    }
+
+    /// Gives a task another owner. It keeps its id and its history.
+    ///
+    /// If its definition records rights, a second command replaces them by the new owner's. If that gets no response, a
+    /// retry completes the change.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] unless the new owner is known to have the rights to save it, or another [`ServiceError`].
+    #[doc(hidden)]
+    #[boxed('a)]
+    pub async fn change_owner(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        owner: &str,
+    ) -> Result<TaskView, ServiceError> {
+        caller.may(Permission::ManageTokens)?;
+        self.barrier().await?;
+        let task = self.require_task(caller, id).await?;
+        caller.may_change_task(&task)?;
+        self.require(Capability::OwnerChanges, "changing the owner of a task").await?;
+
+        let present = task.definition.open_definition()?;
+        let definition = self.saved_by(caller, owner, &task, &present)?;
+
+        // The owner comes first, so that the previous one never holds a task with the rights of the next.
+        let request = RequestExtension::ChangeOwner(id, owner.into(), task.version, Since);
+        self.execute(caller, Intent::Shared(Request::Extension(request))).await?;
+        if definition != present {
+            let definition = Box::new(definition);
+            let update = Intent::UpdateTask { task: id, expected_version: Some(task.version), definition };
+            self.execute_with_key(caller, None, update).await?;
+        }
+        self.view_with_warnings(caller, id)
+    }
+
+    /// The definition as it would be if `owner` had created the task.
+    fn saved_by(
+        self,
+        caller: &Caller,
+        owner: &str,
+        task: &Task,
+        present: &Definition,
+    ) -> Result<Definition, ServiceError> {
+        let principal = if caller.principal.subject == owner {
+            caller.principal.clone()
+        } else if owner.starts_with(API_KEY_SUBJECT) {
+            let key = self.start_service().principal_of_key(caller.tenant(), owner);
+            key.ok_or_else(|| refused([format!("the API key `{owner}` does not exist, or is disabled")]))?
+        } else {
+            return Err(refused([format!(
+                "the roles of `{owner}` are known only from their token: take the task yourself, or give it to an API key (`key:NAME`)"
+            )]));
+        };
+        let next = Caller { principal, ..caller.clone() };
+        let lacks = |detail: String| format!("`{owner}` could not save this task: {detail}");
+        let explain = |error: ValidationError| lacks(format!("{}: {}", error.pointer, error.detail));
+
+        next.may(Permission::CreateTasks).map_err(|denied| refused([lacks(denied.to_string())]))?;
+        if !next.reaches(task) {
+            return Err(refused([lacks("it is beyond the limits of the API key".into())]));
+        }
+
+        let mut definition = Definition { author: None, ..present.clone() };
+        // The caller must not make a task do what they could not have saved themselves.
+        let faults = self.access_service().refused_steps(caller, StepUse::Save, owner, &definition, "");
+        if !faults.is_empty() {
+            return Err(refused(faults.into_iter().map(|it| format!("{}: {}", it.pointer, it.detail))));
+        }
+
+        self.authorize_new(&next, &mut definition, "")
+            .map_err(|all| refused(all.into_iter().map(explain)))?;
+        self.start_service().adopt_calls(&next, &mut definition).map_err(|step| {
+            refused([lacks(format!("it may not start the task that the step `{step}` calls"))])
+        })?;
+        Ok(definition)
+    }
+}
