@@ -192,23 +192,33 @@ async fn an_offline_agent_has_an_incident_until_it_is_online_or_revoked() {
 }
 
 #[actix_web::test]
-async fn a_job_that_is_skipped_for_its_host_is_missed_unless_that_is_drained() {
-    let api = start().await;
-    let rule =
-        json!({ "channel": { "type": "email", "to": "ops@example.com" }, "tasks": { "opt_in": true } });
-    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&rule)).await.expect(201);
-    call(&api, Method::POST, "/api/agents/web-1/drain").await.expect(200);
-
+async fn a_job_that_is_skipped_for_its_host_is_missed_unless_that_is_drained_and_the_job_was_not_due() {
     for host in ["web-1", "gone"] {
-        let hosts = json!({ "names": [host], "if_offline": "skip" });
-        let fields = json!({ "action": program(), "hosts": hosts, "notify": ["ops"] });
-        let task = api.create(with(super::interval(&format!("on-{host}"), "1h"), fields)).await;
+        let api = start().await;
+        let rule =
+            json!({ "channel": { "type": "email", "to": "ops@example.com" }, "tasks": { "opt_in": true } });
+        api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&rule))
+            .await
+            .expect(201);
+        call(&api, Method::POST, "/api/agents/web-1/drain").await.expect(200);
+
+        let on = |name: &str, host: &str| {
+            let hosts = json!({ "names": [host], "if_offline": "skip" });
+            with(
+                super::interval(name, "1h"),
+                json!({ "action": program(), "hosts": hosts, "notify": ["ops"] }),
+            )
+        };
+        let manual = text(&api.create(on("manual", "web-1")).await, "id");
+        api.post(&format!("/api/scheduled-tasks/{manual}/run"), &json!({})).await.expect(202);
+
+        let task = api.create(on("due", host)).await;
         api.node.advance(3_600_000);
         api.node.fire(text(&task, "id").parse().expect("a UUID"), None);
-    }
-    tokio::select! {
-        () = await_incidents(&api, &["missed on-gone"]) => {}
-        ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+        tokio::select! {
+            () = await_incidents(&api, &["missed due"]) => {}
+            ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+        }
     }
 }
 
