@@ -14,7 +14,7 @@ const EXAMPLES: &str = "Examples:
   escapement report --period 30d --label team=qa --html > month.html
   escapement report --period 30d --csv > month.csv              one line per task, for spreadsheets
   escapement report --objective 0.99                           also list the tasks that miss the objective
-  escapement report --compliance --html > audit.html           permissions, user activity and evidence; requires admin
+  escapement report --compliance --html > audit.html           permissions, user activity and evidence; requires audit.read
 
 To send a report on a schedule through a notification's channel, create a task with the operation `report`.";
 

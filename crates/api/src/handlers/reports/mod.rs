@@ -34,7 +34,7 @@ fn objective(text: &str) -> Result<u32, String> {
         ("period" = Option<String>, Query, description = "The length of the period, from `1h` to `92d` (default `7d`)"),
         ("to" = Option<String>, Query, description = "The end of the period (default: the end of the current quarter hour)"),
         ("label" = Option<String>, Query, description = "Only tasks with this label: `team=qa`, or `team` for any value"),
-        ("compliance" = Option<bool>, Query, description = "Also include permissions, actions by user and audit evidence; requires the admin role"),
+        ("compliance" = Option<bool>, Query, description = "Also include permissions, actions by user and audit evidence; requires `audit.read`"),
         ("objective" = Option<f64>, Query, description = "List the tasks whose success rate is below this value, such as `0.99`"),
         ("format" = Option<String>, Query, description = "`html` (default), `text`, or `csv` with one line per task"),
         ReadConsistency,
