@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 57] = [
+const DESCRIPTIONS: [(&str, &str); 59] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),

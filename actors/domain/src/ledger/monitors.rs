@@ -35,10 +35,14 @@ impl Fold<'_> {
                     None => self.await_ping(task, scheduled_at),
                 }
             }
-            MonitorEvent::Expecting { task, expectation: Some(ping), .. } if ping.is_overdue => {
-                if self.task(task).monitor.is_some_and(|it| it.has_period && it.awaited != Some(ping.at)) {
-                    self.await_ping(task, ping.at);
-                }
+            MonitorEvent::Expecting { task, expectation: Some(ping), .. }
+                if ping.is_overdue
+                    && self
+                        .task(task)
+                        .monitor
+                        .is_some_and(|it| it.has_period && it.awaited != Some(ping.at)) =>
+            {
+                self.await_ping(task, ping.at);
             }
             _ => {}
         }
