@@ -418,7 +418,7 @@ pub enum Rejection {
     /// The task's owner is a disabled user or a revoked API key.
     #[error(
         "the task's owner `{owner}` is disabled or revoked: enable the user, create an API key of that name, or \
-         create the task again under another owner"
+         give the task another owner with `escapement user transfer`"
     )]
     OwnerDisabled {
         /// The owner.
