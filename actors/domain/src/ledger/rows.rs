@@ -97,11 +97,12 @@ fn load_block(source: &dyn Source, task: TaskId, number: u32) -> Block {
     source.read(Key::Block(number, task)).and_then(decode).unwrap_or_default()
 }
 
-/// A task's row, and whether it is marked for attention in the source.
+/// A task's row, and the marks that it has in the source.
 #[derive(Debug)]
 struct CachedTask {
     row: Box<TaskRow>,
     is_marked: bool,
+    deleted_at: Option<Timestamp>,
 }
 
 /// The rows that have changed since they were last taken.
@@ -143,7 +144,8 @@ impl Rows {
             self.absent.insert(task);
             return false;
         };
-        self.tasks.insert(task, CachedTask { is_marked: row.needs_attention(), row });
+        self.tasks
+            .insert(task, CachedTask { is_marked: row.needs_attention(), deleted_at: row.deleted_at, row });
         true
     }
 
@@ -155,7 +157,7 @@ impl Rows {
         &mut self
             .tasks
             .entry(task)
-            .or_insert_with(|| CachedTask { row: Box::default(), is_marked: false })
+            .or_insert_with(|| CachedTask { row: Box::default(), is_marked: false, deleted_at: None })
             .row
     }
 
@@ -183,8 +185,10 @@ impl Rows {
 
     pub(super) fn into_changes(self) -> Changes {
         let mut changes = Changes::with_capacity(self.len());
-        for (task, CachedTask { row, is_marked }) in self.tasks {
+        for (task, CachedTask { row, is_marked, deleted_at }) in self.tasks {
             changes.push((Key::Task(task), Some(codec::encode(&row))));
+            // In this order, because both marks may have the same key.
+            changes.extend(deleted_at.map(|at| (Key::Deleted(number_of(at), task), None)));
             changes.extend(row.deleted_at.map(|at| (Key::Deleted(number_of(at), task), Some(Vec::new()))));
             if row.needs_attention() != is_marked {
                 changes.push((Key::Attention(task), (!is_marked).then(Vec::new)));
