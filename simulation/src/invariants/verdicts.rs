@@ -93,6 +93,17 @@ impl Truth {
                 }
                 self.next = next;
             }
+            // A skipped occurrence can be retried too.
+            Event::TaskReopened {
+                execution,
+                occurrence:
+                    Occurrence::Scheduled(_)
+                    | Occurrence::Moved(_)
+                    | Occurrence::After { .. }
+                    | Occurrence::Joined { .. },
+                scheduled_at,
+                ..
+            } => drop(self.executions.insert(execution, scheduled_at)),
             Event::TaskMoved { next, .. } => self.next = next,
             Event::TaskOccurrenceChanged { at, change: Change::Skip, .. }
                 if self.next.is_none_or(|next| at < next) =>
