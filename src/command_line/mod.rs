@@ -32,6 +32,7 @@ use escapement_cli::access::token;
 use escapement_cli::agents::agent::ManageCommand;
 use escapement_cli::contexts::ContextCommand;
 use escapement_cli::ledger::LedgerCommand;
+use escapement_cli::ledger::resolve::ResolveCommand;
 use escapement_cli::monitors::monitor;
 use escapement_cli::node_command::NodeCommand;
 use escapement_cli::schedules::schedule;
@@ -122,6 +123,7 @@ enum Command {
     #[command(subcommand)]
     Audit(audit::AuditCommand),
     Ledger(LedgerCommand),
+    Resolve(ResolveCommand),
     /// Create, verify and restore cluster backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -306,6 +308,7 @@ impl Command {
             Self::Schedule(command) => command.run(connection, screen),
             Self::Audit(command) => command.run(connection, screen),
             Self::Ledger(command) => command.run(connection, screen),
+            Self::Resolve(command) => command.run(connection, screen),
             Self::Backup(command) => command.run(connection, screen),
             Self::Recover(command) => command.run(screen),
             Self::Storage(command) => command.run(screen),

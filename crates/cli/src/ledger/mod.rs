@@ -4,7 +4,7 @@
 
 pub(crate) mod offline;
 pub(crate) mod records;
-pub(crate) mod resolve;
+pub mod resolve;
 pub(crate) mod view;
 
 use std::ops::RangeInclusive;

@@ -11,7 +11,7 @@ use escapement_responses::ledger::LedgerItem;
 use escapement_service::ledger::LedgerQuery;
 use serde_json::json;
 
-use super::{dates_around, fetch, local_date};
+use super::{ConnectionOptions, dates_around, fetch, local_date, with_node};
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
 use crate::tasks::task_ref::TaskRef;
@@ -25,7 +25,7 @@ The occurrence becomes `resolved`, and its incident is closed. Nothing is starte
 /// Close a failed or missing occurrence with a reason
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub(crate) struct ResolveCommand {
+pub struct ResolveCommand {
     /// The task's name or id; it may have been deleted
     #[arg(value_name = "TASK", add = task_names())]
     task: TaskRef,
@@ -52,7 +52,15 @@ fn parse_when(text: &str) -> Result<When, String> {
 }
 
 impl ResolveCommand {
-    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// [`Failure`] if there is no such occurrence, or the node refuses.
+    pub fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        with_node(connection, async |client| self.resolve(&client, screen).await)
+    }
+
+    async fn resolve(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let name = visible(&self.task.0);
         let (task, at) = match (&self.candidates(client).await?[..], self.at) {
             ([only], _) => (only.task_id.clone(), only.scheduled_at.clone()),
