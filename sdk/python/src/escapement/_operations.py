@@ -378,7 +378,7 @@ class Operations:
     @Operation
     def disable_user(self, body: m.UserToDisable, *, idempotency_key: str | None = None) -> Call[None]:
         """Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-        own are skipped."""
+        own are skipped. `GET /api/owners/{name}/tasks` lists those tasks."""
         return Call("POST", "/api/disabled-users", headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
@@ -616,6 +616,21 @@ class Operations:
         return Call("POST", "/api/hooks/{name}/rotate", {"name": name}, headers={"Idempotency-Key": idempotency_key})
 
     @Operation
+    def get_ledger(self, *, from_: str | None = None, to: str | None = None, task: str | None = None,
+        label: str | None = None, verdict: str | None = None, format: str | None = None, limit: int | None = None,
+        cursor: str | None = None, consistency: str | None = None) -> Call[m.LedgerPage]:
+        """Returns the verdict of every occurrence that was due on a range of dates, as JSON, CSV or a self-contained
+        page."""
+        return Call("GET", "/api/ledger", query={"from": from_, "to": to, "task": task, "label": label,
+            "verdict": verdict, "format": format, "limit": limit, "cursor": cursor, "consistency": consistency})
+
+    @Operation
+    def get_ledger_health(self, *, consistency: str | None = None) -> Call[m.LedgerHealth]:
+        """Lists the tasks whose latest verdict is `failed` or `missing`, and those that were late within the last
+        day."""
+        return Call("GET", "/api/ledger/health", query={"consistency": consistency})
+
+    @Operation
     def list_legal_holds(self, *, limit: int | None = None, cursor: str | None = None,
         consistency: str | None = None) -> Call[m.ListLegalHold]:
         """Lists legal holds by name."""
@@ -755,6 +770,13 @@ class Operations:
         """Queues one undelivered message again, with its original id."""
         return Call("POST", "/api/notifications/{name}/undelivered/{number}/resend", {"name": name, "number": number},
             headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def list_owned_tasks(self, name: str, *, limit: int | None = None, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.ListOwnedTask]:
+        """Lists the tasks of an owner. These are the tasks that stop when the owner is disabled."""
+        return Call("GET", "/api/owners/{name}/tasks", {"name": name}, query={"limit": limit, "cursor": cursor,
+            "consistency": consistency})
 
     @Operation
     def get_ping_key(self) -> Call[m.PingKey]:
@@ -1050,6 +1072,12 @@ class Operations:
             headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
+    def change_task_owner(self, id: str, body: m.WantedOwner) -> Call[m.Task]:
+        """Gives a task another owner: the caller, or an API key that could save the task. The task keeps its id and its
+        history. The caller must also have the right to change it."""
+        return Call("PUT", "/api/scheduled-tasks/{id}/owner", {"id": id}, body=body)
+
+    @Operation
     def pause_task(self, id: str, body: m.Pause | None = None) -> Call[m.Task]:
         """Pauses a task until it is resumed, or until the given time."""
         return Call("POST", "/api/scheduled-tasks/{id}/pause", {"id": id}, body=body)
@@ -1063,6 +1091,13 @@ class Operations:
     def rotate_ping_address(self, id: str) -> Call[m.PingAddress]:
         """Gives a task a new ping URL, and revokes all of its earlier ones."""
         return Call("POST", "/api/scheduled-tasks/{id}/ping/rotate", {"id": id})
+
+    @Operation
+    def resolve_occurrence(self, id: str, body: m.OccurrenceResolution, *,
+        idempotency_key: str | None = None) -> Call[m.LedgerItem]:
+        """Closes a failed or missing occurrence with a reason. It starts nothing. The task may have been deleted."""
+        return Call("POST", "/api/scheduled-tasks/{id}/resolve", {"id": id},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
     def resume_task(self, id: str) -> Call[m.Task]:

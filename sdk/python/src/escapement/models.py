@@ -254,6 +254,17 @@ LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Ex
     "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
     "timer_key": str | None, "traceparent": str})
+LedgerDay = TypedDict("LedgerDay", {"counts": dict[str, int], "date": str, "verdict": str})
+LedgerHealth = TypedDict("LedgerHealth", {"is_partial": bool, "late": "list[LedgerItem]",
+    "unhealthy": "list[LedgerItem]"})
+LedgerItem = TypedDict("LedgerItem", {"date": str, "execution_id": str | None, "is_problem": bool, "reason": str | None,
+    "scheduled_at": str, "task_id": str, "task_name": str, "verdict": str})
+LedgerPage = TypedDict("LedgerPage", {"as_of": str, "from": str, "items": "list[LedgerItem]", "next_cursor": str | None,
+    "tasks": "list[LedgerTask]", "to": str, "totals": "LedgerTotals"})
+LedgerTask = TypedDict("LedgerTask", {"days": "list[LedgerDay]", "is_deleted": bool, "task_id": str, "task_name": str,
+    "totals": "LedgerTotals"})
+LedgerTotals = TypedDict("LedgerTotals", {"done": int, "due": int, "excused": int, "failed": int, "late": int,
+    "missing": int, "pending": int, "problems": int, "resolved": int})
 LegalHold = TypedDict("LegalHold", {"name": str, "placed_at": str, "placed_by": str, "reason": str,
     "task_id": str | None, "task_name": str | None})
 Limit = TypedDict("Limit", {"kind": "LimitKind", "max_concurrent": int, "name": str, "rate": NotRequired[str | None],
@@ -294,6 +305,7 @@ ListMatrixItem = TypedDict("ListMatrixItem", {"items": "list[MatrixItem]", "next
 ListMonitor = TypedDict("ListMonitor", {"items": "list[Monitor]", "next_cursor": NotRequired[str | None]})
 ListNotification = TypedDict("ListNotification", {"items": "list[Notification]",
     "next_cursor": NotRequired[str | None]})
+ListOwnedTask = TypedDict("ListOwnedTask", {"items": "list[OwnedTask]", "next_cursor": NotRequired[str | None]})
 ListPool = TypedDict("ListPool", {"items": "list[Pool]", "next_cursor": NotRequired[str | None]})
 ListQueue = TypedDict("ListQueue", {"items": "list[Queue]", "next_cursor": NotRequired[str | None]})
 ListQuota = TypedDict("ListQuota", {"items": "list[Quota]", "next_cursor": NotRequired[str | None]})
@@ -362,10 +374,12 @@ Occurrence = TypedDict("Occurrence", {"at": str, "local": str, "note": str | Non
 OccurrenceChange = TypedDict("OccurrenceChange", {"at": str, "do": "Deed", "to": NotRequired[str | None]})
 OccurrenceOutcome = TypedDict("OccurrenceOutcome", {"at": str, "do": "Deed", "to": NotRequired[str | None],
     "task_id": str})
+OccurrenceResolution = TypedDict("OccurrenceResolution", {"reason": str, "scheduled_at": str})
 Offers = TypedDict("Offers", {"builtin": bool, "http": bool, "programs": list[str] | None})
 OnceTrigger = TypedDict("OnceTrigger", {"at": str, "if_past": NotRequired["IfPast"],
     "parameters": NotRequired[dict[str, Any] | None], "type": Literal['once']})
 OutputReport = TypedDict("OutputReport", {"from": int, "lease_token": str, "lines": "list[ReportedLine]"})
+OwnedTask = TypedDict("OwnedTask", {"id": str, "name": str})
 PagerdutyChannel = TypedDict("PagerdutyChannel", {"routing_key": str, "type": Literal['pagerduty'],
     "url": NotRequired[str | None]})
 PastAlert = TypedDict("PastAlert", {"execution_id": str | None, "from": str, "reason": str, "task_id": str | None,
@@ -493,8 +507,8 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int], "queue_timeout": NotRequired[str | None],
     "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
     "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str], "title": NotRequired[str | None],
-    "trigger": "Trigger", "updated_at": str, "version": int, "warnings": NotRequired[list[str]],
-    "workspace": NotRequired["TaskWorkspace | None"]})
+    "trigger": "Trigger", "updated_at": str, "verdict": NotRequired[str], "version": int,
+    "warnings": NotRequired[list[str]], "workspace": NotRequired["TaskWorkspace | None"]})
 TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
@@ -591,6 +605,7 @@ WantedGrant = TypedDict("WantedGrant", {"labels": dict[str, str], "role": str, "
 WantedJoinToken = TypedDict("WantedJoinToken", {"expires": NotRequired[str | None],
     "labels": NotRequired[dict[str, str]], "names": NotRequired[list[str]], "uses": NotRequired[int | None]})
 WantedLegalHold = TypedDict("WantedLegalHold", {"reason": str, "task_id": NotRequired[str | None]})
+WantedOwner = TypedDict("WantedOwner", {"owner": str})
 WantedTestExemption = TypedDict("WantedTestExemption", {"case": NotRequired[str | None], "reason": str,
     "run": NotRequired[str | None], "until": NotRequired[str | None]})
 WebhookChannel = TypedDict("WebhookChannel", {"secret": NotRequired[str | None], "type": Literal['webhook'],

@@ -1093,7 +1093,7 @@ export interface paths {
         put?: never;
         /**
          * Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-         *     own are skipped.
+         *     own are skipped. `GET /api/owners/{name}/tasks` lists those tasks.
          * @description Requires `tokens.manage` (granted by the role `admin`).
          */
         post: operations["disable_user"];
@@ -1733,6 +1733,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/ledger": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the verdict of every occurrence that was due on a range of dates, as JSON, CSV or a self-contained page.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_ledger"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/ledger/health": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the tasks whose latest verdict is `failed` or `missing`, and those that were late within the last day.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_ledger_health"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/legal-holds": {
         parameters: {
             query?: never;
@@ -2091,6 +2131,26 @@ export interface paths {
          * @description Requires `notifications.manage` (granted by the role `admin`).
          */
         post: operations["resend_undelivered_message"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/owners/{name}/tasks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the tasks of an owner. These are the tasks that stop when the owner is disabled.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_owned_tasks"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -2874,6 +2934,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/{id}/owner": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Gives a task another owner: the caller, or an API key that could save the task. The task keeps its id and its history.
+         *     The caller must also have the right to change it.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        put: operations["change_task_owner"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/{id}/pause": {
         parameters: {
             query?: never;
@@ -2928,6 +3009,26 @@ export interface paths {
          * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
          */
         post: operations["rotate_ping_address"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/resolve": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Closes a failed or missing occurrence with a reason. It starts nothing. The task may have been deleted.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["resolve_occurrence"];
         delete?: never;
         options?: never;
         head?: never;
@@ -6031,6 +6132,102 @@ export interface components {
             timer_key: string | null;
             traceparent: string;
         };
+        /** @description The occurrences of a task on one date. */
+        LedgerDay: {
+            /** @description Their number for each verdict that occurs. */
+            counts: {
+                [key: string]: number;
+            };
+            /** @description The date in the time zone of the task's schedule. */
+            date: string;
+            /** @description The worst verdict among them. */
+            verdict: string;
+        };
+        /** @description The scheduled tasks that need attention. */
+        LedgerHealth: {
+            /** @description Whether there may be more tasks than are listed. */
+            is_partial: boolean;
+            /** @description An occurrence of each task that has succeeded late within the last day. */
+            late: components["schemas"]["LedgerItem"][];
+            /** @description The latest occurrence of each task for which it failed or is missing. Excused and pending ones do not count. */
+            unhealthy: components["schemas"]["LedgerItem"][];
+        };
+        /** @description A due occurrence and its verdict. */
+        LedgerItem: {
+            /** @description The date in the time zone of the task's schedule. */
+            date: string;
+            /** @description The execution that succeeded, or else the latest one. It may have been pruned. */
+            execution_id: string | null;
+            /** @description Whether it affects health and exit codes: it failed or is missing, except for an overlap without a deadline. */
+            is_problem: boolean;
+            /** @description The reason in a sentence; null if it is done or pending. */
+            reason: string | null;
+            /** @description The scheduled time. */
+            scheduled_at: string;
+            /** @description The task. */
+            task_id: string;
+            /** @description The task's latest name. */
+            task_name: string;
+            /** @description `done`, `late`, `failed`, `missing`, `excused`, `resolved` or `pending`. */
+            verdict: string;
+        };
+        /** @description A page of occurrences, with the totals of the whole range. */
+        LedgerPage: {
+            /** @description The time as of which the verdicts hold. */
+            as_of: string;
+            /** @description The first date. */
+            from: string;
+            /** @description The listed occurrences, oldest first. A task that is due more than 24 times a day lists only its latest exceptions. */
+            items: components["schemas"]["LedgerItem"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor: string | null;
+            /** @description The tasks that have occurrences, by name. Empty after the first page. */
+            tasks: components["schemas"]["LedgerTask"][];
+            /** @description The last date. */
+            to: string;
+            /** @description All occurrences of the selected tasks and dates, whatever `verdict` selects. */
+            totals: components["schemas"]["LedgerTotals"];
+        };
+        /** @description The occurrences of one task, counted by date. */
+        LedgerTask: {
+            /** @description The dates on which it has occurrences, in order. */
+            days: components["schemas"]["LedgerDay"][];
+            /** @description Whether it was deleted. */
+            is_deleted: boolean;
+            /** @description The task. */
+            task_id: string;
+            /** @description Its latest name. */
+            task_name: string;
+            /** @description All of its occurrences in the range. */
+            totals: components["schemas"]["LedgerTotals"];
+        };
+        /** @description The number of occurrences with each verdict. */
+        LedgerTotals: {
+            /** Format: int64 */
+            done: number;
+            /**
+             * Format: int64
+             * @description All but the pending ones.
+             */
+            due: number;
+            /** Format: int64 */
+            excused: number;
+            /** Format: int64 */
+            failed: number;
+            /** Format: int64 */
+            late: number;
+            /** Format: int64 */
+            missing: number;
+            /** Format: int64 */
+            pending: number;
+            /**
+             * Format: int64
+             * @description The failed and missing ones, except for overlaps without a deadline.
+             */
+            problems: number;
+            /** Format: int64 */
+            resolved: number;
+        };
         /** @description A legal hold. */
         LegalHold: {
             /** @description The name, from the path. */
@@ -7136,6 +7333,18 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description A page of a list. */
+        List_OwnedTask: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The task's id. */
+                id: string;
+                /** @description Its name. */
+                name: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
         List_Pool: {
             /** @description The items on this page. */
             items: (components["schemas"]["PoolCapacity"] & {
@@ -7977,6 +8186,16 @@ export interface components {
              */
             task_id: string;
         };
+        /** @description The closing of a failed or missing occurrence. */
+        OccurrenceResolution: {
+            /** @description Why it needs no further action. */
+            reason: string;
+            /**
+             * @description The occurrence's scheduled time, as the ledger lists it.
+             * @example 2026-12-24T01:00:00Z
+             */
+            scheduled_at: string;
+        };
         /** @description The actions that a worker can run. */
         Offers: {
             /** @description Built-in operations. */
@@ -8022,6 +8241,13 @@ export interface components {
          * @enum {string}
          */
         Overlap: "skip" | "queue_one" | "queue_all" | "cancel_running" | "allow";
+        /** @description A task of one owner. */
+        OwnedTask: {
+            /** @description The task's id. */
+            id: string;
+            /** @description Its name. */
+            name: string;
+        };
         /** @description PagerDuty events: a failure triggers an incident, which is resolved when the task recovers. */
         PagerdutyChannel: {
             /** @description The service's integration key. */
@@ -9247,6 +9473,8 @@ export interface components {
             trigger: components["schemas"]["Trigger"];
             /** @description When its definition or state last changed. */
             updated_at: string;
+            /** @description `failed` or `missing`, if the latest verdict makes the task unhealthy. Only reads have it, and not while the ledger is catching up. */
+            verdict?: string;
             /**
              * Format: int32
              * @description Increases with each change to the definition.
@@ -10191,6 +10419,14 @@ export interface components {
              * @description The task whose history is retained. If omitted, the hold covers the whole tenant.
              */
             task_id?: string | null;
+        };
+        /** @description The new owner of a task. */
+        WantedOwner: {
+            /**
+             * @description The caller's own `sub`, or `key:NAME` for an API key.
+             * @example key:deploy
+             */
+            owner: string;
         };
         /** @description The quarantine of a test case, or the exclusion of a run from flakiness. */
         WantedTestExemption: {
@@ -14259,6 +14495,106 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    get_ledger: {
+        parameters: {
+            query?: {
+                /** @description The first date, such as `2026-03-01` (default: six days before `to`). A timestamp stands for its date */
+                from?: string;
+                /** @description The last date, inclusive (default: today in UTC). A range can have up to 1,100 days */
+                to?: string;
+                /** @description Filter by the name or id of a task, which may have been deleted */
+                task?: string;
+                /** @description Filter by label: `team=qa`, or `team` for any value */
+                label?: string;
+                /** @description Only `items` with one of these verdicts, such as `failed,missing` */
+                verdict?: string;
+                /** @description `json` (default), `csv` or `html`. The last two are complete, and accept no `verdict`, `limit` or `cursor` */
+                format?: string;
+                /** @description Page size, 1 to 10000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page, with the totals of the whole range */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LedgerPage"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The range holds too many occurrences */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The ledger is catching up */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_ledger_health: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The occurrences, newest first */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LedgerHealth"];
+                };
+            };
+            /** @description The ledger is catching up */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     list_legal_holds: {
         parameters: {
             query?: {
@@ -15128,6 +15464,37 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    list_owned_tasks: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The `sub` of their tokens; `key:NAME` for an API key */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_OwnedTask"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     get_ping_key: {
         parameters: {
             query?: never;
@@ -15632,7 +15999,7 @@ export interface operations {
                 to?: string;
                 /** @description Only tasks with this label: `team=qa`, or `team` for any value */
                 label?: string;
-                /** @description Also include permissions, actions by user and audit evidence; requires the admin role */
+                /** @description Also include permissions, actions by user and audit evidence; requires `audit.read` */
                 compliance?: boolean;
                 /** @description List the tasks whose success rate is below this value, such as `0.99` */
                 objective?: number;
@@ -17237,6 +17604,43 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    change_task_owner: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedOwner"];
+            };
+        };
+        responses: {
+            /** @description The task */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The new owner's rights are unknown, or do not allow saving the task */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     pause_task: {
         parameters: {
             query?: never;
@@ -17358,6 +17762,55 @@ export interface operations {
             };
             /** @description The cluster runs this task itself */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    resolve_occurrence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["OccurrenceResolution"];
+            };
+        };
+        responses: {
+            /** @description The resolved occurrence */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LedgerItem"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or the ledger lists no failed or missing occurrence at that time */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };
