@@ -31,6 +31,8 @@ async function crawl(page, problems) {
     const response = await page.request.get(path);
     if (!response.ok()) problems.push(`${path}: status ${response.status()}`);
     if (!response.headers()["content-type"]?.startsWith("text/html")) continue;
+    // A browser saves an export instead of showing it.
+    if (response.headers()["content-disposition"]?.startsWith("attachment")) continue;
     const html = await response.text();
     if (Buffer.byteLength(html) > PAGE_BYTES_MAX) problems.push(`${path}: ${Buffer.byteLength(html)} bytes`);
     if (!kinds.has(kindOf(path, html))) kinds.set(kindOf(path, html), path);
