@@ -223,7 +223,7 @@ fn verdicts_outlive_their_events_and_are_rebuilt_from_the_compaction_snapshot() 
         let projections =
             Projections::start(Arc::default(), storage.clone(), storage.files()).expect("opens");
         projections.wait_complete().await.expect("folded");
-        let first = live.entries[0].at;
+        let first = live.counted.keys().next().expect("it fires every second").start();
         assert_eq!(projections.prune_verdicts(first).expect("readable"), 0);
         assert!(projections.prune_verdicts(Day(20_000).start()).expect("readable") > 0);
         projections.stop().await.expect("written");
