@@ -54,7 +54,7 @@ async fn page_with(api: &Api, path: &str, role: Role, parts: &[&str]) -> String 
 
 async fn resolve(api: &Api, task: TaskId, number: u64, role: Role) -> u16 {
     let at = night(number).to_string();
-    submit(api, &format!("/tasks/{task}/resolve"), role, &[("at", &at), ("reason", "copied by hand")])
+    submit(api, &format!("/tasks/{task}/resolve"), role, &[("at", &at), ("reason", "copied manually")])
         .await
         .status
 }
@@ -82,7 +82,7 @@ async fn a_task_whose_owner_is_disabled_is_failing_until_it_is_resolved() {
     assert_eq!(resolve(&api, task, 1, Admin).await, 422);
     assert_eq!(resolve(&api, task, 2, Admin).await, 303);
     page_with(&api, "/", Viewer, &["All tasks are healthy"]).await;
-    page_with(&api, "/ledger", Viewer, &["resolved by ada: copied by hand"]).await;
+    page_with(&api, "/ledger", Viewer, &["resolved by ada: copied manually"]).await;
 }
 
 #[actix_web::test]
@@ -220,7 +220,7 @@ async fn the_audit_page_says_what_people_did_and_filters_it() {
     let link = format!("<a href=\"/tasks/{task}\">backup</a>");
     let created = format!("<b>olga</b> created the task {link}.");
     let resolved = format!(
-        "resolved an occurrence of {link} due 2 Mar 2026, 12:00:00 with the reason “copied by hand”."
+        "resolved an occurrence of {link} due 2 Mar 2026, 12:00:00 with the reason “copied manually”."
     );
     let all = [&*created, ">another<", &*resolved, "disabled the user olga."];
     for (query, expected) in [

@@ -36,7 +36,9 @@ fn fail_next(api: &Client, task: &str) -> Timestamp {
 fn resolve(api: &Client, task: &str, at: Timestamp) {
     let ada = caller("ada", "acme", &[Role::Admin]);
     let ledger = api.node().service.ledger_service();
-    api.system.block_on(ledger.resolve(&ada, task.parse().expect("an id"), at, "by hand")).expect("resolved");
+    api.system
+        .block_on(ledger.resolve(&ada, task.parse().expect("an id"), at, "restored"))
+        .expect("resolved");
 }
 
 #[test]
