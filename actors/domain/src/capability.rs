@@ -196,6 +196,9 @@ capabilities! {
     /// Occurrences can be resolved, compaction snapshots have the ledger, and all missing occurrences open incidents.
     #[doc(hidden)]
     Verdicts = 25,
+    /// A timed pause ends at its time, however much later that is recorded.
+    #[doc(hidden)]
+    PunctualPauses = 25,
     /// A task can be given to another owner.
     #[doc(hidden)]
     OwnerChanges = 25,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::deadline::{Deadline, DeadlineEvent};
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
@@ -32,6 +33,7 @@ struct TaskDeadlines {
     deadline: Option<Deadline>,
     /// Occurrences up to this time were due during a pause.
     paused_until: Timestamp,
+    planned_resume: Option<Timestamp>,
     scheduled: BTreeMap<ExecutionId, Timestamp>,
     pending: BTreeMap<ExecutionId, Obligation>,
 }
@@ -40,11 +42,15 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut tasks: BTreeMap<_, TaskDeadlines> = BTreeMap::new();
     let mut found = Vec::new();
     let mut origins = RunOrigins::default();
+    let mut format = 0;
     for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
         origins.follow(&record.event);
+        if let Event::FormatAdopted(version, _) = record.event {
+            format = version;
+        }
         let Some(task) = record.event.task() else { continue };
         if let Err(why) =
-            tasks.entry((record.header.tenant, task)).or_default().read(evidence, &origins, record)
+            tasks.entry((record.header.tenant, task)).or_default().read(evidence, &origins, format, record)
         {
             found.push(format!("task {task}: {} of {} {why}", record.event.name(), record.header.at));
         }
@@ -71,7 +77,13 @@ impl Obligation {
 }
 
 impl TaskDeadlines {
-    fn read(&mut self, evidence: &Evidence, origins: &RunOrigins, record: &Record) -> Result<(), String> {
+    fn read(
+        &mut self,
+        evidence: &Evidence,
+        origins: &RunOrigins,
+        format: u8,
+        record: &Record,
+    ) -> Result<(), String> {
         let recorded = evidence.committed_at(record);
         // A call or a step of a chain has the scheduled time of its run, but a duration counts from its own start.
         let start = |occurrence: &Occurrence, scheduled_at: Timestamp| match occurrence {
@@ -89,8 +101,14 @@ impl TaskDeadlines {
                 }
             }
             Event::TaskDeleted { .. } => *self = Self::default(),
-            Event::TaskPaused { .. } => self.paused_until = Timestamp::MAX,
-            Event::TaskResumed { .. } => self.paused_until = record.header.at,
+            Event::TaskPaused { terms, .. } => {
+                self.paused_until = Timestamp::MAX;
+                self.planned_resume = terms.until;
+            }
+            Event::TaskResumed { .. } => {
+                let planned = self.planned_resume.take().filter(|_| Capability::PunctualPauses.is_in(format));
+                self.paused_until = record.header.at.min(planned.unwrap_or(Timestamp::MAX));
+            }
             Event::TaskScheduled { execution, occurrence, scheduled_at, .. } => {
                 self.scheduled.insert(*execution, *scheduled_at);
                 if !matches!(occurrence, Occurrence::Backfill { .. })

@@ -115,6 +115,7 @@ pub(super) struct TaskModel {
     pub(super) rules: Rules,
     pub(super) created_at: Timestamp,
     pub(super) paused: bool,
+    paused_until: Option<Timestamp>,
     /// Whether its pause is a hold.
     pub(super) is_held: bool,
     /// When it was last resumed, if the format records that. Occurrences due by then were deferred.
@@ -224,6 +225,7 @@ impl TaskModels {
                     rules,
                     created_at,
                     paused,
+                    paused_until: None,
                     is_held: false,
                     resumed_at,
                     runs,
@@ -238,11 +240,12 @@ impl TaskModels {
                 self.opened += 1;
                 let has_start_rules = self.has_start_rules();
                 if let Some(model) = self.tasks.get_mut(&key) {
+                    let until = model.paused_until.filter(|_| Capability::PunctualPauses.is_in(self.format));
                     model.change(event, self.opened, has_start_rules);
                     if matches!(event, Event::TaskResumed { .. })
                         && Capability::HistoryFields.is_in(self.format)
                     {
-                        model.resumed_at = record.header.at;
+                        model.resumed_at = record.header.at.min(until.unwrap_or(Timestamp::MAX));
                     }
                 }
             }
@@ -265,9 +268,13 @@ impl TaskModel {
                 }
                 self.drop_moves_if_exhausted();
             }
-            Event::TaskPaused { .. } => self.paused = true,
+            Event::TaskPaused { terms, .. } => {
+                self.paused = true;
+                self.paused_until = terms.until;
+            }
             Event::TaskResumed { .. } => {
                 self.paused = false;
+                self.paused_until = None;
                 self.is_held = false;
             }
             _ if matches!(event.start_event(), Some(StartEvent::Held(_))) => self.is_held = true,

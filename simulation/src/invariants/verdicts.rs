@@ -37,6 +37,10 @@ impl Truth {
         self.pauses.iter().any(|(after, through)| *after < at && at <= *through)
     }
 
+    fn end_pauses(&mut self, now: Timestamp) {
+        self.pauses.iter_mut().for_each(|(_, through)| *through = now.min(*through));
+    }
+
     fn take(&mut self, record: &Record, task: TaskId, history: &TaskHistory) {
         let now = record.header.at;
         match record.event {
@@ -48,10 +52,11 @@ impl Truth {
                     self.pauses.push((Timestamp::MIN, Timestamp::MAX));
                 }
             }
-            Event::TaskPaused { .. } => self.pauses.push((now, Timestamp::MAX)),
-            Event::TaskResumed { .. } | Event::TaskDeleted { .. } => {
-                self.pauses.iter_mut().for_each(|(_, through)| *through = now.min(*through));
+            Event::TaskPaused { ref terms, .. } => {
+                self.end_pauses(now);
+                self.pauses.push((now, terms.until.unwrap_or(Timestamp::MAX)));
             }
+            Event::TaskResumed { .. } | Event::TaskDeleted { .. } => self.end_pauses(now),
             Event::Monitor(_) => self.is_monitor = true,
             Event::Corrected(CorrectionEvent::Task { .. }) => self.is_uncountable = true,
             Event::TaskScheduled { execution, occurrence, scheduled_at, next, .. } => {

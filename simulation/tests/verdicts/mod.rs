@@ -15,7 +15,7 @@ fn a_failure_that_counts_as_done_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_misfire_without_a_verdict_is_found() {
-    check_found(Plant::Defect(Defect::ForgottenMisfire), Profile::Storm, 1, &["verdicts"]);
+    check_found(Plant::Defect(Defect::ForgottenMisfire), Profile::Storm, 2, &["verdicts"]);
 }
 
 #[test]

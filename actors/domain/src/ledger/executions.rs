@@ -6,7 +6,7 @@ use super::successors::Reach;
 use super::task::OpenRun;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::state::{CancelCause, Occurrence, Status};
-use crate::identifier::{ExecutionId, TaskId};
+use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::planted::Defect;
 use crate::timestamp::Timestamp;
 
@@ -50,6 +50,7 @@ impl Fold<'_> {
         is_retry: bool,
     ) -> Option<Entry> {
         match occurrence {
+            _ if self.has_other_values(task, occurrence) => None,
             Occurrence::Scheduled(_)
             | Occurrence::Moved(_)
             | Occurrence::After { .. }
@@ -68,6 +69,23 @@ impl Fold<'_> {
                 self.entry_of_successor(task, occurrence, at)
             }
             _ => None,
+        }
+    }
+
+    /// Whether an execution belongs to a backfill that was given values, or runs after such an execution.
+    fn has_other_values(&mut self, task: TaskId, occurrence: Occurrence) -> bool {
+        match occurrence {
+            Occurrence::Backfill { backfill, .. } => {
+                self.has_task(task) && self.task(task).backfills_with_values.contains(&backfill)
+            }
+            Occurrence::After { run, .. } => self.reader().ancestors(task).into_iter().any(|ancestor| {
+                let instant = run.scheduled_at();
+                let is_run = |&backfill: &CommandId| {
+                    run == ExecutionId::of(ancestor, Occurrence::Backfill { backfill, instant }, instant)
+                };
+                self.task(ancestor).backfills_with_values.iter().any(is_run)
+            }),
+            _ => false,
         }
     }
 
@@ -188,7 +206,7 @@ impl Fold<'_> {
         self.fail(task, execution, Status::Cancelled, cause);
     }
 
-    /// `cause` applies if no attempt has started.
+    /// `cause` applies if no attempt has started. It never applies to a repetition, whose overlap would hide the earlier problem.
     pub(super) fn fail(
         &mut self,
         task: TaskId,
@@ -197,7 +215,7 @@ impl Fold<'_> {
         cause: Option<Cause>,
     ) {
         self.end(task, execution, |run| match cause {
-            Some(cause) if !run.has_started => Outcome::NotRun(cause),
+            Some(cause) if !run.has_started && !run.is_repeat => Outcome::NotRun(cause),
             _ => Outcome::Ended(status),
         });
     }

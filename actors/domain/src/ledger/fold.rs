@@ -16,10 +16,14 @@ use crate::extension::EventExtension;
 use crate::identifier::{TaskId, TenantId};
 use crate::record::Record;
 use crate::replica::Replica;
+use crate::start::StartEvent;
 use crate::task::rules::{Rules, Timing};
 use crate::task::sealed::Sealed;
-use crate::task::state::Override;
+use crate::task::state::{Override, PauseTerms};
 use crate::timestamp::{Span, Timestamp};
+
+/// The backfills with values that a task remembers. Their executions can be retried after they have ended.
+const BACKFILLS_MAX: usize = 256;
 
 /// The ledger of one tenant: the rows that have changed, over those of a [`Source`].
 #[derive(Debug, Default)]
@@ -117,7 +121,7 @@ impl Fold<'_> {
             Event::TaskCreated { task, ref rules, ref definition, created_at, next, paused, .. } => {
                 if self.define(task, rules, definition, Some(created_at), next) && paused {
                     let actor = self.actor;
-                    self.task(task).pause(PauseCause::Requested, actor, None, Timestamp::MIN);
+                    self.task(task).pause(PauseCause::Requested, actor, &PauseTerms::NONE, Timestamp::MIN);
                 }
             }
             Event::TaskUpdated { task, ref rules, ref definition, next, .. } => {
@@ -158,7 +162,7 @@ impl Fold<'_> {
         let actor = self.actor;
         match *event {
             Event::TaskPaused { cause, ref terms, .. } => {
-                self.task(task).pause(cause, actor, terms.reason.clone(), now);
+                self.task(task).pause(cause, actor, terms, now);
                 let outcome = self.task(task).current_pause();
                 outcome.into_iter().for_each(|outcome| self.stop_awaiting(task, outcome));
             }
@@ -187,6 +191,14 @@ impl Fold<'_> {
                 }
             }
             Event::Chain(RunEvent::RunCancelled { run, .. }) => self.cancel_successors(task, run),
+            Event::Extension(EventExtension::Start(ref event, _))
+                if let StartEvent::BackfillValues(_, backfill, values) = &**event
+                    && values.given.is_some() =>
+            {
+                let backfills = &mut self.task(task).backfills_with_values;
+                backfills.insert(0, *backfill);
+                backfills.truncate(BACKFILLS_MAX);
+            }
             Event::Extension(EventExtension::Resolved(_, at, ref reason, _)) => {
                 self.resolve(task, at, Resolution { by: actor.clone(), reason: reason.clone(), at: now });
             }
@@ -297,7 +309,7 @@ impl Fold<'_> {
             let row = self.task(task.id);
             row.after_since = task.updated_at;
             if let Some(cause) = task.paused {
-                row.pause(cause, nobody, task.activity.pause.reason.clone(), task.settled);
+                row.pause(cause, nobody, &task.activity.pause, task.settled);
             }
             for (at, change) in task.activity.overrides.iter() {
                 match *change {
@@ -306,8 +318,7 @@ impl Fold<'_> {
                 }
             }
             let monitor = replica.monitors().get(tenant, task.id);
-            row.monitor =
-                monitor.map(|it| MonitorRow { has_period: it.settings.period.is_some(), awaited: None });
+            row.monitor = monitor.map(|monitor| MonitorRow::new(&monitor.settings, None));
 
             for open in replica.open_executions_of(task).filter_map(|id| replica.execution(*id)) {
                 if matches!(open.occurrence, Occurrence::Scheduled(_) | Occurrence::Moved(_)) {

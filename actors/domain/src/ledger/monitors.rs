@@ -17,7 +17,7 @@ impl Fold<'_> {
             MonitorEvent::Configured { task, ref settings, .. } => {
                 let monitor = &mut self.task(task).monitor;
                 let awaited = monitor.and_then(|monitor| monitor.awaited);
-                *monitor = Some(MonitorRow { has_period: settings.period.is_some(), awaited });
+                *monitor = Some(MonitorRow::new(settings, awaited));
             }
             MonitorEvent::Removed { task, .. } => {
                 self.stop_awaiting(task, Outcome::NotRun(Cause::NoPing));
@@ -57,13 +57,16 @@ impl Fold<'_> {
         self.put_stretch(task, &(entry, 1));
     }
 
-    /// Gives the occurrence that waits for a ping another outcome.
+    /// Gives the occurrence that waits for a ping another outcome. After its grace period it is missing, whatever happens.
     pub(super) fn stop_awaiting(&mut self, task: TaskId, outcome: Outcome) {
+        let now = self.at;
         let row = self.task(task);
-        if let Some(at) = row.monitor.as_mut().and_then(|monitor| monitor.awaited.take()) {
-            let entry = row.entry(at, outcome);
-            self.settle(task, &[(entry, 1)]);
-        }
+        let Some(monitor) = &mut row.monitor else { return };
+        let Some(at) = monitor.awaited.take() else { return };
+
+        let outcome = if now.since(at) > monitor.grace { Outcome::NotRun(Cause::NoPing) } else { outcome };
+        let entry = row.entry(at, outcome);
+        self.settle(task, &[(entry, 1)]);
     }
 
     /// Finds the occurrence of a monitor's execution that a ping has started.

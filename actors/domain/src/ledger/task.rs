@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::entry::{Cause, Day, Entry, Excuse, Link, Notes, Outcome, Verdict};
 use crate::deadline::DeadlineRule;
 use crate::event::PauseCause;
-use crate::identifier::{ExecutionId, TaskId};
+use crate::identifier::{CommandId, ExecutionId, TaskId};
+use crate::monitor::MonitorSettings;
 use crate::schedule::{LocalClock, Schedule};
 use crate::task::definition::Definition;
 use crate::task::rules::{After, Rules};
+use crate::task::state::PauseTerms;
 use crate::task::trigger::Trigger;
 use crate::timestamp::{Span, Timestamp};
 
@@ -51,6 +53,8 @@ pub(super) struct TaskRow {
     /// The latest ranges of instants that did not fire, with whether they were excused. A clock correction can make them due again.
     pub(super) gaps: Vec<(Timestamp, Timestamp, bool)>,
     pub(super) open: BTreeMap<ExecutionId, OpenRun>,
+    /// Its latest backfills that were given values. They do other work than the occurrences.
+    pub(super) backfills_with_values: Vec<CommandId>,
 
     /// The time and the date of its newest occurrence.
     pub(super) newest: Option<(Timestamp, Day)>,
@@ -64,14 +68,23 @@ pub(super) struct TaskRow {
 pub(super) struct MonitorRow {
     /// Whether pings are due a period after each other, and not by the schedule.
     pub(super) has_period: bool,
+    pub(super) grace: Span,
     /// The occurrence that waits for a ping.
     pub(super) awaited: Option<Timestamp>,
+}
+
+impl MonitorRow {
+    pub(super) fn new(settings: &MonitorSettings, awaited: Option<Timestamp>) -> Self {
+        Self { has_period: settings.period.is_some(), grace: settings.grace, awaited }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Pause {
     pub(super) after: Timestamp,
     pub(super) through: Timestamp,
+    /// When it was meant to end. After an outage, its end is recorded later.
+    until: Option<Timestamp>,
     /// The outcome of the occurrences in it.
     pub(super) outcome: Outcome,
 }
@@ -134,23 +147,19 @@ impl TaskRow {
         Entry { at, day, outcome, link: Link::None, notes: self.deadline.as_ref().map(notes) }
     }
 
-    pub(super) fn pause(
-        &mut self,
-        cause: PauseCause,
-        by: &Arc<str>,
-        why: Option<Arc<str>>,
-        after: Timestamp,
-    ) {
+    pub(super) fn pause(&mut self, cause: PauseCause, by: &Arc<str>, terms: &PauseTerms, after: Timestamp) {
         let outcome = match cause {
             PauseCause::Failures { .. } => Outcome::NotRun(Cause::AutomaticPause),
-            PauseCause::Requested => Excuse::outcome("paused", by, why),
+            PauseCause::Requested => Excuse::outcome("paused", by, terms.reason.clone()),
         };
         self.resume(after);
-        self.pauses.push(Pause { after, through: Timestamp::MAX, outcome });
+        self.pauses.push(Pause { after, through: Timestamp::MAX, until: terms.until, outcome });
     }
 
     pub(super) fn resume(&mut self, at: Timestamp) {
-        self.pauses.iter_mut().for_each(|pause| pause.through = pause.through.min(at));
+        for pause in &mut self.pauses {
+            pause.through = pause.through.min(at).min(pause.until.unwrap_or(at));
+        }
 
         let unsettled =
             self.next.into_iter().chain(self.lent_from).chain(self.moved.values().flatten().copied()).min();

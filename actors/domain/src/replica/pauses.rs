@@ -66,6 +66,10 @@ impl Replica {
     pub(super) fn set_paused(&mut self, slot: u32, pause: Option<(PauseCause, &PauseTerms)>, at: Timestamp) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
         let (cause, terms) = pause.map_or((None, &PauseTerms::NONE), |(cause, terms)| (Some(cause), terms));
+        // After an outage, the end of a timed pause is recorded late. The occurrences since then were missed, and not paused.
+        let until = task.activity.pause.until.filter(|_| Capability::PunctualPauses.is_in(self.format));
+        let resumed_at = until.map_or(at, |until| until.min(at));
+
         task.paused = cause;
         if task.activity.pause != *terms {
             task.activity.change(|activity| activity.pause = terms.clone());
@@ -76,7 +80,7 @@ impl Replica {
             task.failures = 0;
             // Until every member can store this field, all of them settle paused occurrences without it.
             if Capability::HistoryFields.is_in(self.format) {
-                task.activity.change(|activity| activity.resumed_at = at);
+                task.activity.change(|activity| activity.resumed_at = resumed_at);
             }
         }
     }

@@ -284,7 +284,10 @@ impl Ledger {
             Event::Change(event, _) if let ChangeEvent::Restored(_, lineage) = &**event => {
                 timeline.restore(lineage, at)
             }
-            Event::TaskPaused { .. } => timeline.pause(at),
+            Event::TaskPaused { terms, .. } => {
+                timeline.pause(at);
+                timeline.paused_until = terms.until;
+            }
             Event::TaskResumed { .. } => timeline.resume(at),
             Event::TaskDeleted { .. } => timeline.delete(at),
             _ => timeline.apply(record, Scope { range, calendars: &self.calendars }),

@@ -19,7 +19,7 @@ use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::schedule::Schedule;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::{Definition, Misfire};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::loans::Loans;
 use super::period::{Calendars, Period};
@@ -87,6 +87,8 @@ pub(super) struct TaskTimeline {
     /// The last settled occurrence.
     pub(super) settled: Timestamp,
     pub(super) paused_since: Option<Timestamp>,
+    /// When the pause is meant to end. After an outage, its end is recorded later.
+    pub(super) paused_until: Option<Timestamp>,
     pub(super) deleted_at: Option<Timestamp>,
     pub(super) overrides: BTreeMap<Timestamp, ManualOverride>,
     pub(super) queried: RangeData,
@@ -125,6 +127,7 @@ impl TaskTimeline {
             misfire: Misfire::default(),
             settled,
             paused_since: None,
+            paused_until: None,
             deleted_at: None,
             overrides: BTreeMap::new(),
             queried: RangeData::default(),
@@ -178,6 +181,7 @@ impl TaskTimeline {
     }
 
     pub(super) fn resume(&mut self, at: Timestamp) {
+        let at = self.paused_until.take().map_or(at, |until| at.min(until.plus(Span(1))));
         if let Some(since) = self.paused_since.take()
             && !(self.queried.periods.is_empty() && self.overrides.is_empty())
         {

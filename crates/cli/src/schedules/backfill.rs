@@ -122,6 +122,11 @@ impl BackfillOptions {
         let request = Request::post(task.path(&["backfill"])).with_fresh_key()?.body(format!("{{{fields}}}"));
         let response = client.execute(&request).await?;
         screen.response(&response, started)?;
+        if !given.is_empty() {
+            note(
+                "a backfill with --param changes no verdict; `escapement resolve` closes an occurrence that it replaces",
+            );
+        }
         if self.follow { self.follow(client, task, &response.parse()?).await } else { Ok(()) }
     }
 

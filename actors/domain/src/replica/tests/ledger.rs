@@ -6,9 +6,12 @@ use super::*;
 use crate::codec::{CodecError, Since};
 use crate::deadline::Deadline;
 use crate::execution::failure::Failure;
-use crate::extension::RequestExtension;
+use crate::execution::state::{CancelCause, Occurrence, Status};
+use crate::extension::{BackfillExtension, RequestExtension};
 use crate::ledger::{Day, EXCEPTIONS_MAX, Entry, Key, Ledger, NoRows, Source, Standing, TaskDays, Verdict};
 use crate::monitor::{self, MonitorRequest, Ping, PingOutcome};
+use crate::record::{Hash, Record};
+use crate::start::StartRequest;
 use crate::task::definition::MisfirePolicy;
 use crate::task::state::PauseTerms;
 use crate::task::trigger::AfterCondition;
@@ -172,6 +175,45 @@ fn a_backfill_is_late_only_after_the_next_occurrence_was_due() {
 }
 
 #[test]
+fn a_backfill_with_values_makes_up_for_nothing() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &daily(), Some(DAY));
+    let successor = world.create(2, &after(&[task], AfterCondition::AllSucceeded), None);
+    world.reach_day(1, &[task]);
+    world.end_open(task, failure());
+
+    let values = BackfillExtension {
+        given: Some(Sealed::in_clear(br#"{"dry_run":true}"#.to_vec())),
+        ..Default::default()
+    };
+    let backfill = StartRequest::Backfill { task, instants: vec![Timestamp(DAY)], concurrency: 1, values };
+    world.client(backfill.into()).expect("accepted");
+    [task, successor].into_iter().for_each(|task| world.complete_open(task));
+    assert_eq!([task, successor].map(|task| world.verdicts(task)), ["failed", "missing"]);
+
+    world.backfill_day(task, 1);
+    [task, successor].into_iter().for_each(|task| world.complete_open(task));
+    assert_eq!([task, successor].map(|task| world.verdicts(task)), ["done", "done"]);
+}
+
+#[test]
+fn a_timed_pause_does_not_excuse_the_outage_after_it() {
+    let mut world = World::with_worker(8);
+    let misfire = Misfire { window: Span::hours(12), ..Misfire::of(MisfirePolicy::RunLatest) };
+    let task = world.create(1, &Definition { misfire, ..daily() }, Some(DAY));
+    let until = Timestamp(DAY + HOUR);
+    let terms = PauseTerms { until: Some(until), reason: None };
+    world.client(Request::PauseTask { task, terms }).expect("paused");
+
+    world.now = 3 * DAY + 5 * HOUR;
+    let items = vec![(world.task(task).slot, until)];
+    world.scheduler(Request::EndPauses { items, since: Since }).expect("accepted");
+    world.fire_due(task, &Definition { misfire, ..daily() });
+    world.complete_open(task);
+    assert_eq!(world.verdicts(task), "excused missing done");
+}
+
+#[test]
 fn an_automatic_pause_misses_occurrences_until_they_are_resolved() {
     let mut world = World::with_worker(8);
     let task = world.create(1, &Definition { pause_after_failures: Some(1), ..daily() }, Some(DAY));
@@ -207,6 +249,34 @@ fn an_overlap_is_a_problem_only_with_a_deadline() {
         assert_eq!(world.is_healthy(task), deadline.is_none());
         assert_eq!(world.ledger_of(task).0.totals().problems(), u64::from(deadline.is_some()));
     }
+}
+
+#[test]
+fn a_retry_that_is_superseded_before_it_starts_leaves_a_failure() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &Definition { overlap: Overlap::CancelRunning, ..daily() }, Some(DAY));
+    world.reach_day(1, &[task]);
+    let execution = world.only_open().id;
+    world.end_open(task, failure());
+
+    let occurrence = Occurrence::Scheduled(Timestamp(DAY));
+    let header = world.records.last().expect("a record").header.clone();
+    let reopened = Event::TaskReopened {
+        slot: 0,
+        task,
+        execution,
+        occurrence,
+        scheduled_at: Timestamp(DAY),
+        task_version: 1,
+        attempts: 1,
+        status: Status::Failed,
+        retry_items: None,
+        cause: None,
+        binding: None,
+    };
+    let superseded = Event::TaskCancelled { task, execution, cause: CancelCause::Superseded, ended: None };
+    world.records.extend([reopened, superseded].map(|it| Record::chain(header.clone(), it, Hash::default())));
+    assert!(world.verdicts(task) == "failed" && !world.is_healthy(task));
 }
 
 #[test]
@@ -290,6 +360,11 @@ fn a_ping_counts_for_the_latest_occurrence_or_an_imminent_one() {
     ping(&mut world);
     world.reach_day(3, &[task]);
     assert_eq!(world.verdicts(task), "done missing done");
+
+    world.reach_day(4, &[task]);
+    world.now += 2 * HOUR;
+    world.pause_for(task, "moving");
+    assert_eq!(world.verdicts(task), "done missing done missing", "the ping was overdue before the pause");
 }
 
 #[test]
