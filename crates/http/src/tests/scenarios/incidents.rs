@@ -118,3 +118,22 @@ fn only_a_manual_run_with_the_values_of_the_schedule_ends_its_incident() {
         assert_eq!(incidents(&api).len(), open, "{values}");
     }
 }
+
+#[test]
+fn only_a_backfill_of_the_latest_failure_without_values_ends_the_incident() {
+    let api = start();
+    let parameters = json!({ "ref": { "type": "string", "default": "main" } });
+    let task = api.create_id(&with(noop("nightly", &every_second()), json!({ "parameters": parameters })));
+    let first = fail_next(&api, &task);
+    let second = fail_next(&api, &task);
+    api.pass(10);
+
+    for (at, values, open) in
+        [(first, json!({}), 1), (second, json!({ "parameters": { "ref": "v1" } }), 1), (second, json!({}), 0)]
+    {
+        let range = json!({ "from": at.to_string(), "to": Timestamp(at.0 + 1).to_string() });
+        api.post(&format!("/api/scheduled-tasks/{task}/backfill"), &with(range, values.clone())).expect(200);
+        api.succeed_running();
+        assert_eq!(incidents(&api).len(), open, "{at} {values}");
+    }
+}

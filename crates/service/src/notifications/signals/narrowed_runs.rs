@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::execution::state::Status;
+use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{Kind, Signal, Subject};
 use escapement_domain::record::Record;
@@ -25,7 +25,8 @@ fn host_of(row: &ExecutionRow) -> Option<&str> {
 }
 
 impl Translator<'_> {
-    /// Whether a success was narrowed, has overridden a value or has skipped hosts, and so leaves a part of the problem.
+    /// Whether a success leaves a part of the problem: it was narrowed, has overridden a value, has skipped hosts, or has
+    /// made up for an earlier occurrence than the one that failed.
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
         let Some(id) = success.event.execution() else { return false };
         let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
@@ -39,6 +40,11 @@ impl Translator<'_> {
         }
         if !matches!(subject.kind, Kind::Failure | Kind::Missed) {
             return false;
+        }
+
+        let is_manual = matches!(run.occurrence, Occurrence::Manual(_));
+        if !is_manual && self.has_problem_between(run.task, run.scheduled_at..=success.header.at) {
+            return true;
         }
 
         let tests = self.service.test_result_service();

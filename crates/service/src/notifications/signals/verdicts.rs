@@ -2,6 +2,8 @@
 //!
 //! The ledger may be ahead of the record that is read, so an occurrence that was made up meanwhile opens no incident.
 
+use std::ops::RangeInclusive;
+
 use escapement_domain::event::{Event, PauseCause};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
@@ -108,6 +110,11 @@ impl Translator<'_> {
     /// Whether the latest verdict of a task is a problem, or is unknown.
     pub(super) fn may_be_unhealthy(&self, task: TaskId) -> bool {
         self.standing(task).is_none_or(|standing| standing.problem().is_some())
+    }
+
+    /// Whether a task is unhealthy because of an occurrence in a range.
+    pub(super) fn has_problem_between(&self, task: TaskId, range: RangeInclusive<Timestamp>) -> bool {
+        self.standing(task).is_some_and(|it| it.problem().is_some_and(|problem| range.contains(&problem.at)))
     }
 
     /// Ends the incidents of a resolved occurrence, unless its task has a newer problem.
