@@ -66,7 +66,7 @@ fn a_failure_shows_in_every_command_until_it_is_resolved() {
     assert!(cli(&["task", "list"], 0).out.contains("unhealthy (missing)"));
     assert!(cli(&["task", "show", "bad"], 0).out.contains("unhealthy (failed)"));
     let fires = cli(&["audit", "fires", "--from", &from, "--to", &instant_in(0), "--task", &bad], 0).out;
-    assert!(fires.contains("  bad   failed  "), "{fires}");
+    assert!(fires.contains("  bad   failed  ") && fires.contains("\nverdicts: 1 failed"), "{fires}");
 
     assert!(cli(&ledger(&["--csv"]), 1).out.contains("\"'=<b>copy\""));
     let html = cli(&ledger(&["--html"]), 1).out;

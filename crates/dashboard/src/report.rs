@@ -255,7 +255,9 @@ impl Line {
 
 pub(crate) async fn csv(visitor: Visitor) -> Page {
     let found = count(&visitor, None).await?;
-    let table = visitor.call.service.report_service().csv(&visitor.caller, &found.now).await?;
+    let reports = visitor.call.service.report_service();
+    let verdicts = reports.verdicts(&visitor.caller, found.now.range, found.selector).await?;
+    let table = reports.csv(&visitor.caller, &verdicts.complete(found.now)).await?;
     Ok(file(PERIODS[found.index].0).body(table))
 }
 

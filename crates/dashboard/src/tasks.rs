@@ -7,6 +7,8 @@ mod result_charts;
 mod run_grid;
 pub(crate) mod selection;
 
+use std::collections::BTreeMap;
+
 use actix_web::HttpResponse;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION};
 use actix_web::web::Form;
@@ -16,7 +18,7 @@ use escapement_audit::definition_json;
 use escapement_documents::tasks::{defaults, lift_finally, minimal_fields, minimal_steps};
 use escapement_domain::deadline::{Deadline, DeadlineRule};
 use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::{Day, Verdict};
 use escapement_domain::schedule::DisplayedInstant;
 use escapement_domain::start::Hold;
@@ -303,12 +305,18 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         .zip(summaries)
         .map(|(row, steps)| ExecutionListRow::of(visitor, row, steps.text()))
         .collect();
-    mark_late(visitor, id, &last, &mut runs).await?;
+    let late = late_runs(visitor, &last).await?;
+    for (run, row) in runs.iter_mut().zip(&last) {
+        if let Some(reason) = late.get(&row.id) {
+            run.icon = icon(Verdict::Late);
+            run.why.clone_from(reason);
+        }
+    }
     Ok(TaskPage {
         frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
         id: id.to_string(),
         graph: super::task_steps::graph(visitor, &task),
-        grid: RunGrid::of(visitor, &task, &last).await,
+        grid: RunGrid::of(visitor, &task, &last, &late).await,
         result_charts: results.into_iter().map(|series| ResultChart::of(series, visitor.zone)).collect(),
         failure: last
             .iter()
@@ -364,27 +372,22 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     })
 }
 
-/// Marks the runs that succeeded late. `listed` has a row for each of `rows`.
-async fn mark_late(
-    visitor: &Visitor,
-    task: TaskId,
-    rows: &[std::sync::Arc<ExecutionRow>],
-    listed: &mut [ExecutionListRow],
-) -> Result<(), PageError> {
-    let days = || rows.iter().map(|row| Day::in_utc(row.scheduled_at).0);
-    let (Some(first), Some(last)) = (days().min(), days().max()) else { return Ok(()) };
+/// The runs that succeeded late, with the reasons.
+type LateRuns = BTreeMap<ExecutionId, String>;
+
+async fn late_runs(visitor: &Visitor, rows: &[std::sync::Arc<ExecutionRow>]) -> Result<LateRuns, PageError> {
+    let succeeded = || rows.iter().filter(|row| row.status == Status::Succeeded);
+    let days = || succeeded().map(|row| Day::in_utc(row.scheduled_at).0);
+    let (Some(first), Some(last)) = (days().min(), days().max()) else { return Ok(LateRuns::new()) };
+    let task = rows[0].task;
+
     // An occurrence has the date of its trigger's zone, or of its predecessor.
     let found = match days_of(visitor, task, Day(first.max(last - LATE_DAYS_MAX) - 2)..=Day(last + 1)).await {
         Err(ServiceError::History(_)) => None,
         found => found?,
     };
-    for entry in found.iter().flat_map(|found| &found.entries).filter(|it| it.verdict() == Verdict::Late) {
-        if let Some(place) = rows.iter().position(|row| Some(row.id) == entry.execution(task)) {
-            listed[place].icon = icon(Verdict::Late);
-            listed[place].why = reason(visitor, entry);
-        }
-    }
-    Ok(())
+    let late = found.iter().flat_map(|found| &found.entries).filter(|it| it.verdict() == Verdict::Late);
+    Ok(late.filter_map(|entry| Some((entry.execution(task)?, reason(visitor, entry)))).collect())
 }
 
 fn problem(visitor: &Visitor, task: TaskId) -> String {

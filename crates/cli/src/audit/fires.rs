@@ -126,8 +126,10 @@ impl FireReconciliation {
             ["OCCURRENCE", "TASK", "VERDICT", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"];
         let mut table = Table::new(headers.into_iter().chain(findings.has_timers.then_some("TIMER")))
             .narrowing(&[Narrow::Hide("LOG INDEX"), Narrow::Hide("EXECUTION"), Narrow::Cut("TASK")]);
+        let mut verdicts = BTreeMap::<&str, usize>::new();
         for fire in self.fires() {
             let fire = fire?;
+            self.verdicts.verdict(&fire).into_iter().for_each(|it| *verdicts.entry(it).or_default() += 1);
             let cells = [
                 fire.at.clone(),
                 self.verdicts.name(&fire).to_owned(),
@@ -153,7 +155,13 @@ impl FireReconciliation {
             hosts.push('\n');
         }
         let gap = if hosts.is_empty() { "" } else { "\n" };
-        Ok(format!("{listed}{hosts}{gap}{totals}; as of {}\n", self.as_of))
+        let verdicts = if verdicts.is_empty() {
+            String::new()
+        } else {
+            let counts = Vec::from_iter(verdicts.iter().map(|(name, count)| format!("{count} {name}")));
+            format!("verdicts: {}\n", counts.join(", "))
+        };
+        Ok(format!("{listed}{hosts}{gap}{verdicts}{totals}; as of {}\n", self.as_of))
     }
 }
 

@@ -51,7 +51,7 @@ const VERIFY_EXAMPLES: &str = "Examples:
 
 Each event contains the hash of the previous event in its tenant's hash chain. This command recomputes every hash from the stored data, which detects changed, missing and reordered events and a truncated log. It reports the first error with its tenant and sequence number, and exits with status 1.
 
-From a running node, it downloads the stored blocks to the temporary directory, with the hash chain heads from the node's state. That requires the role admin for your own tenant, or cluster-admin for all tenants. Each node serves its own disk, so verify each one with --address.";
+From a running node, it downloads the stored blocks to the temporary directory, with the hash chain heads from the node's state. That requires the role admin or auditor for your own tenant, or cluster-admin for all tenants. Each node serves its own disk, so verify each one with --address.";
 
 const CHECKPOINT_EXAMPLES: &str = "Examples:
   escapement audit checkpoint > monday.json
@@ -88,7 +88,7 @@ Lists every occurrence that was scheduled by the definitions in effect at the ti
   pending             in the future, or not settled yet
   unexpected          fired although no definition scheduled it, or although it should have been skipped
 The table also has the verdict of `escapement ledger`, which says whether the work was done.
-A running node requires the role admin. A stopped node's log is reconciled as of its last event.";
+A running node requires the role admin or auditor. A stopped node's log is reconciled as of its last event.";
 
 /// Commands on the event log.
 #[derive(Debug, Subcommand)]

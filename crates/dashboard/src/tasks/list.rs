@@ -13,7 +13,7 @@ use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState, TaskV
 
 use super::list_query::{ListQuery, ORDERS, Show};
 use super::marks::{MARKED, Marks};
-use super::{FAILING, WAITING, grouped, icon_of, runs, selection, shortened};
+use super::{FAILING, WAITING, grouped, icon_of, late_runs, runs, selection, shortened};
 use crate::csv::{optional_cell, pages};
 use crate::formatting::{DisplayTime, StatusIcon};
 use crate::frame::{Frame, Page, PageError, Visitor};
@@ -308,7 +308,7 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
         labels: shortened(&labels.collect::<Vec<_>>().join(" · ")),
         schedule: shortened(&visitor.zone.localize(&schedule)),
         unserved,
-        marks: Marks::of(&runs),
+        marks: Marks::of(&runs, &late_runs(visitor, &runs).await?),
         next: match (task.next_fire_at, &task.definition.trigger) {
             _ if let Some(hold) = service.task_service().hold(&task) => {
                 Err(if hold == Hold::Paused { "held" } else { "frozen" })

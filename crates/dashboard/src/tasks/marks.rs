@@ -3,6 +3,7 @@
 use escapement_domain::execution::state::Status;
 use escapement_service::read_models::ExecutionRow;
 
+use super::LateRuns;
 use crate::formatting::counted;
 
 /// Executions shown as marks in a row.
@@ -18,15 +19,19 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    pub(super) fn of(runs: &[std::sync::Arc<ExecutionRow>]) -> Self {
+    pub(super) fn of(runs: &[std::sync::Arc<ExecutionRow>], late_runs: &LateRuns) -> Self {
         let mut succeeded = String::new();
+        let mut late = String::new();
         let mut failed = String::new();
         let mut open = String::new();
         let mut skipped = String::new();
-        let mut counts = [0_usize; 4];
+        let mut counts = [0_usize; 5];
         for (place, run) in runs.iter().take(MARKED).enumerate() {
             let x = (MARKED - 1 - place) * MARK_WIDTH;
             let (kind, path, mark) = match run.status {
+                Status::Succeeded if late_runs.contains_key(&run.id) => {
+                    (4, &mut late, format!("M{x} 7h4v4h-4z"))
+                }
                 Status::Succeeded => (0, &mut succeeded, format!("M{x} 3h4v8h-4z")),
                 Status::Failed | Status::TimedOut | Status::Lost => {
                     (1, &mut failed, format!("M{x} 12h4v9h-4z"))
@@ -39,7 +44,7 @@ impl Marks {
             counts[kind] += 1;
             path.push_str(&mark);
         }
-        let labels = ["succeeded", "failed", "unfinished", "skipped or cancelled"];
+        let labels = ["succeeded", "failed", "unfinished", "skipped or cancelled", "late"];
         let count_texts: Vec<String> = counts
             .iter()
             .zip(labels)
@@ -53,7 +58,8 @@ impl Marks {
                 format!("Last {}: {}", counted(count, "execution", "executions"), count_texts.join(", "))
             }
         };
-        let mut paths = vec![("m-ok", succeeded), ("m-no", failed), ("m-go", open), ("m-off", skipped)];
+        let mut paths =
+            vec![("m-ok", succeeded), ("m-no", failed), ("m-go", open), ("m-off", skipped), ("m-hold", late)];
         paths.retain(|(_, path)| !path.is_empty());
         Self { title, paths }
     }

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use escapement_domain::execution::state::Status;
+use escapement_domain::ledger::Verdict;
 use escapement_domain::timestamp::Span;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
 use escapement_service::{Caller, Consistency, LargeRead, TaskView};
 
+use super::LateRuns;
 use crate::formatting::{StatusIcon, format_duration, format_rough_duration};
 use crate::frame::Visitor;
+use crate::ledger::grid::icon;
 
 pub(super) const COLUMNS: usize = 20;
 const STEPS_MAX: usize = 24;
@@ -69,7 +72,12 @@ impl RunGrid {
     }
 
     /// `None` unless the task has steps and has run. `rows` begin with the newest.
-    pub(super) async fn of(visitor: &Visitor, task: &TaskView, rows: &[Arc<ExecutionRow>]) -> Option<Self> {
+    pub(super) async fn of(
+        visitor: &Visitor,
+        task: &TaskView,
+        rows: &[Arc<ExecutionRow>],
+        late: &LateRuns,
+    ) -> Option<Self> {
         task.definition.action.steps().first()?;
         let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
         let _turn = visitor.call.service.take_turn(&caller, LargeRead::Run).await;
@@ -95,7 +103,11 @@ impl RunGrid {
             RunColumn {
                 id: view.row.id.to_string(),
                 number: view.row.number.map(|number| number.to_string()).unwrap_or_default(),
-                icon: StatusIcon::of(view.row.status),
+                icon: if late.contains_key(&view.row.id) {
+                    icon(Verdict::Late)
+                } else {
+                    StatusIcon::of(view.row.status)
+                },
                 duration: format_duration(duration),
                 bar: (duration.0 * BAR_HEIGHT / longest).max(2),
             }

@@ -6,6 +6,7 @@ use escapement_domain::ledger::Verdict;
 use escapement_formats::csv::{lines, optional_cell};
 
 use super::statistics::{ExecutionAggregates, Statistics};
+use super::verdicts::PeriodVerdicts;
 use super::{Report, ReportService};
 use crate::read_models::{ExecutionQuery, TimeWindow};
 use crate::{Caller, LargeRead, Service, ServiceError};
@@ -32,6 +33,13 @@ impl Report {
     #[must_use]
     pub fn statistics(&self) -> &Statistics {
         &self.now
+    }
+
+    /// Its verdicts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn verdicts(&self) -> &PeriodVerdicts {
+        &self.verdicts
     }
 }
 

@@ -1,6 +1,6 @@
 //! The ledger's verdicts for the period of a report. A success rate sees only executions, and these see what was due.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
@@ -9,6 +9,7 @@ use escapement_domain::ledger::{Counts, Day, Verdict};
 use escapement_domain::timestamp::Span;
 
 use super::ReportService;
+use super::statistics::{ExecutionAggregates, Statistics};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::ledger::LedgerQuery;
@@ -31,6 +32,20 @@ impl PeriodVerdicts {
     #[must_use]
     pub fn of(&self, task: TaskId) -> Counts {
         self.tasks.get(&task).map(|(_, counts)| *counts).unwrap_or_default()
+    }
+
+    /// Adds the tasks that were due and had no execution. Among incomplete statistics, those cannot be recognized.
+    #[must_use]
+    pub fn complete(&self, mut found: Statistics) -> Statistics {
+        if found.left_out == Some(0) {
+            let listed: BTreeSet<TaskId> = found.tasks.iter().map(|(task, ..)| *task).collect();
+            let idle = self.tasks.iter().filter(|(task, _)| !listed.contains(task));
+            let row = |(task, (name, _)): (&TaskId, &(Arc<str>, Counts))| {
+                (*task, Some(name.to_string()), ExecutionAggregates::default())
+            };
+            found.tasks.extend(idle.map(row));
+        }
+        found
     }
 }
 

@@ -66,7 +66,10 @@ pub(crate) async fn report(call: Call) -> Result<HttpResponse, Problem> {
     let (kind, body) = match format {
         Format::Html => ("html", report.page()),
         Format::Text => ("plain", report.text()),
-        Format::Csv => ("csv", call.service.report_service().csv(&caller, report.statistics()).await?),
+        Format::Csv => {
+            let statistics = report.verdicts().complete(report.statistics().clone());
+            ("csv", call.service.report_service().csv(&caller, &statistics).await?)
+        }
     };
     Ok(HttpResponse::Ok().content_type(format!("text/{kind}; charset=utf-8")).body(body))
 }

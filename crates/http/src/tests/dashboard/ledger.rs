@@ -122,6 +122,7 @@ async fn late_and_paused_nights_are_marked() {
 
     let paused = "3 Mar: excused (paused by ada: migration)";
     page_with(&api, &path, Viewer, &[paused, "4 Mar: late", "aria-label=\"Late\""]).await;
+    page_with(&api, "/tasks", Viewer, &["2 succeeded, 1 failed, 1 late"]).await;
     page_with(&api, "/", Viewer, &["Late in the last day", paused]).await;
     page_with(&api, "/ledger?label=control&task=backup", Viewer, &["1 occurrence was late", ">2 of 4<"])
         .await;
@@ -178,13 +179,15 @@ async fn a_report_shows_what_was_due_beside_each_rate() {
     assert!(report("objective=1").await.contains("every task met it (4 due: 4 done)"));
 
     nightly(&api, "other", json!({})).await;
+    nightly(&api, "idle", json!({ "state": "paused" })).await;
     disable_owner(&api).await;
     reach(&api, task, 5);
     let rate = "100.0 % of 4 executions succeeded (5 due: 4 done, 1 missing)";
     let judged = report("objective=0.5&label=team").await;
     assert!(judged.contains(&format!("- backup: {rate}")) && !judged.contains("met it"), "{judged}");
     page_with(&api, "/report?label=team", Viewer, &[rate]).await;
-    page_with(&api, "/report/csv", Viewer, &[",due,due_done,", ",5,4,0,0,1,0,0\r\n"]).await;
+    page_with(&api, "/report/csv", Viewer, &[",due,due_done,", ",5,4,0,0,1,0,0\r\n", "\"idle\",0,0,0,"])
+        .await;
 
     for (label, skipped) in [("", "- skipped: 2\n"), ("&label=team", "- skipped: 1\n")] {
         let compliance = report(&format!("compliance=true{label}")).await;
