@@ -6,5 +6,6 @@ directory: "{{vars.project}}"
 env: {FILE: "backups/docs-{{run.date}}.tar.gz"}
 script: |
   mkdir -p backups
-  tar --totals -czf "$FILE" docs
+  tar -czf "$FILE" docs
   find backups -name 'docs-*.tar.gz' -mtime +14 -delete
+  echo "wrote $FILE"
