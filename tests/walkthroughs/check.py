@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Runs the commands of the tutorial and the walkthroughs in `docs/getting-started`, and compares their output.
+"""Runs the commands of the README, and of the tutorial and walkthroughs in `docs/getting-started`. Compares the output.
 
     check.py BINARY [NAME...]
 
 Every line of a `sh` block must succeed. In a `console` block, the lines after `$ COMMAND` are its output, in which `…`
 stands for any text and all spacing is alike. A command that only reads is repeated until its output matches.
 A `yaml` block that begins with a file's name in a comment is saved as that file.
+
+The NAME `readme` runs the README's `console` blocks. They show whole outputs, in which the `VARIABLE` parts may differ.
 """
 
 import contextlib
@@ -25,6 +27,13 @@ from collections.abc import Iterator
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 READS = re.compile(r"escapement (\w+ (list|show|trend|flaky|fires)|logs|status|ledger)\b")
 TIMEOUT_SECONDS = 120
+VARIABLE = re.compile(r"""
+    [0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}  # an id
+  | \d{4}-\d\d-\d\d                            # a date
+  | \d\d:\d\d:\d\d(\.\d+)?                     # a time
+  | (?<=node\ )\d                              # the winner of an election
+  | (?<=\.{5})\.(?=\+)                         # yesterday's mark in the ledger, which is `+` just after midnight
+""", re.X)
 
 
 def commands(page: str) -> Iterator[tuple[str, str | None]]:
@@ -121,6 +130,33 @@ def walk_through(binary: pathlib.Path, name: str) -> None:
     print(f"{name}: {len(steps)} commands did what the page says")
 
 
+def check_readme(binary: pathlib.Path) -> None:
+    page = (ROOT / "README.md").read_text()
+    if not set(re.findall(r"^```(.*)\n(?s:.*?)^```", page, re.M)) <= {"sh", "yaml", "console"}:
+        raise SystemExit("README.md must show output in `console` blocks, because no other block is compared")
+    # Its `sh` blocks build the program, or need fixed ports. `recipes.py` runs those that belong to the job.
+    steps = [(command, expected) for command, expected in commands(page) if expected is not None]
+    if not steps:
+        raise SystemExit("README.md shows no output")
+
+    with scratch_terminal(binary) as terminal:
+        # The README's job archives this folder.
+        (terminal.directory / "docs").mkdir()
+        terminal.check("escapement dev &")
+        for command, expected in steps:
+            terminal.check(command, VARIABLE.sub("…", expected))
+    print(f"readme: {len(steps)} commands printed what the page shows")
+
+
+def main() -> None:
+    binary = pathlib.Path(sys.argv[1]).resolve()
+    examples = sorted(path.name for path in ROOT.glob("examples/*/"))
+    for name in sys.argv[2:] or ["readme", "tutorial", "auditor", *examples]:
+        if name == "readme":
+            check_readme(binary)
+        else:
+            walk_through(binary, name)
+
+
 if __name__ == "__main__":
-    for example in sys.argv[2:] or ["tutorial", "auditor", *sorted(path.name for path in ROOT.glob("examples/*/"))]:
-        walk_through(pathlib.Path(sys.argv[1]).resolve(), example)
+    main()
