@@ -119,7 +119,8 @@ impl Fold<'_> {
     fn apply(&mut self, event: &Event) {
         match *event {
             Event::TaskCreated { task, ref rules, ref definition, created_at, next, paused, .. } => {
-                if self.define(task, rules, definition, Some(created_at), next) && paused {
+                self.define(task, rules, definition, Some(created_at), next);
+                if paused {
                     let actor = self.actor;
                     self.task(task).pause(PauseCause::Requested, actor, &PauseTerms::NONE, Timestamp::MIN);
                 }
@@ -147,6 +148,15 @@ impl Fold<'_> {
                 let excuse = self.reader().excuse_of_calendar(calendar);
                 self.pass(task, first..=last, count, Some(&excuse), next);
             }
+            // Also of a task that is not in the ledger, because it may get a schedule during the pause.
+            Event::TaskPaused { task, cause, ref terms, .. } => {
+                let actor = self.actor;
+                let now = self.at;
+                self.task(task).pause(cause, actor, terms, now);
+
+                let outcome = self.task(task).current_pause();
+                outcome.into_iter().for_each(|outcome| self.stop_awaiting(task, outcome));
+            }
             Event::Monitor(ref event) => self.apply_to_monitor(event),
             _ => {
                 if let Some(task) = event.task().filter(|task| self.has_task(*task)) {
@@ -161,11 +171,6 @@ impl Fold<'_> {
         let now = self.at;
         let actor = self.actor;
         match *event {
-            Event::TaskPaused { cause, ref terms, .. } => {
-                self.task(task).pause(cause, actor, terms, now);
-                let outcome = self.task(task).current_pause();
-                outcome.into_iter().for_each(|outcome| self.stop_awaiting(task, outcome));
-            }
             Event::TaskResumed { .. } => self.task(task).resume(now),
             Event::TaskDeleted { .. } => self.delete(task),
             Event::TaskOccurrenceChanged { at, change, .. } => self.change_occurrence(task, at, change),
@@ -299,6 +304,9 @@ impl Fold<'_> {
     fn seed(&mut self, replica: &Replica, tenant: TenantId) {
         let nobody = self.actor;
         for task in replica.tasks().iter().filter(|task| task.tenant == tenant) {
+            if let Some(cause) = task.paused {
+                self.task(task.id).pause(cause, nobody, &task.activity.pause, task.settled);
+            }
             if !self.define(task.id, &task.rules, &task.definition, Some(task.created_at), task.next) {
                 continue;
             }
@@ -308,9 +316,6 @@ impl Fold<'_> {
 
             let row = self.task(task.id);
             row.after_since = task.updated_at;
-            if let Some(cause) = task.paused {
-                row.pause(cause, nobody, &task.activity.pause, task.settled);
-            }
             for (at, change) in task.activity.overrides.iter() {
                 match *change {
                     Override::Skip => drop(row.skipped.insert(*at, nobody.clone())),

@@ -214,6 +214,19 @@ fn a_timed_pause_does_not_excuse_the_outage_after_it() {
 }
 
 #[test]
+fn a_pause_also_excuses_a_schedule_that_is_added_during_it() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &Definition { trigger: Trigger::Manual, ..daily() }, None);
+    world.pause_for(task, "not ready");
+    let NewTask { rules, definition, next, .. } = new_task(1, &daily(), Some(DAY));
+    world
+        .client(Request::UpdateTask { task, expected_version: None, rules, definition, next })
+        .expect("saved");
+    world.now = DAY + HOUR;
+    assert_eq!(world.verdicts(task), "excused");
+}
+
+#[test]
 fn an_automatic_pause_misses_occurrences_until_they_are_resolved() {
     let mut world = World::with_worker(8);
     let task = world.create(1, &Definition { pause_after_failures: Some(1), ..daily() }, Some(DAY));
