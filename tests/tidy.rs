@@ -270,6 +270,39 @@ fn formats_are_compared_only_through_capabilities() {
     assert_no_violations(&violations, "compares a format: use `Capability`");
 }
 
+/// A second scanner would disagree with the first about what a reference is.
+#[test]
+fn only_one_module_looks_for_braces() {
+    let searches = [
+        "contains",
+        "find",
+        "split",
+        "split_once",
+        "split_inclusive",
+        "matches",
+        "_with",
+        "_prefix",
+        "_suffix",
+        "replace",
+    ];
+    let patterns = searches
+        .iter()
+        .flat_map(|call| ["(\"{{", "(\"}}", "(\"\\\"{{"].map(|start| format!("{call}{start}")));
+    let patterns = Vec::from_iter(patterns.chain(["= \"{{\"".into(), "b'{', b'{'".into()]));
+
+    let mut violations = Vec::new();
+    for (name, text) in sources() {
+        // The fuzz targets have a simple scanner of their own, to compare with.
+        if name.contains("tests") || name.starts_with("src/fuzzing") || name == "actors/domain/src/braces.rs"
+        {
+            continue;
+        }
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        violations.extend(patterns.iter().filter(|it| code.contains(*it)).map(|it| format!("{name}: {it}")));
+    }
+    assert_no_violations(&violations, "looks for braces: use `escapement_domain::braces`");
+}
+
 #[test]
 fn the_core_has_no_unordered_map_and_no_float() {
     let words = [

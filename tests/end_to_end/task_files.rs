@@ -90,3 +90,25 @@ fn each_command_fills_in_a_file_and_locates_the_nodes_messages() {
         assert!(refused.err.contains("careless.yaml:5:23: `careless`: /steps/two/user: "), "{refused:?}");
     }
 }
+
+#[test]
+fn a_new_warning_fails_only_the_strictest_check_and_a_comment_silences_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let check = |text: &str, strictness: &str| {
+        std::fs::write(directory.path().join("job.yaml"), text).expect("written");
+        escapement_in(directory.path(), &["check", strictness, "job.yaml"])
+    };
+    let job = "name: job\nsteps:\n- name: a\n  script: |\n    ls\n    ls $A\n- name: b\n  script: ls $B\n";
+    let warned = check(job, "--strict").expect(0).err;
+    assert!(warned.contains("job.yaml:6:5: ") && warned.matches("[unset-variable]").count() == 2, "{warned}");
+
+    let comment = "# escapement: ignore unset-variable\n";
+    let of_step =
+        check(&job.replace("- name: a", &format!("{comment}- name: a")), "--strict=all").expect(1).err;
+    assert!(of_step.contains("`$B`") && !of_step.contains("`$A`"), "{of_step}");
+    check(&format!("{comment}{job}"), "--strict=all").expect(0);
+
+    let misspelt =
+        check(&format!("# escapement: ignore unset-varaible\n{job}"), "--strict=all").expect(1).err;
+    assert!(misspelt.contains("did you mean `unset-variable`? [unknown-warning]"), "{misspelt}");
+}

@@ -319,3 +319,45 @@ steps:
     let output = project.run("--param migrates=true").expect(1).out;
     assert!(output.contains("refreshed") && !output.contains("announced"), "{output}");
 }
+
+#[test]
+fn an_isolated_try_ends_as_the_same_file_does_on_a_node() {
+    let development = Development::start();
+    let api = development.api();
+    let readers =
+        ["{name: read, script: cat names}", "{name: read, script: cat $ESCAPEMENT_ARTIFACTS/write/names}"];
+    let mut outcomes = Vec::new();
+    for workspace in ["false", "true"] {
+        for reader in readers {
+            let name = format!("job{}", outcomes.len());
+            let writer = "{name: write, script: ls / > names, artifacts: [names]}";
+            let jobs = format!("name: {name}\nworkspace: {workspace}\nsteps: [{writer}, {reader}]\n");
+            run_cli(&api, &["apply", "-f", "-"], Some(&jobs)).expect(0);
+
+            let on_node = run_cli(&api, &["task", "run", &name, "--wait"], None).code;
+            assert_eq!(Project::new(&jobs).run("--isolated").code, on_node, "{jobs}");
+            outcomes.push(on_node == 0);
+        }
+    }
+    assert_eq!(outcomes, [false, true, true, true]);
+}
+
+#[test]
+fn steps_in_the_users_directory_get_a_note_and_the_ssh_agent_but_no_terminal() {
+    let script = r#"read -r _ _ _ _ _ session _ </proc/self/stat; echo "$SSH_AUTH_SOCK session=$session.""#;
+    let project = Project::new(&format!(
+        "name: a\nsteps:\n- {{name: a, script: ls}}\n- name: b\n  script: '{script}'\n"
+    ));
+    let mut command = project.command("");
+    command.env("SSH_AUTH_SOCK", "/run/agent");
+
+    let output = project.finish(command).expect(0);
+    assert_has(&output.err, &["share no files unless you set `workspace: true`"]);
+    assert_has(&output.out, &["/run/agent session="]);
+
+    let isolated = Project::new("name: a\nscript: echo \"path=$PATH.\"\n").run("--isolated").expect(0);
+    assert_has(&isolated.out, &["path=/usr/local/bin:/usr/bin:/bin."]);
+    // A terminal belongs to a session.
+    let own = rustix::process::getsid(None).expect("a session").as_raw_nonzero();
+    assert!(!output.out.contains(&format!("session={own}.")), "{}", output.out);
+}

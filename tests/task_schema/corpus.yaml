@@ -243,7 +243,7 @@ grants:
 {name: a, script: make, timeout: 90}
 # invalid: a duration in months
 {name: a, script: make, timeout: 1M}
-# invalid: a size with a decimal unit
+# valid: a size with a decimal unit
 {name: a, script: make, limits: {memory: 1GB}}
 # invalid: a priority out of range
 {name: a, script: make, priority: 10}
@@ -251,7 +251,7 @@ grants:
 {name: a, script: make, overlap: queue}
 # invalid: a text as retry
 {name: a, script: make, retry: often}
-# invalid: a retry that would not retry
+# valid: a single attempt
 {name: a, script: make, retry: 1}
 # invalid: an unknown field of retry
 {name: a, script: make, retry: {limit: 3}}

@@ -199,6 +199,9 @@ capabilities! {
     /// A timed pause ends at its time, however much later that is recorded.
     #[doc(hidden)]
     PunctualPauses = 25,
+    /// Defaults, titles and calls can refer to their run, and any text to its task's name.
+    #[doc(hidden)]
+    RunReferences = 25,
     /// A task can be given to another owner.
     #[doc(hidden)]
     OwnerChanges = 25,

@@ -178,6 +178,10 @@ pub struct DefinitionExtension {
     pub reads_previous: bool,
     /// Its `hosts.order`.
     pub host_order: Option<HostOrder>,
+    /// The zone of its trigger, if it refers to its name, or to its run in a default, a title or a call. Otherwise those are text.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub offsets: Option<crate::schedule::ZoneOffsets>,
 }
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
@@ -273,7 +277,7 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false, host_order: None }
+    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false, host_order: None, offsets: None }
     ActivityExtension { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
     StepExtension {
         description: String::new(),

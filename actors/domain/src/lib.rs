@@ -34,6 +34,8 @@ pub mod activity;
 pub mod agent;
 pub mod alert;
 pub mod approval;
+#[doc(hidden)]
+pub mod braces;
 pub mod bulk_operation;
 pub mod capability;
 pub mod change;

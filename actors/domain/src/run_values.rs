@@ -1,8 +1,11 @@
 //! What an attempt knows about its run: the references `{{run.…}}` and the variables `ESCAPEMENT_RUN_…`.
 //!
-//! Dates depend on time zone data, so these values are computed for each attempt and never enter the replicated state.
+//! Dates depend on time zone data, so these values are computed for each attempt. For defaults, titles and calls, the
+//! replicated state takes the zone from the definition instead.
 
 use std::collections::BTreeMap;
+
+use chrono::{Datelike as _, NaiveDate, Timelike as _};
 
 use crate::agent::protocol::Order;
 use crate::capability::Capability;
@@ -37,6 +40,9 @@ pub const NAMES: &[&str] = &[
     "timezone",
     "commit",
 ];
+/// A definition stores `{{task.name}}` as this value of the run, which older agents can substitute too.
+#[doc(hidden)]
+pub const TASK_NAME: &str = "task_name";
 /// The variables begin with this.
 pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
 /// The dashboard's pages of executions.
@@ -53,6 +59,8 @@ pub struct RunValues {
     scheduled_at: Timestamp,
     clock: LocalClock,
     has_references: bool,
+    /// `None` unless the task may refer to it.
+    task_name: Option<String>,
     workspace: Option<WorkspaceRun>,
     shard: Option<TestShard>,
 }
@@ -95,6 +103,7 @@ impl RunValues {
             scheduled_at: Timestamp(0),
             clock: LocalClock::of(&definition.trigger),
             has_references: definition.has_run_references(),
+            task_name: definition.extension.offsets.as_ref().map(|_| definition.name.clone()),
             shard: None,
             workspace: None,
         }
@@ -121,6 +130,7 @@ impl RunValues {
             scheduled_at: order.scheduled_at,
             clock: LocalClock::named(&zone),
             has_references: document.is_some(),
+            task_name: value(TASK_NAME),
             shard: None,
             workspace: None,
         };
@@ -133,27 +143,9 @@ impl RunValues {
     }
 
     fn entries(&self) -> BTreeMap<String, Json> {
-        let [previous_date, date] = self.clock.dates(self.scheduled_at);
-        let [previous_month, month] = months(&date).unwrap_or_default();
-        let texts = [
-            ("id", self.id.to_string()),
-            ("url", format!("{}{PAGES_PATH}{}", self.site, self.id)),
-            ("scheduled_at", self.scheduled_at.to_string()),
-            ("month", month),
-            ("previous_month", previous_month),
-            ("date", date),
-            ("previous_date", previous_date),
-            ("weekday", self.clock.weekday(self.scheduled_at).into()),
-            ("timezone", self.clock.name().into()),
-        ];
-        let mut entries = BTreeMap::from(texts.map(|(name, text)| (name.to_owned(), Json::Text(text))));
-        let local = self.clock.show(self.scheduled_at);
-        for (name, digits) in
-            ["year", "month_number", "day", "hour"].into_iter().zip(local.split(['-', 'T', ':']))
-        {
-            entries.insert(name.into(), Json::Text(digits.into()));
-        }
-        entries.extend(self.number.map(|number| ("number".to_owned(), Json::Plain(number.to_string()))));
+        let mut entries = identity(self.id, self.number, self.scheduled_at);
+        entries.extend(dates(self.clock.face(self.scheduled_at), self.clock.name()));
+        entries.insert("url".into(), Json::Text(format!("{}{PAGES_PATH}{}", self.site, self.id)));
         if let Some(workspace) = &self.workspace {
             // It is empty after a failed set-up, so that a `finally` step can still report that.
             let prepared = workspace.prepared.as_deref().and_then(Json::parse);
@@ -193,19 +185,55 @@ impl RunValues {
 
         let others =
             values.and_then(|values| values.document.strip_prefix('{')).unwrap_or(r#""parameters":{}}"#);
+        let mut entries = self.entries();
+        entries.extend(self.task_name.clone().map(|name| (TASK_NAME.to_owned(), Json::Text(name))));
         Some(AttemptValues {
-            document: format!(r#"{{"run":{},{others}"#, Json::Object(self.entries())),
+            document: format!(r#"{{"run":{},{others}"#, Json::Object(entries)),
             parameters: values.map(|values| values.parameters.clone()).unwrap_or_default(),
         })
     }
 }
 
-/// The month before that of a date, and its own.
-fn months(date: &str) -> Option<[String; 2]> {
-    let (own, _) = date.rsplit_once('-')?;
-    let (year, month) = own.rsplit_once('-')?;
-    let previous = year.parse::<i32>().ok()? * 12 + month.parse::<i32>().ok()? - 2;
-    Some([format!("{:04}-{:02}", previous / 12, previous % 12 + 1), own.to_owned()])
+/// The values of a run that depend on no zone.
+pub(crate) fn identity(
+    id: ExecutionId,
+    number: Option<u64>,
+    scheduled_at: Timestamp,
+) -> BTreeMap<String, Json> {
+    let mut entries = BTreeMap::new();
+    entries.insert("id".to_owned(), Json::Text(id.to_string()));
+    entries.insert("scheduled_at".to_owned(), Json::Text(scheduled_at.to_string()));
+    entries.extend(number.map(|number| ("number".to_owned(), Json::Plain(number.to_string()))));
+    entries
+}
+
+/// The values of a run that follow from its local time, which is given as if it were in UTC.
+pub(crate) fn dates(face: Timestamp, zone: &str) -> [(String, Json); 10] {
+    let time = face.to_utc().unwrap_or_default();
+    let date = time.date_naive();
+    let before = |date: NaiveDate| date.pred_opt().unwrap_or(date);
+    let month_of = |date: NaiveDate| format!("{:04}-{:02}", date.year(), date.month());
+
+    let texts = [
+        ("date", date.to_string()),
+        ("previous_date", before(date).to_string()),
+        ("month", month_of(date)),
+        ("previous_month", month_of(before(date.with_day(1).unwrap_or(date)))),
+        ("year", format!("{:04}", date.year())),
+        ("month_number", format!("{:02}", date.month())),
+        ("day", format!("{:02}", date.day())),
+        ("hour", format!("{:02}", time.hour())),
+        ("weekday", date.weekday().to_string()),
+        ("timezone", zone.to_owned()),
+    ];
+    texts.map(|(name, text)| (name.to_owned(), Json::Text(text)))
+}
+
+/// Whether `run.NAME` has a value in a default, a title or a call. The state knows neither its own URL nor a checkout.
+#[doc(hidden)]
+#[must_use]
+pub fn is_recorded(name: &str) -> bool {
+    name == TASK_NAME || NAMES.contains(&name) && !matches!(name, "url" | "commit")
 }
 
 /// The variable for a name of [`NAMES`].
@@ -224,8 +252,10 @@ mod tests {
 
     #[test]
     fn the_month_before_january_is_in_the_year_before() {
-        assert_eq!(months("2027-01-31").unwrap(), ["2026-12", "2027-01"]);
-        assert_eq!(months("2027-12-01").unwrap(), ["2027-11", "2027-12"]);
+        for (time, expected) in [("2027-01-31T23:00:00Z", "2026-12"), ("2027-12-01T00:00:00Z", "2027-11")] {
+            let values = BTreeMap::from(dates(Timestamp::parse(time).unwrap(), "UTC"));
+            assert_eq!(as_text(&values["previous_month"]), expected);
+        }
     }
 
     #[test]

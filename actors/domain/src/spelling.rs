@@ -18,6 +18,16 @@ pub fn distance_within(left: &str, right: &str, limit: usize) -> Option<usize> {
     Some(distance(left, right)).filter(|distance| *distance <= limit)
 }
 
+/// As [`distance_within`], but swapping two neighbouring letters counts once.
+#[doc(hidden)]
+#[must_use]
+pub fn typos_within(left: &str, right: &str, limit: usize) -> Option<usize> {
+    if left.len().abs_diff(right.len()) > limit {
+        return None;
+    }
+    Some(strsim::osa_distance(left, right)).filter(|distance| *distance <= limit)
+}
+
 /// Lets `strsim` iterate over the bytes of a text; its `levenshtein` counts characters.
 struct Bytes<'a>(&'a str);
 

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use crate::braces::{self, Braces};
 use crate::json::Json;
 use crate::limits::TITLE_BYTES_MAX;
 
@@ -62,19 +63,19 @@ pub fn run_references(text: &str) -> Vec<(Range<usize>, ValueReference<'_>)> {
 }
 
 fn references_below<'a>(roots: &[&str], text: &'a str) -> Vec<(Range<usize>, ValueReference<'a>)> {
-    let mut found = Vec::new();
-    let mut from = 0;
-    while let Some(close) = text[from..].find("}}").map(|at| from + at) {
-        if let Some(open) = text[from..close].rfind("{{").map(|at| from + at) {
-            let inside = text[open + 2..close].trim_matches(' ');
-            let mut rests = roots.iter().filter_map(|root| inside.strip_prefix(root));
-            if rests.any(|rest| rest.is_empty() || rest.starts_with(['.', '['])) {
-                found.push((open..close + 2, ValueReference(inside)));
-            }
-        }
-        from = close + 2;
+    let has_root = |found: &Braces<'_>| {
+        let mut rests = roots.iter().filter_map(|root| found.inside.strip_prefix(root));
+        rests.any(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    };
+    braces::find(text).filter(has_root).map(|found| (found.range, ValueReference(found.inside))).collect()
+}
+
+/// The references in a text that the state substitutes. Those to the run are text unless the document has its values.
+fn references_into<'a>(document: &Json, text: &'a str) -> Vec<(Range<usize>, ValueReference<'a>)> {
+    match document.field("run") {
+        Some(_) => references_below(&["parameters", "matrix", "steps", "run"], text),
+        None => value_references(text),
     }
-    found
 }
 
 /// A value as text: a string without its quotes, and anything else as JSON.
@@ -97,7 +98,7 @@ pub fn first_line(text: &str, bytes_max: usize) -> String {
 /// A title with the first line of each value. A missing value is empty, because a title must not fail a run.
 pub(crate) fn title(template: &str, document: &Json) -> String {
     let (mut title, mut from) = (String::new(), 0);
-    for (range, reference) in value_references(template) {
+    for (range, reference) in references_into(document, template) {
         title.push_str(&template[from..range.start]);
         if let Some(value) = reference.value_in(document).filter(|_| title.len() <= TITLE_BYTES_MAX) {
             title.push_str(&first_line(&as_text(value), TITLE_BYTES_MAX));
@@ -133,7 +134,7 @@ pub(crate) fn substitute(
         Json::Text(text) => std::mem::take(text),
     };
     let (mut text, mut from) = (String::new(), 0);
-    for (range, reference) in value_references(&template) {
+    for (range, reference) in references_into(document, &template) {
         let found =
             reference.value_in(document).ok_or_else(|| SubstitutionError::Missing(reference.0.into()))?;
         let written = as_text(found);

@@ -7,7 +7,6 @@ mod catalog;
 mod control;
 pub(crate) mod layout;
 mod phrases;
-mod short_forms;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -17,6 +16,7 @@ use std::collections::BTreeMap;
 
 use catalog::{Field, Section, TASK};
 use chrono_tz::Tz;
+use escapement_documents::tasks::written;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ impl Draft {
             set(&mut document, "action", Value::Null);
             set(&mut document, "steps", steps);
         }
-        short_forms::expand(&mut document);
+        written::expand(&mut document);
         Self {
             context,
             base: document.clone(),
@@ -209,7 +209,7 @@ impl Draft {
             Some(("open", name)) => next.open_step(name),
             Some(("remove", _)) => next.move_step(&renamed, None),
             Some(("view", "yaml")) => {
-                next.yaml = Some(yaml::write(&short_forms::with_short_scripts(next.document.clone())));
+                next.yaml = Some(yaml::write(&written::with_short_scripts(next.document.clone())));
             }
             _ => {}
         }

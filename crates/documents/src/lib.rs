@@ -5,4 +5,7 @@
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod import;
+#[doc(hidden)]
+pub mod positions;
+mod shell;
 pub mod tasks;

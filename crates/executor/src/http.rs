@@ -245,7 +245,12 @@ fn end_of_call(
         transcript.system(format!("the target asked to retry after {wait}"));
     }
     let not_followed = if status.is_redirection() { "; redirects are not followed" } else { "" };
-    let error = format!("the target responded with {status}{not_followed}");
+    let start = body.start(transcript.mask());
+    let separator = if start.is_empty() { "" } else { ": " };
+    let error = format!("the target responded with {status}{not_followed}{separator}{start}");
+    if !start.is_empty() {
+        transcript.system(format!("the response begins: {start}"));
+    }
     AttemptEnd::Failed(AttemptFailure {
         retry_after,
         failed_items: body.failed_items(transcript),

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use escapement_domain::braces;
+
 /// Characters allowed in a name besides letters and digits.
 const NAME_PUNCTUATION: [char; 3] = ['-', '_', '.'];
 /// Maximum length of a name.
@@ -36,22 +38,11 @@ impl<'a> Reference<'a> {
 /// The references in a text, in order, each with its range. Takes linear time.
 #[must_use]
 pub fn references(text: &str) -> Vec<(Range<usize>, Reference<'_>)> {
-    let mut found = Vec::new();
-    let mut from = 0;
-    while let Some(first) = text[from..].find("{{").map(|at| from + at) {
-        let Some(close) = text[first..].find("}}").map(|at| first + at) else { break };
-        from = close + 2;
-        // Every `{{` before this `}}` shares it, so it is searched for, and the spaces before it are trimmed,
-        // only once.
-        let candidates = text[first..close].trim_end_matches(' ');
-        let reference = candidates.as_bytes().windows(2).enumerate().find_map(|(at, pair)| {
-            let inside =
-                matches!(pair, [b'{', b'{']).then(|| candidates[at + 2..].trim_start_matches(' '))?;
-            Some((first + at..from, Reference::read(inside)?))
-        });
-        found.extend(reference);
-    }
-    found
+    // An audience may contain braces, so the outermost reference counts.
+    let nested = braces::find(text).map(|found| found.nested());
+    nested
+        .filter_map(|mut all| all.find_map(|(range, inside)| Some((range, Reference::read(inside)?))))
+        .collect()
 }
 
 /// The names of the secrets that a text refers to.

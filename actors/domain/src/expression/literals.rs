@@ -79,7 +79,7 @@ impl Parser<'_> {
         // `'{{parameters.target}}' == 'production'` would always be false, without any error.
         let is_reference =
             |rest: &str| REFERENCE_ROOTS.iter().any(|root| rest.trim_start().starts_with(root));
-        if self.text_since(start).split("{{").skip(1).any(is_reference) {
+        if crate::braces::after_openings(self.text_since(start)).any(is_reference) {
             let detail = "a reference in a string is not replaced; write the path without braces and quotes";
             return Err(self.error(start, detail));
         }

@@ -73,6 +73,7 @@ mod reencryption;
 mod resolutions;
 mod responses;
 mod restoring;
+mod run_references;
 pub mod schedule_index;
 pub mod security;
 pub mod shards;

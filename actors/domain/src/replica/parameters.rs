@@ -1,11 +1,13 @@
 //! Fixes the values of a task's parameters, and a workflow's requesters, in the event that creates or
 //! reopens an execution.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Replica;
 use super::budget::JSON_BYTE_COST;
+use super::run_references::fill_defaults;
+use crate::braces;
 use crate::capability::Capability;
 use crate::command::Client;
 use crate::event::Event;
@@ -13,34 +15,36 @@ use crate::execution::binding::Binding;
 use crate::execution::state::Occurrence;
 use crate::identifier::TaskId;
 use crate::json::Json;
+use crate::task::definition::Definition;
 use crate::task::parameters;
 use crate::task::rules::Requirement;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::template;
 
-/// The title of a run with these values.
-pub(super) fn title_of(title: &str, values: &Sealed) -> Arc<str> {
+/// The title of a run with these values of its parameters, and of the run itself.
+pub(super) fn title_of(title: &str, values: &Sealed, run: Option<Json>) -> Arc<str> {
     let values = values.text().and_then(Json::parse).unwrap_or_else(Json::null);
-    template::title(title, &Json::Object([("parameters".into(), values)].into())).into()
+    let mut document = BTreeMap::from([("parameters".to_owned(), values)]);
+    document.extend(run.map(|run| ("run".to_owned(), run)));
+    template::title(title, &Json::Object(document)).into()
 }
 
 impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
     /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.
     pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) -> usize {
-        let (scheduled_at, occurrence) = match &*event {
+        let occurrence = match &*event {
             // A step uses the values of its run, and a resumed run keeps its own.
             event if event.execution().is_some_and(|id| id.is_step() || self.workflow_run(id).is_some()) => {
                 return 0;
             }
             // It was lent under an earlier definition.
             event if event.lent().is_some() => return 0,
-            Event::TaskScheduled { execution, occurrence, scheduled_at, .. }
-            | Event::TaskSkipped { execution, occurrence, scheduled_at, .. } => {
-                (*scheduled_at, Some((*execution, *occurrence)))
+            Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
+                Some(*occurrence)
             }
-            Event::TaskReopened { scheduled_at, .. } => (*scheduled_at, None),
+            Event::TaskReopened { .. } => None,
             _ => return 0,
         };
         let may_be_rollout = task.rules.is_workflow() && task.definition.may_use(Capability::Scripts);
@@ -51,22 +55,12 @@ impl Replica {
         let reads_previous = definition.as_ref().is_some_and(|it| it.extension.reads_previous);
         let is_exclusive = definition.as_ref().is_some_and(|it| it.is_exclusive());
         let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
+        let run = definition.as_ref().and_then(|it| self.values_of_opened(it, event, &mut work));
         let (mut parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
-        let mut cause = Json::Object([].into());
-        if parameters.values().any(|parameter| parameter.from.is_some()) {
-            let text = match (&*event, occurrence) {
-                (Event::TaskReopened { cause, .. }, _) => {
-                    cause.as_ref().and_then(Sealed::text).map(str::to_owned)
-                }
-                (_, Some((id, occurrence))) => self.cause_of_occurrence(task.id, &task.rules, id, occurrence),
-                (_, None) => None,
-            };
-            work += JSON_BYTE_COST * text.as_ref().map_or(0, String::len);
-            cause = text.as_deref().and_then(Json::parse).unwrap_or(cause);
-            if let Json::Object(fields) = &mut cause {
-                fields.insert("scheduled_at".into(), Json::Text(scheduled_at.to_string()));
-            }
-        }
+        work += run.as_ref().map_or(0, |run| fill_defaults(&mut parameters, run));
+        let reads_cause = parameters.values().any(|parameter| parameter.from.is_some());
+        let cause =
+            if reads_cause { self.parsed_cause(task, event, &mut work) } else { Json::Object([].into()) };
         let (Event::TaskScheduled { binding, .. }
         | Event::TaskSkipped { binding, .. }
         | Event::TaskReopened { binding, .. }) = event
@@ -89,7 +83,7 @@ impl Replica {
         let mut requesters = BTreeSet::new();
         if task.rules.is_workflow() {
             requesters.extend(client.map(|client| client.subject.clone()));
-            if let Some((_, occurrence)) = occurrence {
+            if let Some(occurrence) = occurrence {
                 requesters.extend(self.indirect_requesters(task.id, occurrence));
                 requesters.extend(self.deferred_requester(task.slot, occurrence));
             }
@@ -101,8 +95,8 @@ impl Replica {
         }
         let title = title.map(|title| {
             // A title has few references, each of which may be to all values.
-            work += JSON_BYTE_COST * bytes * title.matches("{{").count();
-            title_of(&title, &values)
+            work += JSON_BYTE_COST * bytes * braces::after_openings(&title).count();
+            title_of(&title, &values, run)
         });
         let caller = binding.as_ref().and_then(|binding| binding.caller.clone());
         let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
@@ -135,6 +129,38 @@ impl Replica {
             ..Binding::default()
         }));
         work + JSON_BYTE_COST * bytes
+    }
+
+    /// The cause of the execution that an event opens, with its scheduled time.
+    fn parsed_cause(&self, task: &Task, event: &Event, work: &mut usize) -> Json {
+        let mut cause = Json::Object([].into());
+        let (text, scheduled_at) = match event {
+            Event::TaskReopened { cause, scheduled_at, .. } => {
+                (cause.as_ref().and_then(Sealed::text).map(str::to_owned), scheduled_at)
+            }
+            Event::TaskScheduled { execution, occurrence, scheduled_at, .. }
+            | Event::TaskSkipped { execution, occurrence, scheduled_at, .. } => {
+                (self.cause_of_occurrence(task.id, &task.rules, *execution, *occurrence), scheduled_at)
+            }
+            _ => return cause,
+        };
+
+        *work += JSON_BYTE_COST * text.as_ref().map_or(0, String::len);
+        cause = text.as_deref().and_then(Json::parse).unwrap_or(cause);
+        if let Json::Object(fields) = &mut cause {
+            fields.insert("scheduled_at".into(), Json::Text(scheduled_at.to_string()));
+        }
+        cause
+    }
+
+    fn values_of_opened(&self, definition: &Definition, event: &Event, work: &mut usize) -> Option<Json> {
+        let (Event::TaskScheduled { execution, scheduled_at, binding, .. }
+        | Event::TaskSkipped { execution, scheduled_at, binding, .. }
+        | Event::TaskReopened { execution, scheduled_at, binding, .. }) = event
+        else {
+            return None;
+        };
+        self.values_of_run(definition, *execution, *scheduled_at, binding.as_deref(), work)
     }
 
     fn may_lease_values(&self, task: &Task) -> bool {

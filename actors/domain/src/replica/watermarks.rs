@@ -13,6 +13,8 @@ use super::accounts::size_of_value;
 use super::apply::ApplyContext;
 use super::budget::JSON_BYTE_COST;
 use super::parameters::title_of;
+use super::run_references::fill_defaults;
+use crate::braces;
 use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::binding::Binding;
@@ -49,6 +51,10 @@ impl ApplyContext<'_> {
         let Ok(mut definition) = open.definition.open_definition() else { return };
         let mut binding = open.binding.as_deref().cloned().unwrap_or_default();
 
+        let mut work = 0;
+        let run = self.replica.values_of_run(&definition, id, open.scheduled_at, Some(&binding), &mut work);
+        work += run.as_ref().map_or(0, |run| fill_defaults(&mut definition.parameters, run));
+
         let watermarks = parameters::by_name(task.activity.extension.watermarks.as_ref());
         let mut given = parameters::by_name(binding.parameters.as_ref());
         for (name, parameter) in &mut definition.parameters {
@@ -64,10 +70,10 @@ impl ApplyContext<'_> {
 
         let (values, bytes) =
             parameters::values_and_cost(&definition.parameters, Some(&Json::Object(given)), &Json::null());
-        self.charge(open.definition.size() + JSON_BYTE_COST * bytes);
+        self.charge(work + open.definition.size() + JSON_BYTE_COST * bytes);
         binding.title = definition.title.map(|title| {
-            self.charge_if_bounded(JSON_BYTE_COST * bytes * title.matches("{{").count());
-            title_of(&title, &values)
+            self.charge_if_bounded(JSON_BYTE_COST * bytes * braces::after_openings(&title).count());
+            title_of(&title, &values, run)
         });
         binding.parameters = Some(values);
         binding.extension.change(|options| options.awaits_watermarks = false);

@@ -98,13 +98,6 @@ impl LocalClock {
         day.and_then(|day| DAYS.get(day)).copied().unwrap_or_default()
     }
 
-    /// The day before an instant and its own day on this clock, such as `2027-01-31`.
-    pub(crate) fn dates(self, instant: Timestamp) -> [String; 2] {
-        let day = self.local(instant).map(|local| local.date_naive());
-        [day.and_then(|day| day.pred_opt()), day]
-            .map(|day| day.map(|day| day.to_string()).unwrap_or_default())
-    }
-
     /// The instant at which a clock in UTC shows what this one shows at `instant`.
     pub(crate) fn face(self, instant: Timestamp) -> Timestamp {
         Timestamp(instant.0 + Zone::of(self.0).segment(instant.0.div_euclid(1_000)).offset * 1_000)

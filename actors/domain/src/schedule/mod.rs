@@ -27,6 +27,7 @@ mod error;
 mod evaluation;
 mod expression;
 mod field;
+mod offsets;
 mod posix;
 mod quartz;
 mod recurrence;
@@ -46,6 +47,8 @@ pub use self::clock::{DisplayedInstant, LocalClock, local_time};
 pub use self::description::describe;
 pub use self::error::{ScheduleError, ScheduleFieldError};
 pub use self::expression::EXPRESSION_BYTES_MAX;
+#[doc(hidden)]
+pub use self::offsets::ZoneOffsets;
 pub use self::quartz::looks_like_quartz;
 pub use self::rrule::RULE_BYTES_MAX;
 pub use self::spread::jitter_of;

@@ -192,6 +192,7 @@ impl Definition {
     #[must_use]
     pub fn has_run_references(&self) -> bool {
         self.extension.has_env
+            || self.extension.offsets.is_some()
             || self.action.leaves().any(|action| action.script().is_some() || action.workspace().is_some())
     }
 

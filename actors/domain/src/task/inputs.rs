@@ -89,7 +89,7 @@ fn put(action: &mut Action, inputs: &BTreeMap<String, String>, cause: &str) -> R
 /// Escapes `{{` in a value of the cause, so that it cannot reference a secret. Only the definition decides
 /// which secrets are used where.
 fn escape_templates(value: &Json) -> String {
-    value.to_string().replace("{{", r"\u007b\u007b")
+    crate::braces::escape_in_json(&value.to_string())
 }
 
 /// Returns the inputs that cannot be inserted into an action, with the reasons.

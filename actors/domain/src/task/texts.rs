@@ -180,7 +180,8 @@ impl Definition {
             title,
             extension,
         } = self;
-        let DefinitionExtension { has_env: _, triggers, reads_previous: _, host_order: _ } = &**extension;
+        let DefinitionExtension { has_env: _, triggers, reads_previous: _, host_order: _, offsets: _ } =
+            &**extension;
 
         // Every execution shows its parameters and its cause, so a mask on their sources would hide nothing.
         for Parameter { schema: _, default: _, from: _ } in parameters.values() {}

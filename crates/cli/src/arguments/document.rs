@@ -11,6 +11,7 @@ use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
+use escapement_documents::tasks::Lint;
 use escapement_documents::tasks::changed_fields;
 use escapement_formats::text;
 use escapement_responses::received::Task;
@@ -66,7 +67,7 @@ impl TaskFile {
         // JSON that needs no change is sent verbatim, which keeps every digit.
         let is_verbatim = matches!(&loader.found.tasks[..], [only] if Some(&only.task) == json.as_ref());
         if is_verbatim {
-            loader.warnings.clear();
+            loader.warnings.retain(|warning| warning.lint != Lint::Syntax);
         }
         let mut tasks = loader.finish()?.tasks;
         if tasks.len() != 1 {

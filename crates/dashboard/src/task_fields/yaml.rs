@@ -2,8 +2,11 @@
 
 use std::collections::HashSet;
 
+use escapement_documents::positions::Positions;
+use escapement_documents::tasks::written::steps_of;
+use escapement_domain::json::steps;
+use escapement_formats::yaml;
 pub(super) use escapement_formats::yaml::write;
-use escapement_formats::{json, yaml};
 use serde_json::{Map, Number, Value};
 
 /// Reads one document. An error has its line, from 1.
@@ -26,8 +29,7 @@ pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
 
     // A variable is text, so `1.10` must not become `1.1`.
     let document = parsed.documents.pop().unwrap_or_default();
-    let mut variables = HashSet::new();
-    numeric_variables(&document, &mut variables);
+    let variables = numeric_variables(&document);
     if let Some(number) = parsed.respelled.iter().find(|number| variables.contains(&number.read)) {
         return Err((
             number.line,
@@ -37,50 +39,19 @@ pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
     Ok(document)
 }
 
-fn numeric_variables<'a>(value: &'a Value, found: &mut HashSet<&'a Number>) {
-    found.extend(value["env"].as_object().into_iter().flat_map(Map::values).filter_map(Value::as_number));
-
-    let groups = [&value["steps"], &value["finally"]];
-    let named = groups.into_iter().filter_map(Value::as_object).flat_map(Map::values);
-    let listed = groups.into_iter().filter_map(Value::as_array).flatten();
-    for part in named.chain(listed).chain(value.get("action")) {
-        numeric_variables(part, found);
-    }
+/// The numbers in the `env` of a task, its steps and their actions.
+fn numeric_variables(task: &Value) -> HashSet<&Number> {
+    let owners = steps_of(task).map(|(_, step)| step).chain([task]);
+    let variables =
+        owners.flat_map(|owner| [&owner["env"], &owner["action"]["env"]]).filter_map(Value::as_object);
+    variables.flat_map(Map::values).filter_map(Value::as_number).collect()
 }
 
-/// The line, from 1, of the value at a JSON Pointer, or of its closest ancestor that begins a line.
+/// The line, from 1, of the value at a JSON Pointer, or of its closest ancestor.
 pub(super) fn line_of(text: &str, pointer: &str) -> usize {
-    // Each key and list marker with its line and depth. A list may be in the same column as its key.
-    let mut entries = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        let mut rest = line.trim_start();
-        while rest == "-" || rest.starts_with("- ") {
-            entries.push((index + 1, 2 * (line.len() - rest.len()) + 1, None));
-            rest = rest[1..].trim_start();
-        }
-        let key = rest.split_once(": ").map(|(key, _)| key).or_else(|| rest.strip_suffix(':'));
-        if let Some(key) = key.filter(|key| !key.starts_with('#')) {
-            entries.push((
-                index + 1,
-                2 * (line.len() - rest.len()),
-                Some(key.trim_matches(['"', '\'', ' '])),
-            ));
-        }
-    }
-    let mut within = &entries[..];
-    let mut line = 1;
-    for step in pointer.split('/').skip(1) {
-        let Some(&(_, depth, _)) = within.first() else { break };
-        let mut children = within.iter().enumerate().filter(|(_, (_, own, _))| *own == depth).enumerate();
-        let found = children.find(|(position, (_, (.., key)))| {
-            key.map_or_else(|| position.to_string(), json::escaped) == step
-        });
-        let Some((_, (index, &(number, ..)))) = found else { break };
-        line = number;
-        within = &within[index + 1..];
-        within = &within[..within.iter().take_while(|(_, own, _)| *own > depth).count()];
-    }
-    line
+    let position = steps(&format!("/0{pointer}")).and_then(|path| Positions::of_yaml(text).find(&path));
+    let before = position.and_then(|position| text.get(..position.key.unwrap_or(position.value).start));
+    before.unwrap_or_default().matches('\n').count() + 1
 }
 
 #[cfg(test)]

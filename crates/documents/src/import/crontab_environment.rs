@@ -190,7 +190,7 @@ pub(super) fn add_jobs(jobs: Vec<Job>, conversion: &mut Conversion) {
     for (Job { at, mut task, recipients, .. }, name) in jobs.into_iter().zip(names) {
         task["name"] = json!(name);
         let written = task["action"].to_string();
-        if written.contains("{{secrets.") || written.contains("{{id_token:") {
+        if crate::import::has_secret_reference(&written) {
             conversion.not_converted(&at, "the task reads `{{…}}` in this job as a reference to a secret");
         }
         if !recipients.is_empty() {

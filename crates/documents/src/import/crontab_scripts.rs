@@ -144,9 +144,8 @@ impl ScriptDirectory {
 
     /// One job for each script, with the schedule, user and settings of `line`.
     fn jobs(&self, directory: &Path, line: &Job) -> Vec<Job> {
-        let changes_directory = simple_commands(&line.command)
-            .iter()
-            .any(|command| command.words.iter().any(|word| word == "cd"));
+        let changes_directory =
+            simple_commands(&line.command).iter().any(|command| command.iter().any(|word| word == "cd"));
         let job = |(name, at): &(String, Location)| {
             let mut job = line.clone();
             job.at = at.clone();
@@ -182,7 +181,7 @@ pub(super) fn run_parts_directory(line: &str) -> Option<String> {
         return None;
     }
     simple_commands(line).into_iter().find_map(|command| {
-        let arguments = command.words.iter().skip_while(|word| base_name(word) != "run-parts").skip(1);
+        let arguments = command.iter().skip_while(|word| base_name(word) != "run-parts").skip(1);
         let directory = arguments.last()?.trim_end_matches('/');
         directory.starts_with('/').then(|| directory.to_owned())
     })
@@ -192,8 +191,8 @@ pub(super) fn run_parts_directory(line: &str) -> Option<String> {
 fn only_runs_parts(line: &str) -> bool {
     let mut calls = 0;
     let is_plain = simple_commands(line).iter().all(|command| {
-        let words = command.words.iter().map(String::as_str);
-        let ignored = ["{", "}", "]", "!", "nice", "--report", "--verbose", "-v"];
+        let words = command.iter().map(String::as_str);
+        let ignored = ["]", "nice", "--report", "--verbose", "-v"];
         match words.filter(|word| !ignored.contains(word)).collect::<Vec<_>>()[..] {
             [] | ["cd", "/"] | ["test" | "[", "-x" | "-e" | "-f", "/usr/sbin/anacron"] => true,
             [program, _] if base_name(program) == "run-parts" => {

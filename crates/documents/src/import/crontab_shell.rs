@@ -1,32 +1,11 @@
-//! Splits a shell command line into simple commands, to name a job and to find its background processes.
-//!
-//! Nothing is expanded or validated: the job's shell still receives the original text.
+//! Finds the background processes of a command line, which cron does not wait for.
 
-use std::iter::Peekable;
-use std::mem;
-use std::str::Chars;
+use crate::shell::{Shell, descendants};
 
 /// Appended to a line, makes the shell wait for its background processes and keeps its exit status.
 pub(super) const WAIT: &str = "\nstatus=$?; wait; exit $status";
 /// Programs that start a process which outlives them.
 const DAEMONIZERS: [&str; 6] = ["daemon", "daemonize", "screen", "setsid", "start-stop-daemon", "tmux"];
-
-/// A command without its redirections.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct SimpleCommand {
-    /// The words, without quotes.
-    pub(super) words: Vec<String>,
-    terminator: Terminator,
-    is_in_subshell: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Terminator {
-    Background,
-    /// `&>`: a redirection in bash, but `&` followed by `>` in a POSIX shell.
-    BashRedirection,
-    Other,
-}
 
 /// How a line uses background processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,94 +19,9 @@ pub(super) enum Background {
     Detached,
 }
 
-#[derive(Default)]
-struct Splitter {
-    commands: Vec<SimpleCommand>,
-    words: Vec<String>,
-    word: Option<String>,
-    is_redirected: bool,
-    depth: usize,
-}
-
-impl Splitter {
-    fn word(&mut self) -> &mut String {
-        self.word.get_or_insert_default()
-    }
-
-    fn end_word(&mut self) {
-        if let Some(word) = self.word.take()
-            && !mem::take(&mut self.is_redirected)
-        {
-            self.words.push(word);
-        }
-    }
-
-    fn end_command(&mut self, terminator: Terminator) {
-        self.end_word();
-        let words = mem::take(&mut self.words);
-        self.commands.push(SimpleCommand { words, terminator, is_in_subshell: self.depth > 0 });
-    }
-}
-
-/// Splits a line at its control operators. Commands may have no words.
-pub(super) fn simple_commands(line: &str) -> Vec<SimpleCommand> {
-    let mut splitter = Splitter::default();
-    let mut chars = line.chars().peekable();
-    while let Some(char) = chars.next() {
-        match char {
-            '#' if splitter.word.is_none() => break,
-            ' ' | '\t' => splitter.end_word(),
-            '\\' => splitter.word().extend(chars.next()),
-            '\'' => splitter.word().extend(chars.by_ref().take_while(|char| *char != '\'')),
-            '"' => read_quoted(&mut chars, '"', splitter.word()),
-            '`' => {
-                read_quoted(&mut chars, '`', &mut String::new());
-                splitter.word().push('$');
-            }
-            '$' if chars.peek() == Some(&'(') => {
-                skip_substitution(&mut chars);
-                splitter.word().push('$');
-            }
-            '<' | '>' => {
-                splitter.word.take_if(|word| word.bytes().all(|byte| byte.is_ascii_digit()));
-                splitter.end_word();
-                while chars.next_if(|next| "<>&|".contains(*next)).is_some() {}
-                splitter.is_redirected = true;
-            }
-            '&' | '|' if chars.next_if_eq(&'&').is_some() => splitter.end_command(Terminator::Other),
-            '&' if chars.peek() == Some(&'>') => splitter.end_command(Terminator::BashRedirection),
-            '&' => splitter.end_command(Terminator::Background),
-            ';' | '|' | '\n' => splitter.end_command(Terminator::Other),
-            '(' | ')' => {
-                splitter.end_command(Terminator::Other);
-                splitter.depth = splitter.depth.saturating_add_signed(if char == '(' { 1 } else { -1 });
-            }
-            _ => splitter.word().push(char),
-        }
-    }
-    splitter.end_command(Terminator::Other);
-    splitter.commands
-}
-
-fn read_quoted(chars: &mut Peekable<Chars<'_>>, quote: char, word: &mut String) {
-    while let Some(char) = chars.next().filter(|char| *char != quote) {
-        word.extend(if char == '\\' { chars.next() } else { Some(char) });
-    }
-}
-
-fn skip_substitution(chars: &mut Peekable<Chars<'_>>) {
-    let mut depth = 0_usize;
-    while let Some(char) = chars.next() {
-        match char {
-            '\\' => drop(chars.next()),
-            '\'' => drop(chars.find(|char| *char == '\'')),
-            '"' => read_quoted(chars, '"', &mut String::new()),
-            '(' => depth += 1,
-            ')' if depth <= 1 => return,
-            ')' => depth -= 1,
-            _ => {}
-        }
-    }
+/// The words of each command of a line.
+pub(super) fn simple_commands(line: &str) -> Vec<Vec<String>> {
+    Shell::parse(line).map(|shell| shell.commands()).unwrap_or_default()
 }
 
 /// The last component of a path.
@@ -138,28 +32,30 @@ pub(super) fn base_name(path: &str) -> &str {
 /// Classifies the background processes of a line that `shell` runs.
 pub(super) fn background(line: &str, shell: &str) -> Background {
     let is_posix = matches!(base_name(shell), "sh" | "dash");
-    let commands = simple_commands(line);
-    let in_background = |command: &&SimpleCommand| {
-        command.terminator == Terminator::Background
-            || is_posix && command.terminator == Terminator::BashRedirection
+    let starts_nested = |pair: &[String]| pair[0] == "-c" && !ampersands(&pair[1], false, &[]).is_empty();
+    let detaches = |words: &Vec<String>| {
+        words.first().is_some_and(|program| DAEMONIZERS.contains(&base_name(program)))
+            || words.windows(2).any(starts_nested)
     };
-    let detaches = |command: &SimpleCommand| {
-        let nested = command.words.windows(2).filter(|pair| pair[0] == "-c");
-        let mut nested = nested.flat_map(|pair| simple_commands(&pair[1]));
-        command.words.first().is_some_and(|program| DAEMONIZERS.contains(&base_name(program)))
-            || nested.any(|command| command.terminator == Terminator::Background)
-    };
-    let started: Vec<&SimpleCommand> = commands.iter().filter(in_background).collect();
-    if commands.iter().any(detaches) || started.iter().any(|command| command.is_in_subshell) {
-        return Background::Detached;
-    }
-    // The last `&` may be escaped or part of a comment, so the line is split again without it.
-    let is_trailing = |rest: &str| !simple_commands(rest).iter().any(|command| in_background(&command));
-    match started.len() {
-        0 => Background::None,
-        1 if line.strip_suffix('&').is_some_and(is_trailing) => Background::Trailing,
+
+    let started = ampersands(line, is_posix, &[]);
+    match started[..] {
+        _ if simple_commands(line).iter().any(detaches) => Background::Detached,
+        [] => Background::None,
+        _ if started != ampersands(line, is_posix, &["subshell"]) => Background::Detached,
+        [end] if end == line.len() => Background::Trailing,
         _ => Background::Children,
     }
+}
+
+/// Where each `&` operator ends, outside substitutions and the `skipped` kinds of nodes. A POSIX shell reads `&>` as `&` and `>`.
+fn ampersands(line: &str, is_posix: bool, skipped: &[&str]) -> Vec<usize> {
+    let Some(shell) = Shell::parse(line) else { return Vec::new() };
+    let nodes =
+        descendants(shell.root(), &[&["command_substitution", "arithmetic_expansion"], skipped].concat());
+    let operators =
+        nodes.into_iter().filter(|it| it.kind() == "&" || is_posix && it.kind().starts_with("&>"));
+    operators.map(|operator| operator.end_byte()).collect()
 }
 
 #[cfg(test)]

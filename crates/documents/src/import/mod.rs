@@ -66,3 +66,8 @@ fn put(task: &mut Value, name: &str, value: Value) {
         task[name] = value;
     }
 }
+
+/// Whether imported text would be read as a reference to a secret or an ID token.
+fn has_secret_reference(text: &str) -> bool {
+    !escapement_security::references(text).is_empty()
+}

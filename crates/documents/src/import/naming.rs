@@ -10,7 +10,6 @@ const NAME_CHARS_MAX: usize = 60;
 /// How deeply `sh -c` and its like are followed.
 const NESTING_MAX: usize = 4;
 const FALLBACK: &str = "job";
-const KEYWORDS: &str = "! { } if then elif else fi while until do done esac";
 /// Commands that only test or prepare something.
 const GUARDS: &str = ". : [ [[ case cd exit export false for hash mountpoint on_ac_power pgrep pidof ps read set \
                       source systemd-detect-virt test trap true type ulimit umask unset wait which";
@@ -110,7 +109,7 @@ fn name_of_line(line: &str, depth: usize) -> Option<JobName> {
         return None;
     }
     let commands = simple_commands(line);
-    let names = commands.iter().filter_map(|command| name_of_words(&command.words, depth));
+    let names = commands.iter().filter_map(|command| name_of_words(command, depth));
     let is_minor = |name: &str| is_among(name, MINOR) || is_among(name, INTERPRETERS);
     names.min_by_key(|name| (name.base == "sleep", is_minor(&name.base)))
 }
@@ -121,7 +120,7 @@ fn name_of_words(mut words: &[String], depth: usize) -> Option<JobName> {
         let program = base_name(first);
         let is_assignment = first.split_once('=').is_some_and(|(name, _)| !name.contains('/'));
         let is_lookup = program == "command" && arguments.first().is_some_and(|option| option == "-v");
-        if is_assignment || is_among(first, KEYWORDS) {
+        if is_assignment {
             words = arguments;
         } else if is_lookup || is_among(program, GUARDS) {
             return None;

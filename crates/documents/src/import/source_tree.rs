@@ -213,7 +213,7 @@ impl<'a> Entry<'a> {
     /// Consumes a scalar that is not empty.
     pub(super) fn text(self) -> Option<&'a str> {
         let text = self.peek().filter(|text| !text.is_empty())?;
-        if text.contains("{{secrets.") || text.contains("{{id_token:") {
+        if crate::import::has_secret_reference(text) {
             self.advise("has a reference in `{{…}}`, which Escapement replaces with a secret or token");
         }
         self.accept();

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::braces;
 use escapement_formats::json::shown;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
 
@@ -41,7 +42,7 @@ pub(super) fn for_each_document(
         let outcome = builder.parse(text, lines_before);
         file_budget -= budget - builder.budget;
         if let Err(mut refusal) = outcome {
-            if text.contains("{{") {
+            if braces::occur_in(text) {
                 refusal.reason.push_str("; if this is a template, render it first");
             }
             refusal.report(&file.path, "the document", conversion);

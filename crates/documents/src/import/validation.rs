@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::Conversion;
 use super::recognition::name;
+use crate::tasks::written::steps_of;
 use crate::tasks::{
     ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, no_occurrence_error,
 };
@@ -165,10 +166,7 @@ fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
 }
 
 fn users(task: &Value) -> impl Iterator<Item = &str> {
-    let lists = [&task["steps"], &task["finally"], &task["action"]["steps"]].into_iter();
-    let steps = lists.flat_map(|it| {
-        it.as_array().into_iter().flatten().chain(it.as_object().into_iter().flat_map(|it| it.values()))
-    });
+    let steps = steps_of(task).map(|(_, step)| step);
     steps.chain([task]).filter_map(|step| step["action"]["user"].as_str())
 }
 

@@ -342,6 +342,15 @@ pub(super) fn read_of_task(
     Some(workflow)
 }
 
+/// Stands for work that could not be read, so that the rest of its task can be checked.
+pub(super) fn placeholder() -> domain::Action {
+    domain::Action::Queue { queue: String::new(), payload: None }
+}
+
+pub(super) fn is_placeholder(action: &domain::Action) -> bool {
+    matches!(action, domain::Action::Queue { queue, .. } if queue.is_empty())
+}
+
 /// Reports a task or a step without work. It probably has another word for `script`, so a script's fields are no further errors.
 pub(super) fn missing_work<T>(
     owner: &mut Fields<'_>,

@@ -12,12 +12,12 @@ use utoipa::ToSchema;
 
 use super::{TaskNames, predecessors};
 
-/// The task that a step starts and waits for.
+/// The task that a step starts and waits for. A request may have only its name.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct StepCall {
     /// Its id or name. Responses contain the id.
     task: String,
-    /// Values for its parameters. Their strings may refer to `parameters`, `matrix` and `steps`.
+    /// Values for its parameters. Their strings may refer to `parameters`, `matrix`, `steps` and `run`.
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     parameters: BTreeMap<String, Option<Box<RawValue>>>,
@@ -31,11 +31,16 @@ impl From<Call> for StepCall {
 }
 
 pub(super) fn read(field: &Field<'_>, names: &TaskNames, errors: &mut ValidationErrors) -> Option<Call> {
-    let mut fields = field.object(errors)?;
-    let task = fields.required("task", errors).and_then(|task| {
+    let resolve = |task: &Field<'_>, errors: &mut ValidationErrors| {
         let found = predecessors::resolve(&task.string(errors)?, names);
         found.map_err(|detail| errors.add(&task.pointer, detail)).ok()
-    });
+    };
+    if field.node.string().is_some() {
+        return Some(Call::new(resolve(field, errors)?, BTreeMap::new()));
+    }
+
+    let mut fields = field.object(errors)?;
+    let task = fields.read_required("task", None, errors, resolve);
     let given =
         fields.take("parameters").and_then(|given| given.entries_up_to(PARAMETERS_MAX, "parameters", errors));
     let parameters =

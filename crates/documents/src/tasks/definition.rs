@@ -5,12 +5,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_domain::agent::Hosts;
-use escapement_domain::codec;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::extension::DefinitionExtension;
 use escapement_domain::limits::{
-    DEFINITION_BYTES_MAX, DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
-    OPEN_EXECUTIONS_PER_TASK_MAX, PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
+    DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPEN_EXECUTIONS_PER_TASK_MAX,
+    PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
 };
 use escapement_domain::schedule::LocalClock;
 use escapement_domain::task::definition::Definition;
@@ -21,22 +20,22 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::Workspace;
 use escapement_executor::EnvDeny;
 use escapement_formats::duration;
-use escapement_formats::json::{Encode, Field, ValidationError, ValidationErrors, raw, read, request_body};
+use escapement_formats::json::{Encode, Field, ValidationErrors, raw, read, request_body};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
 use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
-use super::offline::{self, OFFLINE_RANGE};
+use super::offline::OFFLINE_RANGE;
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
-use super::rates::{self, PerKey};
+use super::rates::PerKey;
 use super::trigger::{self, Trigger};
 use super::workspace::{self, TaskWorkspace};
 use super::{
-    Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, http_call, inputs,
-    names, no_occurrence_error, program, task_env, trigger_values,
+    Purpose, READ_ONLY, TaskNames, ValidationContext, inputs, names, program, references, task_env,
+    trigger_values,
 };
 
 request_body! {
@@ -47,7 +46,9 @@ request_body! {
     {
         /// A human-readable name.
         #[schema(max_length = 256)]
-        name: String = required(task_name),
+        name: String = required_among(|fields, errors| {
+            Some(fields.read_required("name", None, errors, task_name).unwrap_or_default())
+        }),
         /// A human-readable description.
         #[schema(max_length = 4096)]
         description: String = optional(description) or String::new(),
@@ -57,20 +58,20 @@ request_body! {
         /// manual task.
         trigger: task::trigger::Trigger as Trigger =
             required_among(|fields, errors| match fields.take("trigger") {
-                Some(field) => trigger::read(&field, context, task_names, errors),
+                Some(field) => trigger::read(&field, context, task_names, errors).or(Some(task::trigger::Trigger::Manual)),
                 None => Some(task::trigger::Trigger::Manual),
             }),
         /// Values that each execution gets from its requester, its cause or their defaults. The action refers to
         /// them as `{{parameters.NAME}}`.
         #[schema(example = json!({ "database": { "type": "string", "enum": ["shop", "crm"], "default": "shop" } }))]
         parameters: BTreeMap<String, Parameter> as TaskParameters = optional(parameters::read) or BTreeMap::new(),
-        /// The title of each run, such as `{{parameters.commit}}`. It may refer to parameters.
+        /// The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run.
         #[schema(max_length = 256)]
         title: Option<String> = optional(read::line(NAME_BYTES_MAX)),
         /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
         /// `script` with the other fields of a `process` or a `container` beside it.
         action: task::action::Action as Action =
-            required_among(|fields, errors| action::read_of_task(fields, context, task_names, errors)),
+            required_among(|fields, errors| action::read_of_task(fields, context, task_names, errors).or_else(|| Some(action::placeholder()))),
         /// Environment variables of all its scripts, programs and containers, unless they set the same name.
         #[schema(example = json!({ "DAY": "{{run.date}}" }))]
         env: Option<BTreeMap<String, String>> =
@@ -162,7 +163,8 @@ request_body! {
 
 impl TaskDefinition {
     /// Builds the document for a definition and its state.
-    pub fn of(definition: Definition, state: Phase) -> Self {
+    pub fn of(mut definition: Definition, state: Phase) -> Self {
+        references::shorten(&mut definition);
         Self {
             env: task_env::of(&definition),
             trigger: trigger_values::for_document(&definition),
@@ -204,7 +206,7 @@ impl TaskDefinition {
         }
     }
 
-    fn into_definition(mut self) -> Definition {
+    pub(super) fn into_definition(mut self) -> Definition {
         let mut extension = DefinitionExtension::default();
         extension.host_order = self.hosts.as_deref_mut().and_then(hosts::take_order);
         Definition {
@@ -260,71 +262,6 @@ impl Encode<Field<'_>> for TaskDefinition {
 impl Encode<Option<Phase>> for State {
     fn encode(state: &Option<Phase>) -> impl Serialize {
         state.map(Self)
-    }
-}
-
-/// Reads a task.
-pub(super) fn read(
-    field: &Field<'_>,
-    context: &ValidationContext<'_>,
-    task_names: &TaskNames,
-    errors: &mut ValidationErrors,
-) -> Option<ValidatedTask> {
-    let mut body = TaskDefinition::read(field, &hosts::context_of(field, context), task_names, errors)?;
-    let state = match body.state {
-        Some(Phase::Active) => Some(RequestedState::Active),
-        Some(Phase::Paused) => Some(RequestedState::Paused),
-        Some(Phase::Finished) | None => None,
-    };
-    let env = body.env.take();
-    let shared = body.workspace.take();
-    let mut definition = body.into_definition();
-    trigger_values::store_filters(&mut definition);
-    if let Some(env) = env {
-        task_env::inherit(&mut definition, &env, &context.rules.env_deny, field, errors);
-    }
-    if let Some(shared) = shared {
-        workspace::inherit(&mut definition, shared, context);
-        if errors.is_empty() && definition.workspace().is_none() {
-            errors.add(
-                field.pointer_to("workspace"),
-                "no script, program or container of this task would use it",
-            );
-        }
-    }
-    // An invalid predecessor is missing from the trigger, and has been reported.
-    if errors.is_empty() {
-        super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);
-        super::step_references::check(&mut definition, field, task_names, errors);
-        hosts::check(&definition, field, errors);
-        offline::check(&definition, field, errors);
-        workspace::check(&definition, field, context, errors);
-        rates::check(&definition, field, errors);
-        super::trigger_settings::check(&definition, field, errors);
-        trigger_values::read(&mut definition, field, context.now, errors);
-        super::watermarks::check(&mut definition, field, errors);
-        parameters::check(&mut definition, field, task_names, errors);
-    }
-    check_size(&definition, field, errors);
-    inputs::check_compatibility(&definition, field, errors);
-    http_call::check_heartbeat_timeout(
-        &definition.action,
-        definition.timeout,
-        &field.pointer_to("action"),
-        errors,
-    );
-    if errors.is_empty() && context.purpose == Purpose::Create {
-        let error = no_occurrence_error(&definition, &field.pointer, context.now);
-        error.into_iter().for_each(|ValidationError { pointer, detail }| errors.add(pointer, detail));
-    }
-    Some(ValidatedTask { definition, state })
-}
-
-fn check_size(definition: &Definition, field: &Field<'_>, errors: &mut ValidationErrors) {
-    let bytes = codec::encode(definition).len();
-    if bytes > DEFINITION_BYTES_MAX {
-        let detail = format!("a definition may have at most {DEFINITION_BYTES_MAX} bytes, got {bytes}");
-        errors.add(&field.pointer, detail);
     }
 }
 

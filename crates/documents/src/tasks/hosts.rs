@@ -12,8 +12,9 @@ use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
 use escapement_domain::words::Words as _;
+use escapement_domain::workflow::When;
 use escapement_domain::workflow::{HostOrder, Step};
-use escapement_formats::json::{Encode, Field, ValidationErrors, read};
+use escapement_formats::json::{Encode, Field, ValidationErrors, read, shown};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -306,6 +307,37 @@ pub(super) fn order_warning(definition: &Definition) -> Option<String> {
          `order: by_host` to take a batch through all steps, or `order: by_step` to keep this"
             .to_owned()
     })
+}
+
+/// Warns of the steps that would undo a change on all hosts, because it has failed on one.
+pub(super) fn handler_warnings(definition: &Definition) -> Vec<String> {
+    let is_everywhere = |step: &&Step| {
+        step.when == When::Failed
+            && !definition.is_rollout()
+            && definition.hosts_of(step).is_some_and(Hosts::is_each)
+    };
+    let warning = |step: &Step| {
+        format!(
+            "/action/steps/{0}/when: after a failure on one host, `{0}` runs on all of them; to run it only where a step has \
+             failed, set `order: by_host` in the task's `hosts`",
+            step.name
+        )
+    };
+    definition.action.steps().iter().filter(is_everywhere).map(warning).collect()
+}
+
+/// Warns of a list of names that suggests another order than that of its batches. `hosts` is the field as it was written.
+pub(super) fn names_warning(hosts: &Value) -> Option<String> {
+    let mut names = Vec::from_iter(hosts["names"].as_array()?.iter().filter_map(Value::as_str));
+    if hosts["run"] != "each" || hosts["batch"].is_null() || names.is_sorted() {
+        return None;
+    }
+    names.sort_unstable();
+    Some(format!(
+        "batches take the hosts in alphabetical order, beginning with `{}`, and not in the order of this list; sort the list, or \
+         give the first hosts a task or a step of their own",
+        shown(names.first()?)
+    ))
 }
 
 /// A callback goes to the cluster, so it could not end an attempt that a host supervises.

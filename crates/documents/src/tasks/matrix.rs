@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::braces;
 use escapement_domain::json::{self, Json};
 use escapement_domain::limits::{EXCLUSIONS_MAX, MATRIX_ITEMS_MAX, POINTER_BYTES_MAX};
 use escapement_domain::task::action::Action;
@@ -86,7 +87,8 @@ fn axis(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Axis> {
 
 /// Turns `{{steps.plan.result}}` into `/steps/plan/result`.
 fn pointer_of_reference(text: &str) -> Option<String> {
-    let path = text.strip_prefix("{{")?.strip_suffix("}}")?.trim();
+    let path = braces::enclosed(text)?.trim();
+    let path = super::references::with_dotted_indexes(path).unwrap_or_else(|| path.to_owned());
     let is_plain = |char: char| !char.is_whitespace() && !char.is_control() && !matches!(char, '{' | '}');
     let is_valid = path.len() < POINTER_BYTES_MAX
         && (path.starts_with("steps.") || path.starts_with("parameters."))

@@ -9,6 +9,7 @@
 mod action;
 mod call;
 mod coincidence;
+mod compiler;
 mod condition_warnings;
 mod container;
 mod definition;
@@ -18,6 +19,7 @@ mod hosts;
 mod http_call;
 mod inputs;
 mod kubernetes;
+mod lints;
 mod manual_start;
 mod matrix;
 mod minimal;
@@ -32,7 +34,9 @@ mod predecessors;
 mod program;
 mod program_limits;
 mod rates;
+mod references;
 mod script;
+mod script_warnings;
 mod short_forms;
 mod step_lists;
 mod step_order;
@@ -50,6 +54,8 @@ mod warnings;
 mod watermarks;
 mod without_cluster;
 mod workspace;
+#[doc(hidden)]
+pub mod written;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -91,8 +97,16 @@ pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};
 pub use self::warnings::warnings;
 pub use self::without_cluster::{validate_without_cluster, warnings_without_cluster};
+#[doc(hidden)]
+pub use self::{
+    compiler::Compiled,
+    lints::{Lint, Warning, silenced_in},
+    references::activation_warning,
+    warnings::{named_warnings, warnings_of_document},
+    without_cluster::compile_without_cluster,
+};
 use escapement_executor::ProcessRules;
-use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
+use escapement_formats::json::{Node, ValidationError};
 pub use program_limits::memory_size;
 
 /// Response fields that are ignored when a client sends them back.
@@ -192,27 +206,7 @@ pub fn check_among(
     context: &ValidationContext<'_>,
     task_names: &TaskNames,
 ) -> Result<ValidatedTask, Vec<ValidationError>> {
-    let mut errors = ValidationErrors::default();
-    let checked = definition::read(&Field::new(node, pointer), context, task_names, &mut errors);
-    match checked {
-        Some(checked) if errors.is_empty() => Ok(checked),
-        _ => Err(in_document(node, pointer, errors.into_vec())),
-    }
-}
-
-/// The checks of a whole definition do not know which short forms its document has.
-fn in_document(task: Node<'_>, place: &str, errors: Vec<ValidationError>) -> Vec<ValidationError> {
-    let mut placed = Vec::with_capacity(errors.len());
-    for mut error in errors {
-        if let Some(within) = error.pointer.strip_prefix(place).filter(|within| within.contains("/action")) {
-            error.pointer = format!("{place}{}", written_pointer(task, within));
-        }
-        // A variable of the task's `env` is checked in each step.
-        if !placed.contains(&error) {
-            placed.push(error);
-        }
-    }
-    placed
+    compiler::compile(node, pointer, context, task_names).into_valid()
 }
 
 /// Returns an error if a scheduled task has no future occurrence. Unscheduled tasks always pass. `place` is

@@ -8,7 +8,7 @@ mod reading;
 use std::collections::BTreeMap;
 
 use escapement_domain::task::action::{ContainerAction, ProcessAction};
-use escapement_executor::value_references;
+use escapement_domain::template::value_references;
 use escapement_formats::json::ValidationErrors;
 
 use self::reading::Reading;

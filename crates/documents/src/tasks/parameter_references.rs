@@ -1,6 +1,6 @@
 //! Checks an action's references to parameters, matrix axes and steps when its task is saved.
 //!
-//! Does not contain: their syntax or their substitution, which the executor defines.
+//! Does not contain: their syntax or their substitution, which the domain and the executor define.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,11 +8,13 @@ use std::ops::Range;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE};
-use escapement_domain::template::run_references;
-use escapement_executor::{ValueReference, chooses_credential_host, value_references};
+use escapement_domain::template::{ValueReference, run_references, value_references};
+use escapement_domain::{braces, run_values};
+use escapement_executor::chooses_credential_host;
 use escapement_formats::json::{ValidationErrors, escaped, shown, suggestion};
 use serde_json::Value;
 
+use super::compiler::Unread;
 use super::parameter_commands;
 use super::text_warnings::invalid_secret;
 
@@ -26,6 +28,7 @@ pub(super) struct ReferenceScope<'a> {
     pub(super) ancestors: Vec<&'a str>,
     /// The names that may follow `run.`; none if that is text in this task.
     pub(super) run: &'a [&'a str],
+    pub(super) unread: &'a Unread,
 }
 
 /// Checks what references could choose in an action that is not a workflow. `pointer` leads to the action.
@@ -70,9 +73,12 @@ pub(super) fn visit_texts(value: &Value, pointer: &str, visit: &mut dyn FnMut(&s
 
 /// Whether a text ends inside a reference to a secret or an ID token.
 fn opens_secret(text: &str) -> bool {
-    let unclosed = text.rsplit_once("}}").map_or(text, |(_, rest)| rest);
-    let mut insides = unclosed.split("{{").skip(1).map(str::trim_start);
-    insides.any(|inside| inside.starts_with("secrets.") || inside.starts_with("id_token:"))
+    braces::after_openings(braces::after_last(text)).any(is_secret)
+}
+
+/// Whether the text after a `{{` refers to a secret or an ID token, in a valid way or not.
+fn is_secret(inside: &str) -> bool {
+    ["secrets.", "id_token:"].iter().any(|start| inside.trim_start().starts_with(start))
 }
 
 impl ReferenceScope<'_> {
@@ -125,7 +131,7 @@ impl ReferenceScope<'_> {
                 self.check(reference)
             };
             if let Err(detail) = checked {
-                return errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
+                errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
             }
         }
     }
@@ -133,26 +139,23 @@ impl ReferenceScope<'_> {
     /// Checks a title or a value of a call. The cluster substitutes their references, and records the result.
     pub(super) fn check_template(&self, value: &Value, pointer: &str, errors: &mut ValidationErrors) {
         visit_texts(value, pointer, &mut |text, place, is_key| {
-            if text.split("}}").any(opens_secret) {
+            if braces::after_openings(text).any(is_secret) {
                 errors.add(
                     place,
                     "this is recorded in plain text, so it cannot refer to a secret or an ID token",
                 );
             }
-            if let Some((range, _)) = self.run_references(text).pop() {
-                let detail = "only actions have the values of the run. A called task has its caller's dates, and a \
-                              parameter gets the time with `from: /scheduled_at`";
-                errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
-            }
-            for (range, reference) in value_references(text) {
-                let checked = if is_key {
+            for (range, reference) in value_references(text).into_iter().chain(self.run_references(text)) {
+                let name = reference.text().strip_prefix("run.").filter(|name| self.run.contains(name));
+                let checked = if name.is_some_and(|name| !run_values::is_recorded(name)) {
+                    Err("only an action has this value of the run".into())
+                } else if is_key {
                     Err("a value cannot choose a name: write it out".into())
                 } else {
                     self.check(reference)
                 };
                 if let Err(detail) = checked {
                     errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
-                    break;
                 }
             }
         });
@@ -172,6 +175,10 @@ impl ReferenceScope<'_> {
             })
         };
         match path[..] {
+            ["parameters", ..] if self.unread.lacks("parameters") => Ok(()),
+            ["matrix", ..] if self.unread.has(&["matrix", "hosts", "split"]) => Ok(()),
+            ["steps", _, "status" | "result", ..] if self.unread.has(&["needs"]) => Ok(()),
+            ["run", run_values::TASK_NAME] => Ok(()),
             ["parameters", name, ..] => {
                 let names: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
                 known(name, &names, "the task has no parameter")

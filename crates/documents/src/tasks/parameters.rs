@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::braces;
 use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::identifier::TaskId;
 use escapement_domain::json::{Json, quoted, steps};
 use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
-use escapement_domain::run_values;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::texts::References;
 use escapement_domain::task::trigger::Trigger;
+use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{ParameterSchema, check_schema_cost, count_patterns};
 use escapement_formats::json::{
     Encode, Field, Node, Shape, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
@@ -19,10 +21,8 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::hosts::HOST_AXIS;
-use super::parameter_references::{ReferenceScope, check_action};
-use super::steps::placed_steps;
-use super::{TaskNames, predecessors, step_order};
+use super::references::recorded_name;
+use super::{TaskNames, predecessors};
 
 const NAME_BYTES_MAX: usize = 64;
 const SCHEMA_BYTES_MAX: usize = 16 * 1024;
@@ -30,11 +30,13 @@ const SCHEMA_BYTES_MAX: usize = 16 * 1024;
 const PATTERNS_MAX: usize = 32;
 /// How deep a given value may be nested. The documents that hold it add levels of their own.
 const VALUE_DEPTH_MAX: usize = 32;
+/// The start of 2027.
+const SAMPLE_TIME: Timestamp = Timestamp(1_798_761_600_000);
 /// The only source that every execution has.
 const SCHEDULED_AT: &str = "/scheduled_at";
 
 /// Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
-/// `default`, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
+/// `default`, which may refer to the run, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
 /// `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`.
 #[derive(Debug, ToSchema)]
 #[schema(value_type = BTreeMap<String, Object>)]
@@ -70,7 +72,9 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
                 format!("a parameter's name has 1 to {NAME_BYTES_MAX} ASCII letters, digits, `-` and `_`");
             errors.add(&field.pointer, detail);
         }
-        let Some(parameter) = read_one(&field, errors) else { continue };
+        // The references to an invalid parameter are still valid.
+        let unread = || Parameter { schema: "{}".into(), default: None, from: None };
+        let parameter = read_one(&field, errors).unwrap_or_else(unread);
         patterns += count_patterns(&parameter.schema);
         if patterns > PATTERNS_MAX {
             errors
@@ -80,7 +84,10 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
         let compiled = ParameterSchema::compile(&parameter.schema);
         match compiled.and_then(|schema| check_schema_cost(&parameter.schema).map(|()| schema)) {
             Ok(schema) => {
-                if let Some(Err(error)) = parameter.default.as_deref().map(|default| schema.check(default)) {
+                let check = |default: &str| {
+                    schema.check(default).or_else(|_| schema.check(&with_sample_run(default)))
+                };
+                if let Some(Err(error)) = parameter.default.as_deref().map(check) {
                     errors.add(format!("{}/default{}", field.pointer, error.pointer), error.detail);
                 }
             }
@@ -103,13 +110,28 @@ fn read_one(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Paramete
         return None;
     };
     let (mut keywords, mut default, mut from) = (Vec::new(), None, None);
+    let mut is_required = None;
     for (keyword, value) in entries {
         match keyword.as_str() {
+            // As a list, it is a keyword of JSON Schema.
+            "required" if value.shape() == Shape::Bool => is_required = Some(value.text() == "true"),
             "default" => default = Some(value.compact()),
             "from" => from = Field::new(value, field.pointer_to("from")).line(POINTER_BYTES_MAX, errors),
             _ => keywords.push(format!("{}:{}", quoted(&keyword), value.compact())),
         }
     }
+    match is_required {
+        Some(true) if default.is_some() => errors.add(
+            field.pointer_to("required"),
+            "a parameter with a `default` is not required; remove one of the two",
+        ),
+        Some(false) if default.is_none() && from.is_none() => errors.add(
+            field.pointer_to("required"),
+            "a parameter without a `default` is required; give it one, such as `default: \"\"`",
+        ),
+        _ => {}
+    }
+
     let schema = format!("{{{}}}", keywords.join(","));
     if schema.len() > SCHEMA_BYTES_MAX {
         let detail = format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes, got {}", schema.len());
@@ -120,13 +142,55 @@ fn read_one(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Paramete
     Some(Parameter { schema, default, from })
 }
 
+/// A default with the values of some run in place of its references.
+fn with_sample_run(default: &str) -> String {
+    braces::replace(default, &mut |inside| {
+        let sample = match recorded_name(inside)? {
+            "id" => "01900000-0000-7000-8000-000000000000",
+            "scheduled_at" => "2027-01-01T01:00:00.000Z",
+            "date" | "previous_date" => "2027-01-01",
+            "month" | "previous_month" => "2027-01",
+            "year" => "2027",
+            "month_number" | "day" | "hour" => "01",
+            "number" => "1",
+            "weekday" => "Fri",
+            "timezone" => "UTC",
+            _ => "name",
+        };
+        Some(sample.into())
+    })
+}
+
+/// Warns of each parameter whose schema refuses the time that it gets.
+pub(super) fn time_warnings(definition: &Definition) -> Vec<String> {
+    let mut found = Vec::new();
+    for (name, parameter) in &definition.parameters {
+        let Some(from) = parameter.from.as_deref().filter(|from| [SCHEDULED_AT, "/event/at"].contains(from))
+        else {
+            continue;
+        };
+        // A pattern may allow only the times of the schedule.
+        let timetable = Timetable::compile(definition, TaskId(0), SAMPLE_TIME, Vec::new()).ok();
+        let at = timetable.and_then(|timetable| timetable.next_after(SAMPLE_TIME)).unwrap_or(SAMPLE_TIME);
+
+        if ParameterSchema::cached(&parameter.schema)
+            .is_ok_and(|it| it.check(&quoted(&at.to_string())).is_err())
+        {
+            found.push(format!(
+                "/parameters/{name}/from: `{from}` is a time such as `{at}`, which this schema refuses, so every run fails; \
+                 for a date, write `default: \"{{{{run.date}}}}\"` in place of `from`"
+            ));
+        }
+    }
+    found
+}
+
 fn too_long(bytes: usize) -> String {
     format!("the values may have at most {PARAMETER_VALUES_BYTES_MAX} bytes of JSON in total, got {bytes}")
 }
 
-/// Checks parameters against the trigger, and the references of every action. Replaces the names of
-/// predecessors in `from` with ids.
-pub(super) fn check(
+/// Checks each `from` against the trigger, and replaces the names of predecessors in it with ids.
+pub(super) fn resolve_sources(
     definition: &mut Definition,
     task: &Field<'_>,
     task_names: &TaskNames,
@@ -144,47 +208,6 @@ pub(super) fn check(
             Some(Ok(from)) => parameter.from = Some(from),
             Some(Err(detail)) => errors.add(format!("{place}/from"), detail),
             None => {}
-        }
-    }
-    let mut templates = Vec::new();
-    definition.visit_texts(&mut |text| {
-        if text.owner.is_empty() && text.references == References::Recorded {
-            templates.push((text.pointer(), Value::from(text.value.as_str())));
-        }
-    });
-
-    let (parameters, steps) = (&definition.parameters, definition.action.steps());
-    let mut run = if definition.has_run_references() { run_values::NAMES.to_vec() } else { Vec::new() };
-    run.retain(|name| *name != "number" || definition.offline.is_none());
-    run.retain(|name| *name != "commit" || definition.workspace().is_some_and(|it| it.git.is_some()));
-    let run = &run[..];
-    for (place, template) in templates {
-        let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new(), run };
-        scope.check_template(&template, &format!("{}{place}", task.pointer), errors);
-    }
-    if steps.is_empty() {
-        let on_each_host = definition.runs_on_each_host();
-        if !parameters.is_empty() || on_each_host || !run.is_empty() {
-            let axes = Vec::from_iter(on_each_host.then_some(HOST_AXIS));
-            let scope = ReferenceScope { parameters, axes, ancestors: Vec::new(), run };
-            let place = task.pointer_to("action");
-            definition.action.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
-            check_action(&definition.action, &scope, &place, errors);
-        }
-        return;
-    }
-    let ancestors = step_order::ancestors(steps);
-    for (place, step) in placed_steps(task, steps) {
-        let host = definition.has_host_axis(step).then_some(HOST_AXIS);
-        let scope = ReferenceScope {
-            parameters,
-            axes: step.axes().chain(host).collect(),
-            ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
-            run,
-        };
-        step.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
-        if let Some(action) = step.action() {
-            check_action(action, &scope, &format!("{place}/action"), errors);
         }
     }
 }

@@ -7,7 +7,7 @@ use escapement_domain::limits::{
 };
 use escapement_domain::task::{definition as domain, retry_on as classes};
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Field, PerMille, Shape, ValidationErrors, read, request_body, shown};
+use escapement_formats::json::{self, Field, PerMille, Shape, ValidationErrors, read, request_body, shown};
 use utoipa::ToSchema;
 
 use super::enums::MisfirePolicy;
@@ -53,17 +53,13 @@ request_body! {
 impl Retry {
     /// Reads a policy, or the number of attempts, as `--retry` takes it.
     pub(super) fn read_or_count(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Self> {
-        if field.node.shape() != Shape::Number {
+        // A template or a form may have put the number into quotes.
+        let text = field.node.string().unwrap_or_else(|| field.node.text().to_owned());
+        let Some(number) = json::parse(text.as_bytes()).ok().filter(|node| node.shape() == Shape::Number)
+        else {
             return Self::read(field, errors);
-        }
-
-        let attempts = read::integer(0..=ATTEMPTS_MAX)(field, errors)?;
-        if attempts == 1 {
-            errors.add(
-                &field.pointer,
-                "this counts the first attempt too; write 2 for one retry, or 0 for none",
-            );
-        }
+        };
+        let attempts = read::integer(0..=ATTEMPTS_MAX)(&Field::new(number, field.pointer.as_str()), errors)?;
         Some(Self::of(domain::Retry { max_attempts: attempts.max(1), ..DEFAULT_RETRY }, None, None))
     }
 }

@@ -41,8 +41,8 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
         let mapped = steps.entries().into_iter().flatten().map(|(_, step)| step);
         mapped.chain(steps.elements().into_iter().flatten())
     });
-    let called =
-        steps.take(WORKFLOW_STEPS_MAX).filter_map(|step| step.field("call")?.field("task")?.string());
+    let calls = steps.take(WORKFLOW_STEPS_MAX).filter_map(|step| step.field("call"));
+    let called = calls.filter_map(|call| call.field("task").unwrap_or(call).string());
     texts.chain(sources).chain(called).filter(|text| text.parse::<TaskId>().is_err()).collect()
 }
 

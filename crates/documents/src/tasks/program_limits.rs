@@ -12,6 +12,8 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 /// Size units, for input and output.
 const UNITS: [(&str, u64); 4] = [("TiB", MIB * MIB), ("GiB", 1024 * MIB), ("MiB", MIB), ("KiB", KIB)];
+const DECIMAL_UNITS: [(&str, u64); 5] =
+    [("TB", 1_000_000_000_000), ("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000), ("KB", 1_000)];
 /// The allowed range of a memory limit.
 const MEMORY: RangeInclusive<u64> = MIB..=MIB * MIB;
 
@@ -33,7 +35,7 @@ request_body! {
     }
 }
 
-/// Reads an amount of memory, as a number of bytes or a string with a binary unit.
+/// Reads an amount of memory, as a number of bytes or a string with a unit.
 pub fn memory_size(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u64> {
     bytes(field, MEMORY, "", errors)
 }
@@ -43,7 +45,7 @@ fn output(field: &Field<'_>, output_bytes_max: usize, errors: &mut ValidationErr
     bytes(field, KIB..=output_bytes_max as u64, most, errors)
 }
 
-/// Reads a size as a number of bytes or a string with a binary unit. `why` explains the upper bound.
+/// Reads a size as a number of bytes or a string with a unit. `why` explains the upper bound.
 fn bytes(
     field: &Field<'_>,
     allowed: RangeInclusive<u64>,
@@ -53,9 +55,15 @@ fn bytes(
     let found = match field.node.shape() {
         Shape::Text => {
             let text = field.string(errors)?;
-            UNITS.iter().find_map(|(unit, size)| {
-                text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(*size)
-            })
+            let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+            let size = UNITS.iter().chain(&DECIMAL_UNITS).find(|(name, _)| *name == unit);
+            let Some((number, (_, size))) = number.trim().parse::<u64>().ok().zip(size) else {
+                let units =
+                    "a whole number with a unit: KiB, MiB, GiB, TiB, or kB, MB, GB, TB for powers of 1,000";
+                errors.add(&field.pointer, format!("expected a number of bytes, or {units}"));
+                return None;
+            };
+            number.checked_mul(*size)
         }
         _ => Some(field.integer(0..=u64::MAX, errors)?),
     };

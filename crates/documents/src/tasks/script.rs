@@ -1,7 +1,9 @@
 //! Reads scripts and their interpreters, and checks them against the rest of their task.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use escapement_domain::braces;
 use escapement_domain::extension::ActionExtension;
 use escapement_domain::run_values;
 use escapement_domain::sparse_box::SparseBox;
@@ -16,6 +18,8 @@ use super::program::{arguments, is_program};
 
 /// Maximum length of a script, in bytes.
 const SCRIPT_BYTES_MAX: usize = 128 * 1024;
+/// The references that are reported for one script.
+const REFERENCE_ERRORS_MAX: usize = 20;
 /// The interpreter of a script that names none.
 const DEFAULT_INTERPRETER: &str = "bash";
 
@@ -79,7 +83,7 @@ fn words(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>
     }
 
     let line = field.string(errors)?;
-    if line.contains(['"', '\'', '\\', '\0']) || line.contains("{{") {
+    if line.contains(['"', '\'', '\\', '\0']) || braces::occur_in(&line) {
         errors.add(
             &field.pointer,
             "write a list of words instead of quotes or references, such as `[psql, --file]`",
@@ -120,7 +124,7 @@ fn without_env(mut words: Vec<String>) -> Result<Vec<String>, String> {
 
     let first = words.first().map_or("", String::as_str);
     let is_name = !first.is_empty() && !first.contains(|it: char| it == '/' || it.is_whitespace());
-    if first.contains("{{") || !is_name && !is_program(first) {
+    if braces::occur_in(first) || !is_name && !is_program(first) {
         return Err(format!(
             "expected the name or the absolute path of an interpreter, such as `python3`, got `{}`",
             shown(first)
@@ -138,7 +142,7 @@ pub(super) fn check(
 ) {
     let Some(script) = action.script() else { return };
     let place = format!("{pointer}/script");
-    if let Some(detail) = reference_error(&script.text) {
+    for detail in reference_errors(&script.text) {
         errors.add(&place, detail);
     }
 
@@ -173,8 +177,8 @@ pub(super) fn value_chooses_directory(action: &Action) -> bool {
         && process.env.get("HOME").is_some_and(|home| !value_references(home).is_empty())
 }
 
-/// Describes the first of our references in a script. Other text in braces belongs to the script's own tools.
-fn reference_error(text: &str) -> Option<String> {
+/// Describes our references in a script. Other text in braces belongs to the script's own tools.
+fn reference_errors(text: &str) -> Vec<String> {
     let values = value_references(text).into_iter().chain(run_references(text));
     let values = values.filter_map(|(range, reference)| {
         let variable = match reference.path()?[..] {
@@ -187,13 +191,17 @@ fn reference_error(text: &str) -> Option<String> {
         Some((range, variable))
     });
     let secrets = references(text).into_iter().map(|(range, _)| (range, None));
-    let (range, variable) = values.chain(secrets).min_by_key(|(range, _)| range.start)?;
+    let mut found = Vec::from_iter(values.chain(secrets));
+    found.sort_by_key(|(range, _)| range.start);
 
-    let line = text[..range.start].matches('\n').count() + 1;
-    let reference = shown(&text[range]);
-    let remedy = match variable {
-        Some(variable) => format!("read the variable `{variable}`, as in \"${variable}\""),
-        None => format!("add `env: {{NAME: \"{reference}\"}}`, and read the variable, as in \"$NAME\""),
+    let describe = |(range, variable): (Range<usize>, Option<String>)| {
+        let line = text[..range.start].matches('\n').count() + 1;
+        let reference = shown(&text[range]);
+        let remedy = match variable {
+            Some(variable) => format!("read the variable `{variable}`, as in \"${variable}\""),
+            None => format!("add `env: {{NAME: \"{reference}\"}}`, and read the variable, as in \"$NAME\""),
+        };
+        format!("line {line} of the script has `{reference}`, but a script is not a template; {remedy}")
     };
-    Some(format!("line {line} of the script has `{reference}`, but a script is not a template; {remedy}"))
+    found.into_iter().take(REFERENCE_ERRORS_MAX).map(describe).collect()
 }

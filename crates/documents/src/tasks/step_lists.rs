@@ -35,34 +35,58 @@ pub(super) fn keys_and_names(steps: Node<'_>) -> Vec<(String, String)> {
     elements.filter_map(|(index, step)| Some((index.to_string(), step.field("name")?.string()?))).collect()
 }
 
+/// What the order of a list depends on.
+pub(super) struct Listed<'a> {
+    pub(super) name: &'a str,
+    pub(super) is_finally: bool,
+    /// Whether it is an approval, or has `allow_failure`.
+    pub(super) is_optional: bool,
+    pub(super) has_when: bool,
+    pub(super) runs_on_failure: bool,
+}
+
+impl<'a> Listed<'a> {
+    fn of(step: &'a Step, has_when: bool) -> Self {
+        let is_optional = step.approval().is_some() || step.extension.allows_failure;
+        Self {
+            name: &step.name,
+            is_finally: step.is_finally,
+            is_optional,
+            has_when,
+            runs_on_failure: step.when == When::Failed,
+        }
+    }
+
+    /// The `needs` that a step gets from the `earlier` ones of its list, and whether it gets `when: none_failed`.
+    pub(super) fn implied(&self, earlier: &[Self]) -> (Vec<String>, bool) {
+        let mut peers = earlier.iter().filter(|other| other.is_finally == self.is_finally);
+        let Some(previous) = peers.next_back() else { return (Vec::new(), false) };
+
+        // A failure further back has only skipped the previous step. An approval that fails stops this step anyway,
+        // and an allowed failure further back is no reason to roll back.
+        let watched = peers.filter(|other| self.runs_on_failure && !self.is_finally && !other.is_optional);
+        (
+            watched.chain([previous]).map(|other| other.name.to_owned()).collect(),
+            !self.has_when && !self.is_finally,
+        )
+    }
+}
+
 /// Makes a step follow the `earlier` ones of its list. `field` is the step as it was written.
 pub(super) fn follow(step: &mut Step, earlier: &[Step], field: &Field<'_>, errors: &mut ValidationErrors) {
     if field.has("needs") {
         let detail = "each step of a list follows the one before it; to choose the order, write `steps` as a map by name";
-        return errors.add(field.pointer_to("needs"), detail);
+        errors.add(field.pointer_to("needs"), detail);
     }
 
-    let mut peers = earlier.iter().filter(|other| other.is_finally == step.is_finally).collect::<Vec<_>>();
-    let Some(previous) = peers.pop() else {
-        if step.when == When::Failed && !step.is_finally {
-            errors.add(
-                field.pointer_to("when"),
-                "no step is before this one, so with `when: failed` it would never run",
-            );
-        }
-        return;
-    };
-    if step.when == When::Failed && !step.is_finally {
-        // A failure further back has only skipped the previous step. An approval that fails stops this step anyway,
-        // and an allowed failure further back is no reason to roll back.
-        step.needs.extend(
-            peers
-                .iter()
-                .filter(|other| other.approval().is_none() && !other.extension.allows_failure)
-                .map(|other| other.name.clone()),
+    let earlier = Vec::from_iter(earlier.iter().map(|other| Listed::of(other, true)));
+    let (needs, is_join) = Listed::of(step, field.has("when")).implied(&earlier);
+    if needs.is_empty() && step.when == When::Failed && !step.is_finally && !field.has("needs") {
+        errors.add(
+            field.pointer_to("when"),
+            "no step is before this one, so with `when: failed` it would never run",
         );
-    } else if !field.has("when") && !step.is_finally {
-        step.extension.change(|extension| extension.is_join = true);
     }
-    step.needs.push(previous.name.clone());
+    step.needs = needs;
+    step.extension.change(|extension| extension.is_join |= is_join);
 }

@@ -14,8 +14,9 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Axis, Step};
-use escapement_formats::json::{Field, ValidationErrors, escaped, shown, suggestion};
+use escapement_formats::json::{Field, ValidationErrors, escaped, nearest, shown, suggestion};
 
+use super::compiler::Unread;
 use super::steps::placed_steps;
 use super::{TaskNames, http_call, predecessors, step_order};
 
@@ -32,6 +33,7 @@ struct StepScope<'a> {
     ancestors: &'a BTreeSet<&'a str>,
     /// Whether it is decided for each host of a rollout.
     is_by_host: bool,
+    unread: &'a Unread,
 }
 
 /// Checks a workflow, and replaces the names of predecessors in its conditions with ids.
@@ -39,6 +41,7 @@ pub(super) fn check(
     definition: &mut Definition,
     task: &Field<'_>,
     task_names: &TaskNames,
+    unread: &Unread,
     errors: &mut ValidationErrors,
 ) {
     let steps = definition.action.steps();
@@ -55,7 +58,8 @@ pub(super) fn check(
             task_names,
             steps,
             ancestors: &ancestors[step.name.as_str()],
-            is_by_host: definition.is_rollout() && !step.precedes_rollout(),
+            is_by_host: definition.is_rollout() && !step.precedes_rollout() || unread.has(&["hosts"]),
+            unread,
         };
         conditions.push(scope.condition(step, &place, errors));
         if let Err(detail) = scope.check_expression(step) {
@@ -139,6 +143,7 @@ impl StepScope<'_> {
         for path in &paths {
             let path: Vec<&str> = path.iter().map(String::as_str).collect();
             match (&path[..], self.trigger) {
+                (["event", ..], _) if self.unread.has(&["trigger"]) => {}
                 (["parameters", name, ..], _) => self.check_parameter(name)?,
                 (["steps", name, "status"] | ["steps", name, "result", ..], _) => {
                     self.check_ancestor(name)?
@@ -179,6 +184,7 @@ impl StepScope<'_> {
         let path = json::steps(pointer).unwrap_or_default();
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         match (path.as_slice(), self.trigger) {
+            (["event" | "tasks", ..], _) if self.unread.has(&["trigger"]) => {}
             (["parameters", name, ..], _) => self.check_parameter(name)?,
             (["steps", name, "status"], _) => {
                 self.check_ancestor(name)?;
@@ -226,7 +232,7 @@ impl StepScope<'_> {
     }
 
     fn check_parameter(&self, name: &str) -> Result<(), String> {
-        if self.parameters.contains_key(name) {
+        if self.parameters.contains_key(name) || self.unread.lacks("parameters") {
             return Ok(());
         }
         let declared: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
@@ -240,13 +246,19 @@ impl StepScope<'_> {
 
     fn check_ancestor(&self, name: &str) -> Result<(), String> {
         if self.ancestors.contains(name) {
+            return Ok(());
+        }
+        let names = Vec::from_iter(self.steps.iter().map(|step| step.name.as_str()));
+        if names.contains(&name) && self.unread.has(&["needs"]) {
             Ok(())
-        } else if self.steps.iter().any(|step| step.name == name) {
+        } else if names.contains(&name) {
             Err(format!(
                 "the step `{name}` does not end before this one; a step can only read those that it `needs`, directly or through others"
             ))
         } else {
-            Err(format!("`{}` is not a step of this workflow", shown(name)))
+            let advice =
+                nearest(name, &names).map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
+            Err(format!("`{}` is not a step of this workflow{advice}", shown(name)))
         }
     }
 }

@@ -239,7 +239,7 @@ pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &D
     own.map(|own| ("/action".to_owned(), own)).into_iter().chain(steps)
 }
 
-/// Reads a map or a list of steps, and the task's `finally`. Returns `None` if any step is invalid.
+/// Reads a map or a list of steps, and the task's `finally`. Returns `None` if the steps have no valid order.
 pub(super) fn read(
     field: &Field<'_>,
     finally: Option<&Field<'_>>,
@@ -252,7 +252,6 @@ pub(super) fn read(
         errors.add(&field.pointer, "a workflow needs at least one step");
         return None;
     }
-    let before = errors.len();
     let room = WORKFLOW_STEPS_MAX - entries.len();
     let last = finally
         .and_then(|field| step_lists::named_steps(field, room, "further steps", errors))
@@ -261,32 +260,36 @@ pub(super) fn read(
     let are_lists =
         [Some(field), finally].map(|group| group.is_some_and(|it| it.node.shape() == Shape::List));
     let mut steps = Vec::new();
+    let mut has_order = true;
     for (position, (name, field)) in entries.iter().chain(&last).enumerate() {
         if known[..position].contains(&name.as_str()) {
             errors.add(&field.pointer, format!("`{}` is already the name of a step", shown(name)));
+            has_order = false;
         }
         let is_finally = position >= entries.len();
         let is_listed = are_lists[usize::from(is_finally)];
         let scope = StepContext { known: &known, is_finally, is_listed, context, names };
-        let Some(mut step) = step(name, field, &scope, errors) else { continue };
-        // After an invalid step, the order is unknown.
-        if is_listed && steps.len() == position {
+        let unread = || domain::Step {
+            is_finally,
+            ..domain::Step::new(name, StepWork::Action(action::placeholder()))
+        };
+        let mut step = step(name, field, &scope, errors).unwrap_or_else(unread);
+        if is_listed {
             step_lists::follow(&mut step, &steps, field, errors);
         }
         steps.push(step);
     }
-    for (step, (_, field)) in
-        steps.iter().zip(entries.iter().chain(&last)).filter(|_| steps.len() == known.len())
-    {
+    for (step, (_, field)) in steps.iter().zip(entries.iter().chain(&last)) {
         let is_last = |name: &&String| steps.iter().any(|other| other.is_finally && other.name == **name);
         if let Some(need) = step.needs.iter().filter(|_| !step.is_finally).find(is_last) {
             errors.add(
                 field.pointer_to("needs"),
                 format!("`{need}` is a `finally` step, which runs after this one"),
             );
+            has_order = false;
         }
     }
-    if errors.len() > before {
+    if !has_order {
         return None;
     }
     match step_order::sorted(steps) {
@@ -384,7 +387,7 @@ fn step(
     fields.finish("a step", errors);
     let step = domain::Step {
         name: name.to_owned(),
-        work: work?,
+        work: work.unwrap_or_else(|| StepWork::Action(action::placeholder())),
         needs,
         when,
         condition: condition.into_iter().map(|(pointer, value)| (pointer, canonical(value))).collect_tree(),

@@ -11,6 +11,8 @@ use escapement_domain::workflow::StepWork;
 use escapement_executor::{EnvDeny, check_container_variable};
 use escapement_formats::json::{Field, ValidationErrors, escaped};
 
+use super::action::is_placeholder;
+
 /// Variables by name.
 pub(super) type Variables = BTreeMap<String, String>;
 
@@ -38,7 +40,7 @@ pub(super) fn inherit(
     let place = task.pointer_to("env");
     let heirs = definition.action.leaves().filter(|action| action.env().is_some()).count();
     let bytes: usize = shared.iter().map(|(name, value)| 2 * name.len() + value.len()).sum();
-    if heirs == 0 && !shared.is_empty() {
+    if heirs == 0 && !shared.is_empty() && !definition.action.leaves().any(is_placeholder) {
         return errors
             .add(place, "`env` applies only to scripts, programs and containers, and this task has none");
     }
@@ -78,10 +80,10 @@ pub(super) fn inherit(
 
 /// Gives a workflow's `directory` to each script and program that has none.
 pub(super) fn inherit_directory(workflow: &mut Action, field: &Field<'_>, errors: &mut ValidationErrors) {
+    let mut has_program = workflow.leaves().any(is_placeholder);
     let Action::Workflow { steps, .. } = workflow else { return };
     let Some(directory) = super::program::directory(field, errors) else { return };
 
-    let mut has_program = false;
     for step in steps {
         if let StepWork::Action(Action::Process(process)) = &mut step.work {
             process.directory.get_or_insert_with(|| directory.clone());

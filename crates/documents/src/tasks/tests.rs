@@ -1,5 +1,6 @@
 //! Validation errors, with their pointers and messages.
 
+mod compiler;
 mod containers;
 mod events;
 mod hosts;
@@ -296,7 +297,7 @@ fn calls_are_checked() {
         let errors = checked(&action("url", json!(url)), Purpose::Create, &ProgramsOffered::Any);
         assert_eq!(errors.expect_err(url)[0].pointer, "/action/url", "{url}");
     }
-    refused(&action("method", json!("FETCH")), "/action/method", "Allowed: GET, HEAD, POST");
+    refused(&action("method", json!("FETCH")), "/action/method", "; allowed: GET, HEAD, POST");
     refused(&action("headers", json!({ "a b": "c" })), "/action/headers/a b", "not a valid header name");
     refused(&action("headers", json!({ "A": "c\nd" })), "/action/headers/A", "control characters");
     refused(&action("headers", json!({ "Host": "x" })), "/action/headers/Host", "sets `Host` itself");
@@ -377,7 +378,7 @@ fn programs_are_checked() {
         "/action/limits/memory",
         "at least 1 MiB and at most 1 TiB,",
     );
-    refused(&action(json!({ "limits": { "memory": "lots" } })), "/action/limits/memory", "`512MiB`");
+    refused(&action(json!({ "limits": { "memory": "lots" } })), "/action/limits/memory", "with a unit: KiB");
     refused(&action(json!({ "limits": { "files": 1 } })), "/action/limits/files", "not a field of limits");
     let builtin = |value: Value| with("/action", value);
     accepted(&builtin(json!({ "type": "builtin", "operation": "noop", "parameters": {} })));

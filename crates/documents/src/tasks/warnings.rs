@@ -13,17 +13,22 @@ use escapement_domain::task::definition::{Definition, Delivery};
 use escapement_domain::task::trigger::{Syntax, Trigger};
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{escaped, shown};
+use serde_json::Value;
 
-use super::placed_actions;
+use super::{Compiled, Lint, Warning, placed_actions, written};
+
+/// The warnings about the texts of one definition.
+const TEXT_WARNINGS_MAX: usize = 20;
 
 /// Returns the warnings for a tenant's definition. `rules` are this node's.
 #[must_use]
 pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> Vec<String> {
-    warnings_on(definition, Some((tenant, rules)))
+    named_warnings(definition, Some((tenant, rules))).into_iter().map(|warning| warning.text).collect()
 }
 
-/// Without a tenant and a node's rules, nothing is said about programs and users.
-pub(super) fn warnings_on(definition: &Definition, node: Option<(&str, &ProcessRules)>) -> Vec<String> {
+/// As [`warnings`], with their names. Without a tenant and a node's rules, nothing is said about programs and users.
+#[must_use]
+pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules)>) -> Vec<Warning> {
     let expression = definition.trigger.parts().iter().find_map(|part| match part {
         Trigger::Cron { expression, syntax: Syntax::Crontab, .. } => looks_like_quartz(expression),
         _ => None,
@@ -38,21 +43,55 @@ pub(super) fn warnings_on(definition: &Definition, node: Option<(&str, &ProcessR
     });
     let losses = (definition.max_losses.is_some_and(|most| most > 1) && definition.delivery == Delivery::AtMostOnce)
         .then(|| "/retry/max_losses: has no effect, because an at_most_once execution ends with its first lost attempt".to_owned());
-    expression
-        .into_iter()
-        .chain(program)
-        .chain(super::text_warnings::warnings(definition))
-        .chain(losses)
-        .chain(super::expression::pattern_warning(definition))
-        .chain(super::overlap_warning::of_overlap(definition))
-        .chain(super::unreachable_steps::warnings(definition))
-        .chain(super::condition_warnings::warnings(definition))
-        .chain(super::hosts::order_warning(definition))
-        .chain(of_deadline(definition))
-        .chain(super::watermarks::warning(definition))
-        .chain(of_monitor(definition))
-        .chain(of_inputs(definition))
-        .collect()
+    let times = Lint::NeverWorks.each(super::parameters::time_warnings(definition));
+
+    let found = [
+        Lint::CronSyntax.each(expression),
+        Lint::Program.each(program),
+        of_texts(definition),
+        Lint::NoEffect.each(losses),
+        Lint::Wildcard.each(super::expression::pattern_warning(definition)),
+        Lint::DroppedStart.each(super::overlap_warning::of_overlap(definition)),
+        Lint::UnreachableStep.each(super::unreachable_steps::warnings(definition)),
+        Lint::Condition.each(super::condition_warnings::warnings(definition)),
+        Lint::HostOrder.each(super::hosts::order_warning(definition)),
+        Lint::FailureHandler.each(super::hosts::handler_warnings(definition)),
+        Lint::Deadline.each(of_deadline(definition)),
+        Lint::SharedWatermark.each(super::watermarks::warning(definition)),
+        Lint::NoEffect.each(of_monitor(definition)),
+        Lint::NeverWorks.each(of_inputs(definition)),
+        times.into_iter().map(|warning| Warning { is_strict: false, ..warning }).collect(),
+    ];
+    found.concat()
+}
+
+fn of_texts(definition: &Definition) -> Vec<Warning> {
+    let mut found = super::script_warnings::warnings(definition);
+    found.extend(super::text_warnings::warnings(definition));
+    found.truncate(TEXT_WARNINGS_MAX);
+    found
+}
+
+impl Compiled {
+    /// The warnings that every node would give. An invalid task has only those about its texts, which need no other field.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<Warning> {
+        match &self.task {
+            Some(task) if self.errors.is_empty() => named_warnings(&task.definition, None),
+            Some(task) => of_texts(&task.definition),
+            None => Vec::new(),
+        }
+    }
+}
+
+/// The warnings about the parts of a task's document that its definition does not keep.
+#[must_use]
+pub fn warnings_of_document(task: &Value) -> Vec<Warning> {
+    let steps = written::steps_of(task).map(|(name, step)| (format!("/action/steps/{name}"), step));
+    let owners = [(String::new(), task)].into_iter().chain(steps);
+    Lint::HostNames.each(owners.filter_map(|(place, owner)| {
+        Some(format!("{place}/hosts/names: {}", super::hosts::names_warning(&owner["hosts"])?))
+    }))
 }
 
 /// Whether the action at a JSON Pointer runs on chosen hosts, where this node's rules do not apply.

@@ -5,7 +5,9 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{Node, ValidationError};
 
-use super::{ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, warnings};
+use super::{
+    Compiled, ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, compiler, warnings,
+};
 
 /// Validates a task that may exist already, so its times may be in the past.
 ///
@@ -16,6 +18,12 @@ pub fn validate_without_cluster(
     names: &TaskNames,
     now: Timestamp,
 ) -> Result<ValidatedTask, Vec<ValidationError>> {
+    compile_without_cluster(task, names, now).into_valid()
+}
+
+/// As [`validate_without_cluster`], and keeps what is known of an invalid task.
+#[must_use]
+pub fn compile_without_cluster(task: Node<'_>, names: &TaskNames, now: Timestamp) -> Compiled {
     let context = ValidationContext {
         now,
         purpose: Purpose::CreateUnderKey,
@@ -25,11 +33,11 @@ pub fn validate_without_cluster(
         manages_cluster: true,
         audits: true,
     };
-    check_among(task, "", &context, names)
+    compiler::compile(task, "", &context, names)
 }
 
 /// The warnings that every node would give.
 #[must_use]
 pub fn warnings_without_cluster(definition: &Definition) -> Vec<String> {
-    warnings::warnings_on(definition, None)
+    warnings::named_warnings(definition, None).into_iter().map(|warning| warning.text).collect()
 }

@@ -1,5 +1,6 @@
 //! A task's `workspace`: schema, serialization and validation.
 
+use escapement_domain::braces;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::texts::References;
@@ -11,6 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::ValidationContext;
+use super::compiler::Unread;
 use super::parameter_references::ReferenceScope;
 use super::steps::{placed_actions, placed_steps};
 
@@ -83,7 +85,7 @@ fn repository(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String
 
     let detail = if has_password || !references(&url).is_empty() {
         "git stores this URL on disk, so it cannot have a password or a secret; use `token`"
-    } else if url.contains("{{") && (scheme.is_empty() || authority.contains("{{")) {
+    } else if braces::occur_in(&url) && (scheme.is_empty() || braces::occur_in(authority)) {
         "a value cannot choose the host of a repository; it may stand in the path, as in `https://HOST/{{parameters.NAME}}.git`"
     } else if !is_known || rest.is_empty() || rest.starts_with(['-', ' ']) {
         "expected a URL such as `https://HOST/PATH` or `git@HOST:PATH`, or an absolute path"
@@ -100,7 +102,7 @@ fn reference(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String>
     for (range, _) in value_references(&text).into_iter().chain(run_references(&text)) {
         sample.replace_range(range.clone(), &"x".repeat(range.len()));
     }
-    if sample.contains("{{") || !Workspace::is_ref(&sample) {
+    if braces::occur_in(&sample) || !Workspace::is_ref(&sample) {
         let detail = format!(
             "expected a branch, a tag, a commit or `{{{{parameters.NAME}}}}`, got `{}`",
             shown(&text)
@@ -172,15 +174,24 @@ pub(super) fn check(
     let Some(workspace) = definition.workspace() else { return };
 
     let place = task.pointer_to("workspace");
+    let unread = &Unread::default();
     let scope = ReferenceScope {
         parameters: &definition.parameters,
         axes: Vec::new(),
         ancestors: Vec::new(),
-        run: &["id"],
+        run: &[],
+        unread,
     };
     workspace.clone().visit_texts(&mut |text| {
         if text.references == References::Recorded {
-            scope.check_template(&text.value.as_str().into(), &format!("{place}/{}", text.field), errors);
+            let place = format!("{place}/{}", text.field);
+            if let Some((range, _)) = run_references(text.value).pop() {
+                errors.add(
+                    &place,
+                    format!("`{}`: a checkout can refer only to parameters", shown(&text.value[range])),
+                );
+            }
+            scope.check_template(&text.value.as_str().into(), &place, errors);
         }
     });
     let is_on_nodes = definition.hosts.is_none()

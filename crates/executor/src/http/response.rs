@@ -6,6 +6,7 @@
 use std::error::Error as _;
 use std::io;
 
+use escapement_domain::template::first_line;
 use escapement_formats::json;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -19,6 +20,9 @@ use super::encoding::{BodyPrefix, decoded};
 
 /// Bytes of a result that are not the body.
 const RESULT_ENVELOPE_BYTES: usize = 64;
+
+/// Bytes of a failed call's response that its error shows.
+const START_BYTES: usize = 200;
 
 /// Allowance for incompressible data, which grows when it is compressed.
 const CODING_BYTES: usize = 1_024;
@@ -72,6 +76,14 @@ impl Body {
     /// The body's length on the wire.
     pub(super) fn length(&self) -> u64 {
         self.length
+    }
+
+    /// The start of the body in one line, which often says why a call has failed. It is masked before it is cut.
+    pub(super) fn start(&self, mask: &Mask) -> String {
+        let ending = if self.text.is_whole { Ending::Complete } else { Ending::Truncated };
+        let bytes = mask.bytes(self.text.bytes.clone(), ending);
+        let text = String::from_utf8_lossy(&bytes);
+        first_line(&Vec::from_iter(text.split_whitespace().take(START_BYTES)).join(" "), START_BYTES)
     }
 
     /// The body's `failed_items`, as JSON text.

@@ -147,7 +147,7 @@ async fn the_status_decides_and_the_body_is_the_result() {
     check(respond("200 OK", r#"{"x": 1.50}"#), "ok", r#"{"status":200,"body":{"x": 1.50}}"#).await;
     check(respond("204 No Content", ""), "ok", r#"{"status":204,"body":null}"#).await;
     check(respond("200 OK", "two\n\"lines\""), "ok", r#"{"status":200,"body":"two\n\"lines\""}"#).await;
-    let refused = "the target responded with 503 Service Unavailable";
+    let refused = "the target responded with 503 Service Unavailable: busy";
     check(respond("503 Service Unavailable", "busy"), refused, r#"{"status":503,"body":"busy"}"#).await;
 }
 

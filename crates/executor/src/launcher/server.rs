@@ -98,6 +98,9 @@ impl ForkRequest {
 pub(super) fn serve() -> io::Result<()> {
     let node = io::stdin();
     rustix::net::sockopt::socket_type(&node)?;
+    // Without a terminal, a prompt such as that of `ssh` fails at once instead of stopping its program. The node's Ctrl-C
+    // does not reach a new session either.
+    process::setsid()?;
     close_inherited()?;
     fork::ensure_waitable_children()?;
     // Otherwise, a guardian's first allocation could clear a whole huge page.

@@ -92,7 +92,6 @@ impl Server {
             .stdin(OwnedFd::from(server_socket))
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            .process_group(0)
             .spawn()?;
         Ok(Self { process, socket })
     }

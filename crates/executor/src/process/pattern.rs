@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use escapement_domain::braces;
 use escapement_domain::execution::artifact;
 
 /// A pattern in `artifacts` or `junit`: a relative path with `*`, `?`, `[…]` and `**`.
@@ -36,7 +37,7 @@ impl ArtifactPattern {
         if !artifact::is_path(path) || path == "~" || path.starts_with("~/") {
             return Err("expected a path inside the working directory, without `..`, such as dist/*".into());
         }
-        if path.contains("{{") {
+        if braces::occur_in(path) {
             return Err("references are not substituted in patterns; use a wildcard".into());
         }
         let component = |name: &str| match name {

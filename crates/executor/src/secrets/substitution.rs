@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use escapement_domain::braces;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
@@ -138,7 +139,7 @@ impl<'a> Substitution<'a> {
 
     pub(super) fn apply_to_workspace(&mut self, workspace: &mut Workspace) -> Result<(), Refusal> {
         let mut apply = || {
-            if let Some(url) = workspace.git.as_mut().filter(|url| url.contains("{{")) {
+            if let Some(url) = workspace.git.as_mut().filter(|url| braces::occur_in(url)) {
                 self.apply(url, Place::UrlScheme)?;
                 // A repository is named like `acme/shop`.
                 *url = url.replace("%2F", "/");
@@ -184,7 +185,7 @@ impl<'a> Substitution<'a> {
     fn placeholders<'t>(&self, text: &'t str) -> Vec<(Range<usize>, Placeholder<'t>)> {
         let mut found = Vec::new();
         // Most texts have no reference, and this test is cheaper than preparing the searches below.
-        if !text.contains("{{") {
+        if !braces::occur_in(text) {
             return found;
         }
         if self.expands_secrets {

@@ -70,6 +70,13 @@ impl ValidationErrors {
         self.reported.is_empty()
     }
 
+    /// Those that will be reported.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reported(&self) -> &[ValidationError] {
+        &self.reported
+    }
+
     /// The first errors, at most 200.
     #[must_use]
     pub fn into_vec(self) -> Vec<ValidationError> {
@@ -444,7 +451,10 @@ impl<'a> Fields<'a> {
                 detail: format!(
                     "`{}` is not a field of {of}; {}",
                     shown(name),
-                    suggestion(name, &self.known)
+                    super::synonyms::parent(name, &self.known).map_or_else(
+                        || suggestion(name, &self.known),
+                        |parent| format!("it belongs under `{parent}`")
+                    )
                 ),
             });
         }

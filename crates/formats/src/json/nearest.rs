@@ -1,6 +1,8 @@
 //! "Did you mean" suggestions for unknown names.
 
-use escapement_domain::spelling::distance_within;
+use std::collections::BTreeSet;
+
+use escapement_domain::spelling::typos_within;
 
 use super::synonyms::synonym;
 
@@ -9,17 +11,24 @@ const DISTANCE_MAX: usize = 3;
 /// Maximum length of a name that is compared or shown in full, in bytes.
 const WORD_BYTES_MAX: usize = 64;
 
-/// Returns the allowed name closest to `found`, if one is close enough.
+/// Returns the allowed name closest to `found`, if one is close enough and no other is as close. Of two that are as many
+/// typos away, the one that begins with more of `found` is closer.
 pub fn nearest<'w>(found: &str, allowed: &[&'w str]) -> Option<&'w str> {
     if found.len() > WORD_BYTES_MAX {
         return None;
     }
     let found = found.to_ascii_lowercase();
-    let (distance, word) = allowed
-        .iter()
-        .filter_map(|word| Some((distance_within(&found, &word.to_ascii_lowercase(), DISTANCE_MAX)?, *word)))
-        .min_by_key(|(distance, _)| *distance)?;
-    (distance * 2 <= word.len().max(found.len())).then_some(word)
+    let typos = |word: &'w str| {
+        // With more than one typo in three letters, unrelated words such as `memory` and `retry` are close.
+        let limit = DISTANCE_MAX.min(word.len().max(found.len()) / 3);
+        let lower = word.to_ascii_lowercase();
+        let shared = found.bytes().zip(lower.bytes()).take_while(|(left, right)| left == right).count();
+        Some(((typos_within(&found, &lower, limit)?, found.len() - shared), word))
+    };
+    let close = BTreeSet::from_iter(allowed.iter().copied().filter_map(typos));
+
+    let (least, word) = close.first()?;
+    close.iter().nth(1).is_none_or(|(next, _)| next > least).then_some(*word)
 }
 
 /// Builds the error for an unknown name, with a suggestion and the allowed names.
@@ -62,6 +71,9 @@ mod tests {
         assert_eq!(nearest("max_atempts", &allowed), Some("max_attempts"));
         assert_eq!(nearest("Jitter", &allowed), Some("jitter"));
         assert_eq!(nearest("colour", &allowed), None);
+        assert_eq!(nearest("nmae", &["name"]), Some("name"));
+        assert_eq!(nearest("memory", &["retry"]), None);
+        assert_eq!(nearest("part3", &["part1", "part2"]), None);
         assert_eq!(nearest(&"x".repeat(10_000), &allowed), None);
     }
 }

@@ -64,6 +64,23 @@ const SYNONYMS: [(&[&str], &[&str]); 38] = [
     (&["process"], &["shell", "script", "command", "exec"]),
 ];
 
+/// Objects of a task, and those of their fields that people write beside them.
+const NESTED: [(&str, &[&str]); 5] = [
+    ("limits", &["memory", "cpu_time", "open_files", "processes"]),
+    ("retry", &["max_attempts", "initial_delay", "max_delay", "multiplier", "retry_on", "max_losses"]),
+    ("hosts", &["match", "names", "order", "batch", "stop_after_failures", "if_offline"]),
+    ("trigger", &["timezone", "every", "expression", "filter"]),
+    ("steps", &["needs", "if", "when", "matrix", "approval", "call", "allow_failure"]),
+];
+
+/// Returns the allowed field whose object has a field named `found`.
+pub(super) fn parent(found: &str, allowed: &[&str]) -> Option<&'static str> {
+    NESTED
+        .iter()
+        .find(|(parent, fields)| allowed.contains(parent) && fields.contains(&found))
+        .map(|(parent, _)| *parent)
+}
+
 /// Returns the allowed name that means the same as `found`.
 pub(super) fn synonym(found: &str, allowed: &[&str]) -> Option<&'static str> {
     let word = found.to_ascii_lowercase().replace(['_', '-'], "");

@@ -134,7 +134,7 @@ async fn a_task_that_needs_more_than_a_pool_has_is_rejected_with_the_pointer() {
     let api = Api::start();
     let refused = api.post("/api/scheduled-tasks", &asking("one", 1)).await;
     assert_eq!(refused.problem(422, "invalid"), ["/resources/staging"]);
-    assert!(refused.text.contains("create it with PUT /api/pools/staging"), "{}", refused.text);
+    assert!(refused.text.contains("declare it under `pools:`"), "{}", refused.text);
     put(&api, "/api/pools/staging", &json!({ "capacity": 2 })).await.expect(201);
     let refused = api.post("/api/scheduled-tasks", &asking("one", 3)).await;
     assert_eq!(refused.problem(422, "invalid"), ["/resources/staging"]);

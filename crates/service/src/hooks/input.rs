@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_documents::tasks::check_name;
+use escapement_domain::braces;
 use escapement_domain::hook::Verification;
 use escapement_domain::limits::{EVENT_NAME_BYTES_MAX, POINTER_BYTES_MAX};
 use escapement_domain::words::Words as _;
@@ -69,7 +70,7 @@ impl HookDefinition {
         match self.verification()? {
             Verification::None => Some("`verify: none` checks no secret: the URL is the credential".into()),
             _ if secret == MASK || referenced_secret(secret).is_some() => None,
-            _ if secret.contains("{{") && secret.contains("secrets.") => {
+            _ if braces::occur_in(secret) && secret.contains("secrets.") => {
                 Some("a reference must be the whole value, written as `{{secrets.NAME}}`".into())
             }
             verify => check_secret(verify, secret).err().map(|error| error.to_string()),
@@ -80,7 +81,7 @@ impl HookDefinition {
 /// The name in a value that is exactly `{{secrets.NAME}}`.
 #[must_use]
 pub fn referenced_secret(value: &str) -> Option<&str> {
-    let name = value.strip_prefix("{{secrets.")?.strip_suffix("}}")?;
+    let name = braces::enclosed(value)?.strip_prefix("secrets.")?;
     secrets_named(value).into_iter().eq([name]).then_some(name)
 }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptFailure, Clock};
+use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 use escapement_executor::{ActionRunner, SecretSource, with_secrets};
@@ -241,7 +242,13 @@ impl Sender {
         timeout: Span,
     ) -> Result<Option<String>, AttemptFailure> {
         let runner = self.runner().ok_or_else(|| AttemptFailure::new("the node is still starting"))?;
-        runner.attempt_action(&message.tenant, key, action, timeout).await
+        let mut end = runner.attempt_action(&message.tenant, key, action, timeout).await;
+
+        // The start of the response follows the status. It may quote the channel's URL, which is a credential.
+        if let Err(AttemptFailure { class: FailureClass::HttpStatus(_), error, .. }) = &mut end {
+            error.truncate(error.find(": ").unwrap_or(error.len()));
+        }
+        end
     }
 }
 

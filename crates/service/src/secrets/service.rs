@@ -5,7 +5,7 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_actors::machine::Machine;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::warnings;
+use escapement_documents::tasks::{Lint, named_warnings};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -181,30 +181,35 @@ impl<'a> SecretService<'a> {
     /// Returns warnings about a definition.
     #[must_use]
     pub fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
-        let mut found = warnings(definition, caller.tenant(), &self.process_rules.get());
-        found.extend(plaintext_warnings(&definition.action));
-        found.extend(self.task_service().calendar_warnings(caller, definition));
-        found.extend(self.task_service().call_warnings(caller, definition));
-        found.extend(self.task_service().requester_warning(caller, definition));
-        found.extend(self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica)));
+        let tasks = self.task_service();
+        let mut found = named_warnings(definition, Some((caller.tenant(), &self.process_rules.get())));
+        found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
+        found.extend(Lint::Calendar.each(tasks.calendar_warnings(caller, definition)));
+        found.extend(Lint::Call.each(tasks.call_warnings(caller, definition)));
+        found.extend(Lint::Requester.each(tasks.requester_warning(caller, definition)));
+        found.extend(
+            Lint::Hosts
+                .each(self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica))),
+        );
+
         let most = found.len() + MISSING_SECRET_WARNINGS_MAX;
         for (pointer, text) in texts_with_secrets(&definition.action) {
             for name in secrets_named(&text) {
                 if found.len() < most && self.find_secret(caller, name).is_none() {
-                    found.push(format!(
+                    found.push(Lint::MissingSecret.warning(format!(
                         "{pointer}: there is no secret `{name}` yet; no attempt can start without it"
-                    ));
+                    )));
                 }
             }
         }
         for (place, name) in definition.notify.iter().enumerate() {
             if !self.notification_service().has_notification(caller.tenant(), name) {
-                found.push(format!(
+                found.push(Lint::MissingNotification.warning(format!(
                     "/notify/{place}: there is no notification `{name}` yet, so nobody will be notified"
-                ));
+                )));
             }
         }
-        found
+        found.iter().map(ToString::to_string).collect()
     }
 
     fn find_secret(self, caller: &Caller, name: &str) -> Option<SecretView> {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{BREAKING_CHANGE, is_required_parameter};
+use escapement_documents::tasks::{BREAKING_CHANGE, activation_warning, is_required_parameter};
+use escapement_domain::braces;
 use escapement_domain::execution::state::{Execution, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
@@ -184,6 +185,7 @@ impl Check<'_> {
     fn warnings(&mut self, dependents: &Dependents, old: &Definition, new: &Definition) -> Vec<String> {
         let mut warnings = Vec::from_iter(dependents.queue_warning(old, new));
         warnings.extend(watermark_warning(old, new));
+        warnings.extend(activation_warning(old, new));
         let changed = changed_parameters(old, new);
         if changed.is_empty() {
             return warnings;
@@ -305,7 +307,7 @@ fn broken_call(definition: &Definition, called: TaskId, changed: &[ChangedParame
                     format!("will fail: it does not pass `{name}`, which becomes required")
                 }
                 Some(_) if parameter.is_removed => format!("will fail: it passes `{name}`, which is removed"),
-                Some(value) if value.contains("{{") && parameter.schema.is_some() => {
+                Some(value) if braces::occur_in(value) && parameter.schema.is_some() => {
                     format!("may fail: it computes `{name}`, whose schema changes")
                 }
                 Some(value) if parameter.rejects(Some(value)) => {
@@ -348,6 +350,7 @@ impl<'a> TaskService<'a> {
         // Most changes concern tasks without dependents, and need no other thread.
         let is_needed = |replica: &Replica, task: &Task| {
             replica.open_count(task) > 0
+                || replacements[&task.id].as_ref().is_some_and(|new| new.extension.offsets.is_some())
                 || task.activity.extension.watermarks.is_some()
                 || replica.pending_timers(task.tenant, task.id).is_some()
                 || replica.calling_tasks(task.tenant, task.id).next().is_some()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_documents::tasks::TaskNames;
+use escapement_domain::braces;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
@@ -31,11 +32,21 @@ pub fn call_mismatches(definition: &Definition, find: &dyn Fn(TaskId) -> Option<
                 "{place}/parameters/{step}: `{task}` has no such parameter yet, so the call fails"
             ));
         }
+        // Only a task that refers to its own run stores its zone for the tasks that it calls.
+        let takes_zone = called.extension.offsets.is_some() && called.trigger.zoned().is_none();
+        let lacks_zone =
+            takes_zone && definition.extension.offsets.is_none() && !definition.trigger.is_in_utc();
         for (name, parameter) in
             called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
         {
             if parameter.default.is_none() && parameter.from.as_deref() != Some("/scheduled_at") {
                 warnings.push(format!("{place}: `{}` needs a value for its parameter `{name}`", called.name));
+            } else if lacks_zone && parameter.default.as_deref().is_some_and(braces::occur_in) {
+                warnings.push(format!(
+                    "{place}: the default of `{name}` in `{}` cannot have a date in the zone of this task; pass the value, as in \
+                     `{name}: \"{{{{run.date}}}}\"`",
+                    called.name
+                ));
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_domain::braces;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::json::Json;
@@ -16,9 +17,14 @@ use crate::read_models::ExecutionRow;
 
 /// The values of a regular run: one set for each schedule, or the defaults if there is none.
 fn regular_values(mut definition: Definition) -> Vec<BTreeMap<String, Json>> {
+    let has_references = definition.extension.offsets.is_some();
     // These differ from run to run, so their defaults say nothing.
     for parameter in definition.parameters.values_mut() {
-        if parameter.previous_pointer().is_some() || parameter.from.as_deref() == Some("/scheduled_at") {
+        let refers_to_run = has_references && parameter.default.as_deref().is_some_and(braces::occur_in);
+        if refers_to_run
+            || parameter.previous_pointer().is_some()
+            || parameter.from.as_deref() == Some("/scheduled_at")
+        {
             parameter.default = None;
         }
     }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use escapement_documents::tasks::definition_json;
+use escapement_domain::braces;
 use escapement_domain::event::Event;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
@@ -81,7 +82,7 @@ fn hide_user(word: &str) -> String {
     };
     let parts = word.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
     match parts {
-        Some((scheme, (user, rest))) if !user.ends_with("}}") && !is_path(user) => {
+        Some((scheme, (user, rest))) if !braces::end(user) && !is_path(user) => {
             format!("{scheme}://{HIDDEN}@{rest}")
         }
         _ => word.to_owned(),
@@ -95,7 +96,7 @@ fn hide_words(text: &str) -> String {
         let assigned =
             word.split_once('=').filter(|(name, _)| is_credential_name(name.trim_start_matches('-')));
         match assigned {
-            _ if word.is_empty() || word.contains("{{") || precedes_credential(word) => {
+            _ if word.is_empty() || braces::occur_in(word) || precedes_credential(word) => {
                 shown += &hide_user(word)
             }
             Some((name, _)) => shown += &format!("{name}={HIDDEN}"),
@@ -125,7 +126,8 @@ fn hide_repository(url: &str) -> String {
 }
 
 fn hide_text(text: &str, is_credential: bool) -> String {
-    let is_template = text.starts_with("{{") && text.find("}}") == Some(text.len() - 2);
+    let is_template = braces::opened(text).is_some()
+        && braces::find(text).next().is_some_and(|it| it.range.end == text.len());
     if is_credential && is_plaintext(text) && !is_template { HIDDEN.into() } else { hide_words(text) }
 }
 
@@ -327,7 +329,10 @@ fn plaintext_warning(text: &Text<'_>, has_git_token: bool) -> Option<String> {
              token, store it encrypted with `escapement secret put NAME` and write `token: \"{{secrets.NAME}}\"`"
         }
         // A misspelt reference has its own warning.
-        (Content::Words, Slot::Entry(name)) if is_plaintext(value) && !value.starts_with("{{secrets.") => {
+        (Content::Words, Slot::Entry(name))
+            if is_plaintext(value)
+                && !braces::opened(value).is_some_and(|rest| rest.starts_with("secrets.")) =>
+        {
             let is_secret = if text.field == "headers" { is_secret_header } else { is_secret_variable };
             is_secret(name).then_some(ADVICE)?
         }
@@ -361,7 +366,7 @@ pub fn texts_with_secrets(action: &Action) -> Vec<(String, String)> {
     let mut of_workspace = BTreeSet::new();
     action.clone().visit_texts("/action", &mut |text| {
         if text.references == References::Secrets
-            && text.value.contains("{{")
+            && braces::occur_in(text.value)
             && (text.owner != WORKSPACE || of_workspace.insert(text.value.clone()))
         {
             texts.push((text.pointer(), std::mem::take(text.value)));

@@ -70,9 +70,13 @@ impl TaskReferences {
                 let named = names.iter().filter(|name| self.calendars.iter().any(|other| **other == ***name));
                 return named.map(|name| no_such_calendar(name, &self.calendars)).collect();
             }
-            ServiceError::Rejected(Rejection::NoSuchPool { name }) => {
-                pool(name, None, format!("there is no pool `{name}`; create it with PUT /api/pools/{name}"))
-            }
+            ServiceError::Rejected(Rejection::NoSuchPool { name }) => pool(
+                name,
+                None,
+                format!(
+                    "there is no pool `{name}`; declare it under `pools:` in the file, or run `escapement pool put {name} --capacity N`"
+                ),
+            ),
             ServiceError::Rejected(Rejection::PoolTooSmall { name, asked: requested, capacity }) => {
                 let detail =
                     format!("the pool `{name}` has a capacity of {capacity}, but {requested} is requested");

@@ -9240,9 +9240,9 @@ export interface components {
             /** @description The role that the approver needs. Default: anyone who may operate the task. */
             role?: string | null;
         };
-        /** @description The task that a step starts and waits for. */
+        /** @description The task that a step starts and waits for. A request may have only its name. */
         StepCall: {
-            /** @description Values for its parameters. Their strings may refer to `parameters`, `matrix` and `steps`. */
+            /** @description Values for its parameters. Their strings may refer to `parameters`, `matrix`, `steps` and `run`. */
             parameters?: {
                 [key: string]: unknown;
             };
@@ -9464,7 +9464,7 @@ export interface components {
             tenant: string;
             /** @description How long one attempt may take. Default: `5m`. */
             timeout?: string;
-            /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
+            /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run. */
             title?: string | null;
             /**
              * @description When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
@@ -9636,7 +9636,7 @@ export interface components {
             state?: components["schemas"]["State"];
             /** @description How long one attempt may take. Default: `5m`. */
             timeout?: string;
-            /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
+            /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run. */
             title?: string | null;
             /**
              * @description When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
@@ -9717,7 +9717,7 @@ export interface components {
         };
         /**
          * @description Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
-         *     `default`, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
+         *     `default`, which may refer to the run, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
          *     `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`.
          */
         TaskParameters: {

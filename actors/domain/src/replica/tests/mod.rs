@@ -58,6 +58,7 @@ mod reencryption;
 mod replanning;
 mod replay;
 mod restoring;
+mod run_references;
 mod search;
 mod security;
 mod shards;

@@ -17,7 +17,7 @@ use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::{BREAKING_CHANGE, SKIPPED_STEP_WARNING};
+use escapement_documents::tasks::{BREAKING_CHANGE, Lint, SKIPPED_STEP_WARNING};
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::OpenEnum;
@@ -477,7 +477,9 @@ async fn plan(
                 // The node has seen only the substitute's trigger.
                 let drops_starts =
                     follows_new && task["trigger"]["type"] == "after" && planned.task["overlap"] == "skip";
-                planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
+                planned.warnings.extend(
+                    drops_starts.then(|| Lint::DroppedStart.warning(SKIPPED_STEP_WARNING.into()).to_string()),
+                );
                 let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
                 let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
                 planned.warnings.retain(|it| !settings.resolves(task, it) && !is_resolved(it, &parameters));

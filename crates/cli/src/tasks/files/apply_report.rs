@@ -7,6 +7,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
+use escapement_documents::tasks::Lint;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::yaml;
@@ -123,8 +124,9 @@ pub(crate) fn note_kept_pauses(tasks: &[PlannedChange]) {
 /// Warns of `not_requester` behind a hook that this input creates or changes. The node has checked against the stored ones.
 pub(crate) fn warn_of_blind_approvals(plan: &Plan) {
     for step in &plan.tasks {
-        for warning in blind_approvals(&step.manifest.task, &mut plan.settings.writes()) {
-            note(&step.manifest.warning(&warning));
+        let found = Lint::Requester.each(blind_approvals(&step.manifest.task, &mut plan.settings.writes()));
+        for warning in step.manifest.shown_warnings(found) {
+            note(&format!("warning: {}", warning.text));
         }
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn is_resolved(warning: &str, parameters: &Map<String, Value>) -> boo
 
     let Some((task, name)) = text.split_once("` needs a value for its parameter `") else { return false };
     parameters.get(task).is_some_and(|declared| {
-        let parameter = &declared[name.trim_end_matches('`')];
+        let parameter = &declared[name.split('`').next().unwrap_or_default()];
         parameter.is_null() || !parameter["default"].is_null() || parameter["from"] == "/scheduled_at"
     })
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    TaskNames, no_occurrence_error, predecessor_names, validate_without_cluster, warnings_without_cluster,
+    Lint, TaskNames, Warning, compile_without_cluster, named_warnings, no_occurrence_error, predecessor_names,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Hash;
@@ -43,7 +43,7 @@ const NEXT_TIMES: usize = 3;
 
 const EXAMPLES: &str = "Examples:
   escapement check tasks.yaml
-  escapement check --strict tasks/ --var-file production.yaml     in CI
+  escapement check --strict=all tasks/ --var-file production.yaml     in CI
 
 It needs no node, and validates tasks and settings with the node's own code. What only a cluster knows is left to \
 `apply --dry-run`: its allowed programs and users, secrets, permissions, and definitions that are not in the files.";
@@ -60,9 +60,17 @@ pub struct CheckCommand {
     file: Vec<PathBuf>,
     #[command(flatten)]
     variables: VariableOptions,
-    /// Exit with 1 if there is a warning
-    #[arg(long)]
-    strict: bool,
+    /// Exit with 1 if there is a warning; the newer kinds count only with --strict=all
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, require_equals = true, default_missing_value = "basic")]
+    strict: Option<Strictness>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Strictness {
+    /// A fixed set of warnings, so that a file that passes also passes after an upgrade
+    Basic,
+    /// Every warning
+    All,
 }
 
 /// The valid definitions of the files.
@@ -84,7 +92,7 @@ impl CheckCommand {
         let Loader { mut found, mut errors, mut warnings, .. } = Loader::of_paths(&paths, &self.variables)?;
         let now = system::now();
         if found.tasks.is_empty() && found.settings.is_empty() && errors.is_empty() {
-            warnings.push("the input contains no tasks and no settings".into());
+            warnings.push(Lint::Syntax.warning("the input contains no tasks and no settings".into()));
         }
         for manifest in &mut found.tasks {
             fit_to_cluster(&mut manifest.task, None);
@@ -95,11 +103,17 @@ impl CheckCommand {
             valid.add_setting(setting, &mut errors);
         }
         for manifest in &found.tasks {
-            valid.add_task(manifest, now, &mut errors);
+            valid.add_task(manifest, now, &mut errors, &mut warnings);
         }
         errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
         errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
         valid.add_warnings(&found.settings, now, &mut warnings);
+
+        let is_fatal = |warning: &Warning| {
+            self.strict.is_some_and(|which| warning.is_strict || which == Strictness::All)
+        };
+        let has_failed = !errors.is_empty() || warnings.iter().any(is_fatal);
+        let warnings = Vec::from_iter(warnings.into_iter().map(|warning| warning.text));
 
         let tasks: Vec<Value> =
             valid.tasks.iter().map(|(_, definition)| valid.summary(definition, now)).collect();
@@ -115,7 +129,7 @@ impl CheckCommand {
         }
 
         let outcome = format!("{}, {}", counted(errors.len(), "error"), counted(warnings.len(), "warning"));
-        if !errors.is_empty() || self.strict && !warnings.is_empty() {
+        if has_failed {
             return Err(Failure::stopped(format!("the check failed: {outcome}")));
         }
         if screen.output == Output::Table {
@@ -146,7 +160,13 @@ impl<'a> Valid<'a> {
         }
     }
 
-    fn add_task(&mut self, manifest: &'a Manifest, now: Timestamp, errors: &mut Vec<String>) {
+    fn add_task(
+        &mut self,
+        manifest: &'a Manifest,
+        now: Timestamp,
+        errors: &mut Vec<String>,
+        warnings: &mut Vec<Warning>,
+    ) {
         let text = manifest.task.to_string();
         let node = match json::parse(text.as_bytes()) {
             Ok(node) => node,
@@ -163,30 +183,38 @@ impl<'a> Valid<'a> {
             self.names.insert(assumed_id(&name), name.clone());
             names.insert(name.clone(), vec![assumed_id(&name)]);
         }
-        match validate_without_cluster(node, &names, now) {
+        let compiled = compile_without_cluster(node, &names, now);
+        if !compiled.errors.is_empty() {
+            warnings.extend(manifest.shown_warnings(compiled.warnings()));
+        }
+        match compiled.into_valid() {
             Ok(task) => self.tasks.push((manifest, task.definition)),
-            Err(found) => {
+            Err(mut found) => {
+                found.sort_by_cached_key(|error| manifest.origin.start_of(&error.pointer));
                 errors.extend(found.iter().map(|error| manifest.error(&error.pointer, &error.detail)))
             }
         }
     }
 
-    fn add_warnings(&self, settings: &[Setting], now: Timestamp, warnings: &mut Vec<String>) {
+    fn add_warnings(&self, settings: &[Setting], now: Timestamp, warnings: &mut Vec<Warning>) {
         let mut by_id = BTreeMap::new();
         for (manifest, definition) in &self.tasks {
             by_id.insert(assumed_id(&manifest.name), definition);
         }
 
         for (manifest, definition) in &self.tasks {
-            let mut found = warnings_without_cluster(definition);
-            found.extend(plaintext_warnings(&definition.action));
-            found.extend(call_mismatches(definition, &|id| by_id.get(&id).map(|called| (*called).clone())));
-            found.extend(blind_approvals(&manifest.task, &mut settings.iter()));
+            let mut found = named_warnings(definition, None);
+            found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
+            found.extend(
+                Lint::Call
+                    .each(call_mismatches(definition, &|id| by_id.get(&id).map(|called| (*called).clone()))),
+            );
+            found.extend(Lint::Requester.each(blind_approvals(&manifest.task, &mut settings.iter())));
             // Only a warning, because `apply` accepts it for a task that exists.
-            found.extend(no_occurrence_error(definition, "", now).map(|error| {
+            found.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
                 format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
-            }));
-            warnings.extend(manifest.located_warnings(&found));
+            })));
+            warnings.extend(manifest.shown_warnings(found));
         }
     }
 

@@ -6,6 +6,7 @@
 use std::fs;
 use std::io::Read as _;
 
+use escapement_documents::tasks::{Lint, Warning};
 use escapement_formats::json::{escaped, shown, suggestion};
 use escapement_formats::text;
 use serde_json::{Map, Value};
@@ -53,7 +54,7 @@ pub(super) struct Expansion<'a> {
     pub(super) variables: Option<&'a mut Variables>,
     pub(super) syntax: &'a mut Syntax,
     pub(super) errors: &'a mut Vec<String>,
-    pub(super) warnings: &'a mut Vec<String>,
+    pub(super) warnings: &'a mut Vec<Warning>,
     /// Whether every reference and script file could be resolved.
     pub(super) is_complete: bool,
 }
@@ -134,7 +135,7 @@ impl Expansion<'_> {
         if let Some((bytes, _)) = found.iter().find(|(bytes, _)| text[..bytes.start].ends_with('$')) {
             let text =
                 format!("the `$` before `{}` stays in the value; a reference has none", &text[bytes.clone()]);
-            self.warnings.push(self.origin.message(pointer, &text));
+            self.warnings.extend(self.origin.warning(pointer, Lint::Syntax.warning(text)));
         }
         let Some(variable) = variables.whole(text)? else {
             return Ok(Some(variables.substitute(text)?.into()));
@@ -152,7 +153,7 @@ impl Expansion<'_> {
                     "`{text}` is {written}, which is read as the number {}; put it into quotes in `vars` if it is text",
                     variable.value
                 );
-                self.warnings.push(self.origin.message(pointer, &text));
+                self.warnings.extend(self.origin.warning(pointer, Lint::Syntax.warning(text)));
             }
             _ => {}
         }
@@ -163,7 +164,7 @@ impl Expansion<'_> {
         let spelling = script.as_str().zip(self.origin.spelling(pointer));
         if spelling.is_some_and(|(text, (_, written))| has_joined_commands(text, written)) {
             let text = "YAML joins these lines into one command; write `script: |` to keep them apart";
-            self.warnings.push(self.origin.message(pointer, text));
+            self.warnings.extend(self.origin.warning(pointer, Lint::Syntax.warning(text.into())));
         }
 
         let mut source = "the script".to_owned();

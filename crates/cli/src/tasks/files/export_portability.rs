@@ -1,40 +1,13 @@
 //! Translates the parts of a task that depend on its cluster: the ids of its predecessors, its creation time,
 //! and whether it has finished. `export` makes them explicit, and `apply` reverses that.
 
+pub(crate) use escapement_documents::tasks::written::{STEP_LISTS, change_steps, steps_of};
 use escapement_formats::json::escaped;
 use serde_json::{Value, json};
 
 /// Fields that only apply to a task that fires by itself.
 const SCHEDULE_FIELDS: [&str; 7] =
     ["start_at", "end_at", "max_runs", "calendars", "jitter", "deadline", "inputs"];
-
-/// Where a document can have steps, as a map by name or as a list.
-pub(crate) const STEP_LISTS: [&str; 3] = ["/steps", "/finally", "/action/steps"];
-
-/// The steps of a document, by name.
-pub(crate) fn steps_of(task: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    let mut named = Vec::new();
-    for steps in STEP_LISTS.into_iter().filter_map(|place| task.pointer(place)) {
-        named.extend(steps.as_object().into_iter().flatten());
-        for step in steps.as_array().into_iter().flatten() {
-            if let Value::String(name) = &step["name"] {
-                named.push((name, step));
-            }
-        }
-    }
-    named.into_iter()
-}
-
-/// Changes each step of a document.
-pub(crate) fn change_steps(task: &mut Value, change: &dyn Fn(&mut Value)) {
-    for place in STEP_LISTS {
-        match task.pointer_mut(place) {
-            Some(Value::Object(steps)) => steps.values_mut().for_each(change),
-            Some(Value::Array(steps)) => steps.iter_mut().for_each(change),
-            _ => {}
-        }
-    }
-}
 
 /// A task's predecessors and the tasks that it calls, as they are written.
 pub(crate) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {

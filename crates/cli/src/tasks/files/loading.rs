@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
+use escapement_documents::tasks::{Warning, warnings_of_document, written};
 use escapement_formats::json::{nearest, shown, suggestion};
 use escapement_formats::text;
 use serde_json::{Map, Value, json};
@@ -51,7 +52,7 @@ pub(crate) fn load_tasks(file: &Arc<SourceFile>, variables: &VariableOptions) ->
 pub(crate) struct Loader {
     pub(crate) found: Definitions,
     pub(crate) errors: Vec<String>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
     overrides: Overrides,
     allows_unnamed: bool,
 }
@@ -101,7 +102,7 @@ impl Loader {
 
     /// Prints the warnings, and fails if there are errors.
     pub(crate) fn finish(self) -> Result<Definitions, Failure> {
-        self.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+        self.warnings.iter().for_each(|warning| note(&format!("warning: {}", warning.text)));
         if self.errors.is_empty() {
             Ok(self.found)
         } else {
@@ -139,6 +140,7 @@ impl Loader {
         }
         self.add_document(documents.into(), root, &mut scope);
         scope.syntax.warn(file, &mut self.warnings);
+        self.warnings.extend(file.unknown_silences());
         Ok(())
     }
 
@@ -212,7 +214,11 @@ impl Loader {
                 return self.errors.push(origin.message("/name", &text));
             }
         }
-        self.found.tasks.push(Manifest::new(task, origin));
+
+        written::expand_calls(&mut task);
+        let manifest = Manifest::new(task, origin);
+        self.warnings.extend(manifest.shown_warnings(warnings_of_document(&manifest.task)));
+        self.found.tasks.push(manifest);
     }
 
     /// Returns whether everything in the definition could be filled in.

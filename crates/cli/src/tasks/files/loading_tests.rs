@@ -157,6 +157,7 @@ fn a_number_in_env_keeps_its_spelling() {
     }
     assert!(
         load("f", "name: a\npayload: {env: {A: 1.10}}", &[]).warnings[0]
+            .text
             .starts_with("f:2:20: 1.10 is read as")
     );
 }

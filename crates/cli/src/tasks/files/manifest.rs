@@ -6,13 +6,13 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::screen::Screen;
-use escapement_documents::tasks::written_pointer;
+use escapement_documents::tasks::{Warning, written_pointer};
 use escapement_formats::json;
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use serde_json::{Value, json};
 
 use super::hints::hint;
-use super::origin::{Origin, refusal, split_pointer};
+use super::origin::{Origin, refusal, split_pointer, text_about};
 use super::setting::{Setting, SettingKind};
 use escapement_client::table::visible;
 
@@ -83,28 +83,55 @@ impl Manifest {
         refusal(problem, &|pointer, text| self.error(pointer, text))
     }
 
-    /// Locates warnings, without the repetitions that each step causes for the task's `env`.
+    /// Locates the warnings of a node. Those of older nodes have no name, so no comment silences them.
     pub(crate) fn located_warnings(&self, warnings: &[String]) -> Vec<String> {
+        let mut named = Vec::new();
         let mut located = Vec::new();
-        for warning in warnings.iter().map(|warning| self.located_warning(warning)) {
-            if !located.contains(&warning) {
-                located.push(warning);
+        for message in warnings {
+            match Warning::parse(message) {
+                Some(warning) => named.push(warning),
+                None => located.push(self.located_warning(message)),
             }
         }
+        located.dedup();
+        located.extend(self.shown_warnings(named).into_iter().map(|warning| warning.text));
         located
     }
 
+    /// Locates warnings, without the silenced ones, and without the repetitions that each step causes for the task's `env`.
+    pub(crate) fn shown_warnings(&self, warnings: Vec<Warning>) -> Vec<Warning> {
+        let mut shown = Vec::new();
+        for warning in warnings {
+            let (pointer, text) = self.split_warning(&warning.text);
+            let text = text_about(&self.subject(), &pointer, text);
+            let located = self.origin.warning(&pointer, Warning { text, ..warning });
+            shown.extend(located.filter(|located| !shown.contains(located)));
+        }
+        shown
+    }
+
     fn located_warning(&self, warning: &str) -> String {
+        let (pointer, text) = self.split_warning(warning);
+        self.located(&pointer, text)
+    }
+
+    /// A warning's pointer into the task as it is written, and its text. Its own pointer is into the task as responses have it.
+    fn split_warning<'a>(&self, warning: &'a str) -> (String, &'a str) {
         let (pointer, text) = split_pointer(warning);
-        // A warning points into the task as responses have it.
         let task = self.task.to_string();
-        let written = json::parse(task.as_bytes()).map(|task| written_pointer(task, pointer));
-        self.located(written.as_deref().unwrap_or(pointer), text)
+        (
+            json::parse(task.as_bytes())
+                .map_or_else(|_| pointer.into(), |task| written_pointer(task, pointer)),
+            text,
+        )
+    }
+
+    fn subject(&self) -> String {
+        if self.name.is_empty() { "the task".into() } else { format!("`{}`", self.name) }
     }
 
     fn located(&self, pointer: &str, text: &str) -> String {
-        let subject = if self.name.is_empty() { "the task".into() } else { format!("`{}`", self.name) };
-        self.origin.about(&subject, pointer, text)
+        self.origin.about(&self.subject(), pointer, text)
     }
 }
 

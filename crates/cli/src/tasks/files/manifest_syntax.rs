@@ -3,8 +3,11 @@
 //! Does not contain: the meaning of a document.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use escapement_client::failure::Failure;
+use escapement_documents::tasks::{Lint, Warning};
+use escapement_domain::braces;
 use escapement_formats::text::odd_character;
 use escapement_formats::yaml::{self, Rejection, RespelledNumber};
 use serde_json::{Number, Value};
@@ -39,12 +42,15 @@ impl Syntax {
     }
 
     /// Adds the warnings about characters, tags and numbers that may be misread.
-    pub(super) fn warn(mut self, file: &SourceFile, warnings: &mut Vec<String>) {
-        warnings.extend(odd_character_warning(file));
+    pub(super) fn warn(mut self, file: &SourceFile, warnings: &mut Vec<Warning>) {
+        let mut warn = |bytes: Range<usize>, text: String| {
+            warnings.extend(file.warning(bytes, Lint::Syntax.warning(text)))
+        };
+        odd_character_at(file).into_iter().for_each(|(at, text)| warn(at..at, text));
         for line in self.tagged_lines.iter().take(WARNINGS_MAX) {
             let at = file.byte_at(*line, 1);
             let text = "YAML reads a leading `!` as a tag, and drops that word; put the value into quotes";
-            warnings.push(file.message(at..at, text));
+            warn(at..at, text.into());
         }
 
         self.respelled.retain(|number| !self.kept.contains(&(number.line, number.written.clone())));
@@ -52,24 +58,21 @@ impl Syntax {
             let line_start = file.byte_at(*line, 1);
             let start = line_start + file.text[line_start..].find(written).unwrap_or_default();
             let text = format!("{written} is read as the number {read}; put it into quotes if it is text");
-            warnings.push(file.message(start..start + written.len(), &text));
+            warn(start..start + written.len(), text);
         }
-        if self.respelled.len() > WARNINGS_MAX {
-            warnings.push(format!(
-                "{}: {} more such numbers",
-                file.name,
-                self.respelled.len() - WARNINGS_MAX
-            ));
+        if let Some(number) = self.respelled.get(WARNINGS_MAX) {
+            let at = file.byte_at(number.line, 1);
+            warn(at..at, format!("{} more such numbers, from here on", self.respelled.len() - WARNINGS_MAX));
         }
     }
 }
 
 /// A no-break space is valid YAML, but becomes part of a key.
-fn odd_character_warning(file: &SourceFile) -> Option<String> {
+fn odd_character_at(file: &SourceFile) -> Option<(usize, String)> {
     let found = odd_character(&file.text, None)?;
     let mut numbers = found.split([' ', ',']).filter_map(|word| word.parse().ok());
     let at = file.byte_at(numbers.next()?, numbers.next()?);
-    Some(file.message(at..at, &found))
+    Some((at, found))
 }
 
 /// Parses the documents of a file that are not empty. Without a known extension it is YAML, a superset of JSON.
@@ -111,8 +114,8 @@ fn syntax_error(file: &SourceFile, at: Option<usize>, problem: &str, detail: &st
         }
         None => format!("{} {problem}: {detail}", file.name),
     };
-    if let Some(warning) = odd_character_warning(file) {
-        message += &format!("\nwarning: {warning}");
+    if let Some((at, text)) = odd_character_at(file) {
+        message += &format!("\nwarning: {}", file.message(at..at, &text));
     }
     Failure::stopped(message)
 }
@@ -132,7 +135,7 @@ fn yaml_error(file: &SourceFile, error: &serde_saphyr::Error) -> Failure {
         Rejection::Limit => failure("exceeds a size limit").advise("use fewer aliases or less nesting"),
         Rejection::Syntax if has_unquoted_schedule(line) => failure("is not YAML")
             .advise("put the expression into quotes, such as \"*/5 * * * *\" or \"@daily\""),
-        Rejection::Syntax if line.contains("{{") => failure("is not YAML")
+        Rejection::Syntax if braces::occur_in(line) => failure("is not YAML")
             .advise("put a value with a reference into quotes, such as \"{{vars.database}}\""),
         Rejection::Syntax => failure("is not YAML"),
     }

@@ -16,10 +16,10 @@ pub(crate) mod loading;
 pub(crate) mod manifest;
 mod manifest_syntax;
 pub(crate) mod origin;
-mod positions;
 pub(crate) mod setting;
 pub(crate) mod setting_credentials;
 pub(crate) mod setting_hooks;
+mod silencing;
 mod variables;
 
 pub use self::check::CheckCommand;

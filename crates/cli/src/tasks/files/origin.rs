@@ -10,11 +10,14 @@ use std::sync::{Arc, OnceLock};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::table::visible;
+use escapement_documents::positions::{Position, Positions};
+use escapement_documents::tasks::{Lint, Warning};
+use escapement_domain::braces;
 use escapement_domain::json::steps;
-use escapement_formats::json::escaped;
+use escapement_formats::json::{escaped, nearest, shown};
 use escapement_service::tasks::redaction::is_credential_name;
 
-use super::positions::{Position, Positions};
+use super::silencing::{Silence, silences};
 
 /// How much of a long line is shown on each side of the place, in bytes.
 const CONTEXT_BYTES: usize = 80;
@@ -34,6 +37,7 @@ pub(crate) struct SourceFile {
     // Most files cause no message, and are never indexed.
     positions: OnceLock<Positions>,
     line_starts: OnceLock<Vec<usize>>,
+    silences: OnceLock<Vec<Silence>>,
 }
 
 impl SourceFile {
@@ -84,6 +88,39 @@ impl SourceFile {
         let start = self.line_starts().get(line.saturating_sub(1)).copied().unwrap_or(self.text.len());
         let mut characters = self.text[start..].char_indices();
         characters.nth(column.saturating_sub(1)).map_or(self.text.len(), |(at, _)| start + at)
+    }
+
+    fn silences(&self) -> &[Silence] {
+        self.silences.get_or_init(|| silences(&self.text))
+    }
+
+    fn is_silenced(&self, byte: usize, lint: Lint) -> bool {
+        self.silences()
+            .iter()
+            .any(|silence| silence.name == lint.name() && silence.covered.contains(&self.line_of(byte)))
+    }
+
+    /// A warning about these bytes, unless a comment silences it.
+    pub(super) fn warning(&self, bytes: Range<usize>, warning: Warning) -> Option<Warning> {
+        let is_shown = !self.is_silenced(bytes.start, warning.lint);
+        is_shown.then(|| Warning { text: self.message(bytes, &warning.to_string()), ..warning })
+    }
+
+    /// Warns of the comments that name no warning.
+    pub(super) fn unknown_silences(&self) -> Vec<Warning> {
+        let names = Lint::names();
+        let unknown = self.silences().iter().filter(|silence| !names.contains(&silence.name.as_str()));
+        let warning = |Silence { name, line, .. }: &Silence| {
+            let advice =
+                nearest(name, &names).map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
+            let text = match name.is_empty() {
+                true => "this comment silences nothing; add the name of a warning".into(),
+                false => format!("no warning is named `{}`{advice}", shown(name)),
+            };
+            let at = self.byte_at(*line, 1);
+            self.warning(at..at, Lint::UnknownWarning.warning(text))
+        };
+        unknown.filter_map(warning).collect()
     }
 
     /// Formats `FILE:LINE:COLUMN: text`, followed by the line with these bytes marked.
@@ -147,7 +184,9 @@ fn credentials(line: &str) -> Vec<Range<usize>> {
             let start = line.len() - url.len();
             let url =
                 url.split([' ', '"', '\'']).next().unwrap_or_default().trim_end_matches([',', '}', ']']);
-            found.extend(url.rfind('@').filter(|at| !url[..*at].contains("{{")).map(|at| start..start + at));
+            found.extend(
+                url.rfind('@').filter(|at| !braces::occur_in(&url[..*at])).map(|at| start..start + at),
+            );
             // The path of a chat's webhook is its credential.
             let path = url.find('/').filter(|at| {
                 ["hook", "logic.azure", "powerplatform"].iter().any(|it| url[..*at].contains(it))
@@ -179,7 +218,7 @@ fn credentials(line: &str) -> Vec<Range<usize>> {
         };
         let text = &value[..length.unwrap_or(value.len())];
         // A reference is no credential, and it is often what the message is about.
-        if !text.contains("{{") && !text.starts_with(['{', '[']) {
+        if !braces::occur_in(text) && !text.starts_with(['{', '[']) {
             let start = line.len() - value.len();
             found.push(start..start + text.len());
         }
@@ -227,29 +266,35 @@ impl Origin {
         Some((self.file.line_of(bytes.start), self.file.text.get(bytes)?))
     }
 
+    /// The first byte of the value at a pointer below this value.
+    pub(super) fn start_of(&self, pointer: &str) -> Option<usize> {
+        Some(self.position(pointer)?.value.start)
+    }
+
     /// `FILE:LINE`.
     pub(super) fn place(&self) -> String {
         let Some(Position { key, value, .. }) = self.position("") else { return self.file.name.clone() };
         format!("{}:{}", self.file.name, self.file.line_of(key.unwrap_or(value).start))
     }
 
-    /// A message that is located at a pointer below this value.
-    pub(crate) fn message(&self, pointer: &str, text: &str) -> String {
-        let Some(Position { key, value, alias, is_exact }) = self.position(pointer) else {
-            return visible(&format!("{}: {text}", self.file.name));
-        };
-
-        // In a long string, such as a script, the reference that the message quotes is the better place.
+    /// The bytes that a message about a pointer below this value marks, and the alias that leads there.
+    fn marked(&self, pointer: &str, text: &str) -> Option<(Range<usize>, Option<usize>)> {
+        let Position { key, value, alias, is_exact } = self.position(pointer)?;
         let written = self.file.text.get(value.clone()).unwrap_or_default();
-        let mut references = text.split('`').skip(1).step_by(2).filter(|quoted| quoted.contains("{{"));
-        let quoted = references.find_map(|quoted| Some((value.start + written.find(quoted)?, quoted.len())));
-        let bytes = match (quoted, key) {
-            (Some((start, length)), _) => start..start + length,
+        let bytes = match (part_named_by(text, written), key) {
+            (Some(part), _) => value.start + part.start..value.start + part.end,
             (None, Some(key)) if is_exact => key.start..key.end.max(value.end),
             (None, Some(key)) => key,
             (None, None) => value,
         };
+        Some((bytes, alias))
+    }
 
+    /// A message that is located at a pointer below this value.
+    pub(crate) fn message(&self, pointer: &str, text: &str) -> String {
+        let Some((bytes, alias)) = self.marked(pointer, text) else {
+            return visible(&format!("{}: {text}", self.file.name));
+        };
         let mut message = self.file.message(bytes, text);
         if let Some(alias) = alias {
             message += &format!("\n  note: it is included by the alias on line {}", self.file.line_of(alias));
@@ -257,11 +302,40 @@ impl Origin {
         message
     }
 
+    /// A warning that is located in the same way, unless a comment silences it there or at its alias.
+    pub(super) fn warning(&self, pointer: &str, warning: Warning) -> Option<Warning> {
+        let places = self
+            .marked(pointer, &warning.text)
+            .into_iter()
+            .flat_map(|(bytes, alias)| alias.into_iter().chain([bytes.start]));
+        let is_shown = places.into_iter().all(|byte| !self.file.is_silenced(byte, warning.lint));
+        is_shown.then(|| Warning { text: self.message(pointer, &warning.to_string()), ..warning })
+    }
+
     /// A message about a field of `subject`, which is this value. The pointer may be empty.
     pub(crate) fn about(&self, subject: &str, pointer: &str, text: &str) -> String {
-        let separator = if pointer.is_empty() { "" } else { ": " };
-        self.message(pointer, &format!("{subject}: {pointer}{separator}{text}"))
+        self.message(pointer, &text_about(subject, pointer, text))
     }
+}
+
+pub(super) fn text_about(subject: &str, pointer: &str, text: &str) -> String {
+    let separator = if pointer.is_empty() { "" } else { ": " };
+    format!("{subject}: {pointer}{separator}{text}")
+}
+
+/// The part of a long string, such as a script, that a message names: a reference in quotes, or a line of a block.
+fn part_named_by(message: &str, written: &str) -> Option<Range<usize>> {
+    let mut references = message.split('`').skip(1).step_by(2).filter(|quoted| braces::occur_in(quoted));
+    if let Some((start, quoted)) = references.find_map(|quoted| Some((written.find(quoted)?, quoted))) {
+        return Some(start..start + quoted.len());
+    }
+
+    let number: usize = message.split_once(": line ")?.1.split_once(':')?.0.parse().ok()?;
+    let skipped =
+        number.checked_sub(usize::from(!written.starts_with('|'))).filter(|_| written.contains('\n'))?;
+    let start: usize = written.split_inclusive('\n').take(skipped).map(str::len).sum();
+    let line = written[start..].lines().next()?;
+    Some(start + line.len() - line.trim_start().len()..start + line.len())
 }
 
 /// Splits a message such as `/retry: has no effect` into its JSON Pointer, which may be empty, and the rest.

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_client::table::visible;
+use escapement_documents::tasks::Warning;
+use escapement_domain::braces;
 use escapement_formats::json::{shown, suggestion};
 use escapement_formats::yaml;
 use serde_json::Value;
@@ -97,7 +99,7 @@ pub(super) struct Overrides {
 }
 
 impl Overrides {
-    pub(super) fn read(options: &VariableOptions, warnings: &mut Vec<String>) -> Result<Self, Failure> {
+    pub(super) fn read(options: &VariableOptions, warnings: &mut Vec<Warning>) -> Result<Self, Failure> {
         let mut overrides = Self::default();
         for path in &options.variable_files {
             let file = read_file(path)?;
@@ -172,17 +174,9 @@ fn memory_of(value: &Value) -> usize {
 
 /// The references `{{vars.NAME}}` in a text, with their names.
 pub(super) fn references(text: &str) -> Vec<(Range<usize>, &str)> {
-    let mut found = Vec::new();
-    let mut from = 0;
-    while let Some(close) = text[from..].find("}}").map(|at| from + at) {
-        if let Some(open) = text[from..close].rfind("{{").map(|at| from + at)
-            && let Some(name) = text[open + 2..close].trim().strip_prefix("vars.")
-        {
-            found.push((open..close + 2, name));
-        }
-        from = close + 2;
-    }
-    found
+    braces::find(text)
+        .filter_map(|found| Some((found.range, found.inside.trim().strip_prefix("vars.")?)))
+        .collect()
 }
 
 impl Variables {

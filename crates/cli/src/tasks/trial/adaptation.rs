@@ -11,8 +11,7 @@ use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    TaskNames, definition_json, predecessor_names, validate_without_cluster, warnings_without_cluster,
-    written_pointer,
+    TaskNames, definition_json, named_warnings, predecessor_names, validate_without_cluster, written_pointer,
 };
 use escapement_domain::expression::Expression;
 use escapement_domain::identifier::TaskId;
@@ -43,6 +42,10 @@ const DROPPED_FIELDS: [&str; 13] = [
     "start_at",
 ];
 
+/// The `PATH` of a node's programs, unless its configuration adds directories.
+const STANDARD_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
+const PASSED_VARIABLES: [&str; 2] = ["PATH", "SSH_AUTH_SOCK"];
+
 /// A valid task of the file.
 pub(super) struct TrialTask {
     pub(super) manifest: Manifest,
@@ -67,8 +70,8 @@ impl TrialTask {
             invalid(errors.iter().map(|error| manifest.error(&error.pointer, &error.detail)).collect())
         })?;
         let definition = checked.definition;
-        for warning in warnings_without_cluster(&definition) {
-            note(&manifest.warning(&warning));
+        for warning in manifest.shown_warnings(named_warnings(&definition, None)) {
+            note(&format!("warning: {}", warning.text));
         }
 
         let mut document = definition_json(&definition);
@@ -116,12 +119,14 @@ pub(super) struct Adaptation<'a> {
     file: &'a Definitions,
     /// The name of this machine, if it stands in for hosts.
     host: Option<String>,
-    path: Option<String>,
-    directory: String,
+    /// The variables that programs get.
+    variables: Vec<(&'static str, String)>,
+    /// The user's directory, unless each program gets an empty one.
+    directory: Option<String>,
 }
 
 impl<'a> Adaptation<'a> {
-    pub(super) fn new(file: &'a Definitions, is_host: bool) -> Result<Self, Failure> {
+    pub(super) fn new(file: &'a Definitions, is_host: bool, is_isolated: bool) -> Result<Self, Failure> {
         let unusable = |reason: &str| Failure::stopped(format!("cannot use the current directory: {reason}"));
         let directory = std::env::current_dir().map_err(|error| unusable(&error.to_string()))?;
         let directory = directory.to_str().ok_or_else(|| unusable("its path is not UTF-8"))?.to_owned();
@@ -129,8 +134,13 @@ impl<'a> Adaptation<'a> {
             let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
             name.map_or_else(|_| "localhost".into(), |name| name.trim().to_owned())
         });
-        let path = std::env::var_os("PATH").map(|path| path.to_string_lossy().into_owned());
-        Ok(Self { file, host, path, directory })
+        let variable = |name| Some((name, std::env::var_os(name)?.to_string_lossy().into_owned()));
+        let variables = match is_isolated {
+            // The temporary node would pass its own on, as a development node does.
+            true => vec![("PATH", STANDARD_PATH.to_owned())],
+            false => PASSED_VARIABLES.into_iter().filter_map(variable).collect(),
+        };
+        Ok(Self { file, host, variables, directory: (!is_isolated).then_some(directory) })
     }
 
     /// Adapts a task and all that it calls. Each comes after those that it calls, so the given task is the last.
@@ -220,12 +230,17 @@ impl<'a> Adaptation<'a> {
             let has_workspace = task.document["workspace"].is_object() && step["workspace"] != "none";
             step["action"]["type"] == "process" && step["action"]["directory"].is_null() && !has_workspace
         };
-        if task.steps().iter().any(|(_, step)| runs_here(step)) {
-            note(&format!(
-                "note: `{}` runs in this directory; once applied, it gets an empty one unless you set `directory`",
-                visible(&task.manifest.name)
-            ));
-        }
+        let difference = match task
+            .steps()
+            .iter()
+            .filter(|(_, step)| self.directory.is_some() && runs_here(step))
+            .count()
+        {
+            0 => return Ok(()),
+            1 => "once applied, it gets an empty one unless you set `directory`",
+            _ => "on a node its steps share no files unless you set `workspace: true`; --isolated shows that",
+        };
+        note(&format!("note: `{}` runs in this directory; {difference}", visible(&task.manifest.name)));
         Ok(())
     }
 
@@ -270,7 +285,10 @@ impl<'a> Adaptation<'a> {
             let shares_directory =
                 step["action"]["type"] == "process" && step["action"]["directory"].is_null();
             let has_items = step["matrix"].as_object().is_some_and(|axes| !axes.is_empty());
-            if (step["split"].is_number() || has_items && shares_directory) && !has_workspace {
+            if (step["split"].is_number() || has_items && shares_directory)
+                && !has_workspace
+                && self.directory.is_some()
+            {
                 step["max_parallel"] = 1.into();
             }
             self.adapt_action(&mut step["action"], &inherited, has_workspace);
@@ -288,11 +306,12 @@ impl<'a> Adaptation<'a> {
         }
 
         if action["directory"].is_null() && !has_workspace {
-            action["directory"] = self.directory.as_str().into();
+            action["directory"] = self.directory.as_deref().into();
         }
-        let sets_path = !action["env"]["PATH"].is_null() || !task["env"]["PATH"].is_null();
-        if let Some(path) = self.path.as_deref().filter(|_| !sets_path) {
-            action["env"]["PATH"] = path.into();
+        for (name, value) in &self.variables {
+            if action["env"][name].is_null() && task["env"][name].is_null() {
+                action["env"][name] = value.as_str().into();
+            }
         }
     }
 

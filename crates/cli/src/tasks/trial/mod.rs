@@ -23,6 +23,7 @@ use escapement_client::screen::{Screen, exact_time, note};
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::typed_value;
+use escapement_domain::braces;
 use escapement_domain::json::Json;
 use escapement_domain::schedule::LocalClock;
 use escapement_domain::task::definition::Definition;
@@ -52,7 +53,7 @@ const EXAMPLES: &str = "Examples:
   escapement try dump.yaml --var database=crm --at yesterday
   escapement try nightly.yaml --like nightly#412 --step load
 
-The task really runs: its programs act on this machine, with your PATH and in this directory, and its calls are sent. No schedule fires and nobody is notified. Approvals are asked on the terminal.
+The task really runs: its programs act on this machine, with your PATH and SSH agent and in this directory, and its calls are sent. No schedule fires and nobody is notified. Approvals are asked on the terminal.
 
 Ctrl-C cancels the run and waits for its `finally` steps; a second one stops at once.
 
@@ -88,6 +89,9 @@ pub struct TryCommand {
     /// Run on this machine what the task runs on `hosts`
     #[arg(long)]
     here: bool,
+    /// Run as a node would: each step in an empty directory, without your PATH and your SSH agent
+    #[arg(long)]
+    isolated: bool,
 }
 
 fn parse_scheduled_time(text: &str, zone: Zone) -> Result<Timestamp, Failure> {
@@ -101,7 +105,7 @@ fn parse_scheduled_time(text: &str, zone: Zone) -> Result<Timestamp, Failure> {
 /// Checks out the commit of a recorded run, unless a value chooses the ref.
 async fn take_commit(run: &RecordedRun, task: &mut TrialTask) -> Result<(), Failure> {
     let reference = &mut task.document["workspace"]["ref"];
-    if reference.as_str().is_some_and(|text| text.contains("{{")) {
+    if reference.as_str().is_some_and(braces::occur_in) {
         return Ok(());
     }
 
@@ -151,7 +155,7 @@ impl TryCommand {
             Some(name) => Some(SingleStep::isolate(name, &mut task, recorded.as_ref()).await?),
             None => None,
         };
-        let mut tasks = Adaptation::new(file, self.here)?.with_called_tasks(task)?;
+        let mut tasks = Adaptation::new(file, self.here, self.isolated)?.with_called_tasks(task)?;
         let secrets = secrets::collect(&self.secrets, &tasks)?;
 
         let at = at.or(recorded.as_ref().map(RecordedRun::scheduled_at).transpose()?);

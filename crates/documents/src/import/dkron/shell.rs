@@ -50,13 +50,8 @@ fn command(settings: Entry<'_>) -> Result<Value, Refusal> {
         return Ok(action);
     }
     // A task's program needs an absolute path. The shell only searches the PATH.
-    let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+    let words: Vec<String> = words.iter().map(|word| crate::shell::quote(word)).collect();
     Ok(json!({ "type": "process", "shell": format!("exec {}", words.join(" ")) }))
-}
-
-fn quoted(word: &str) -> String {
-    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./=:,+@%".contains(&byte));
-    if is_plain && !word.is_empty() { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Splits a command as Dkron does without a shell: quotes and backslashes apply, nothing is expanded, and an

@@ -1,5 +1,6 @@
 //! Converts a CronJob's Pod template to a container action that runs as a Job.
 
+use escapement_domain::braces;
 use serde_json::{Map, Value, json};
 
 use super::container::pull_policy;
@@ -11,7 +12,7 @@ const DEFAULT_GRACE_SECONDS: u64 = 30;
 
 /// Whether a text means the same in an action as in a Pod, where `$` may begin a reference.
 fn is_literal(text: &str) -> bool {
-    !["$(", "$$", "{{", "\n", "\r"].iter().any(|special| text.contains(special))
+    !braces::occur_in(text) && !["$(", "$$", "\n", "\r"].iter().any(|special| text.contains(special))
 }
 
 /// Takes the variables with plain values out of a container. In the action's `env`, credentials are hidden from viewers.

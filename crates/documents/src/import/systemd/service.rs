@@ -58,7 +58,7 @@ pub(super) fn convert(
     put(&mut action, "user", json!(user));
     put(&mut action, "limits", limits(service, conversion));
     let written = action.to_string();
-    if written.contains("{{secrets.") || written.contains("{{id_token:") {
+    if crate::import::has_secret_reference(&written) {
         conversion
             .not_converted(&service.at, "the task reads `{{…}}` in this service as a reference to a secret");
     }

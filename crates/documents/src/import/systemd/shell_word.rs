@@ -1,5 +1,7 @@
 //! One word of a shell script, parts of which are known only when the task runs.
 
+pub(super) use crate::shell::quote;
+
 #[derive(Clone, Debug)]
 pub(super) enum Piece {
     Literal(String),
@@ -73,15 +75,5 @@ impl ShellWord {
             Piece::Expansion(expansion) => format!("\"{expansion}\""),
         });
         pieces.collect()
-    }
-}
-
-/// Quotes text for a POSIX shell, unless it needs no quotes.
-pub(super) fn quote(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"%+,-./:=@_".contains(&byte);
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }

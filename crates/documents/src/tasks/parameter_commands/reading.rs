@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use escapement_domain::braces;
+
 use super::is_code_variable;
 use super::programs::{Kind, Program, lists, name_of};
 
@@ -127,7 +129,7 @@ impl Reading {
                         // A value could end the command, and so only part of a word is safe.
                         self.earlier_data.extend(
                             (at..command_end)
-                                .filter(|at| inner.is_data(*at) && !words[*at].starts_with("{{")),
+                                .filter(|at| inner.is_data(*at) && braces::opened(words[*at]).is_none()),
                         );
                     } else if at > command_end
                         && (lists(program.valued, words[at - 1]) || words[at].starts_with(['/', '.']))

@@ -99,9 +99,8 @@ fn mistakes_around_a_script_are_refused_where_they_were_written() {
         ("ls", home, "/env/HOME", "chooses the working directory"),
         ("ls", json!({ "env": { "A": "{{run.dat}}" } }), "/env/A", "did you mean `date`"),
         ("ls", json!({ "env": { "A": "{{parameters.a}}" } }), "/env/A", "no parameter `a`"),
-        ("ls", json!({ "title": "{{run.date}}" }), "/title", "only actions"),
+        ("ls", json!({ "title": "{{run.url}}" }), "/title", "only an action"),
         ("ls", json!({ "args": ["-l"] }), "/args", "`script` replaces"),
-        ("ls", json!({ "retry": 1 }), "/retry", "write 2"),
         ("ls", json!({ "env": { "A": "{{secrets.keys/a}}" } }), "/env/A", "name of a secret"),
     ] {
         refused(&script(text, fields), pointer, detail);
@@ -118,9 +117,9 @@ fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
     for (line, expected) in [
         ("pg_dump | gzip > dump.gz", "pipe"),
         ("#!/bin/bash\nls", "`#!`"),
-        ("test -e a\nls", "before the last line"),
+        ("test -e a\nls", "line 1: if `test` fails"),
         ("login {{secrets.pw}}", "as code"),
-        ("cd a || exit\nb\nc", "before the last line"),
+        ("cd a || exit\nb\nc", "line 2: if `b` fails"),
         ("echo {{secrets.keys/a}}", "name of a secret"),
         ("echo {{secret.x}}", "`{{secrets.x}}`?"),
         ("echo {{params.x}}", "`{{parameters.x}}`?"),
@@ -168,7 +167,7 @@ fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
         ("ls", json!({ "env": { "A": "{{ prev.result.id }}" } }), "`from: /previous/result/NAME`"),
         (
             "ls",
-            json!({ "parameters": { "month": { "type": "string", "default": "{{run.month}}" } } }),
+            json!({ "parameters": { "month": { "type": "string", "default": "{{run.url}}" } } }),
             "month/default",
         ),
     ] {
@@ -216,4 +215,88 @@ fn a_date_is_a_whole_day_in_the_zone_of_the_trigger() {
             task(&start, &end, json!({ "policy": "run_all" }))
         );
     }
+}
+
+#[test]
+fn a_failure_that_the_shell_would_ignore_gets_a_warning() {
+    for (text, interpreter, expected) in [
+        ("cp a b && echo copied\nls", None, "line 1: if `cp` fails, the script goes on, because `&&`"),
+        ("for f in *; do\n gzip $f && ls\ndone", None, "line 2: if `gzip`"),
+        ("if true; then cd a && make >log 2>&1 | tee; fi; ls", None, "if `cd`"),
+        (
+            "ls\necho \"size=$(stat -c %s a | tr -d x)\"",
+            None,
+            "line 2: if `stat` fails, the script goes on, because its `$(…)`",
+        ),
+        ("export A=$(fetch)", None, "if `fetch`"),
+        ("cd /a\nls", Some("/bin/sh"), "remove `interpreter`"),
+        ("dump | gzip", Some("bash -e"), "its pipeline"),
+    ] {
+        let found = warned(&script(text, json!({ "interpreter": interpreter })));
+        assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
+    }
+
+    for (text, interpreter) in [
+        ("ls\ncp a b && echo copied", None),
+        ("[ -e a ] && rm a\ngrep -q a b && ls\nmake && exit\na && b || c\nls", None),
+        ("if cp a b && ls; then ls; fi\nwhile a && b; do ls; done\nls", None),
+        ("a=$(fetch)\necho $a $(date +%F) $(fetch || true) $(fetch 2>/dev/null)\n[ \"$(fetch)\" = a ]", None),
+        ("set +e\na && b\nls", None),
+        ("# escapement: ignore ignored-failure\na && b\nls", None),
+        ("a\nstatus=$?\necho $status\nb &\nwait", Some("bash")),
+        ("a | b\nc", Some("bash -eo pipefail")),
+        ("print(a)\nprint($b)", Some("python3")),
+    ] {
+        assert_eq!(warned(&script(text, json!({ "interpreter": interpreter }))), [""; 0], "{text}");
+    }
+}
+
+#[test]
+fn a_variable_that_nothing_sets_gets_a_warning() {
+    let fields = json!({ "parameters": { "mode": { "default": "a" } }, "env": { "TARGET": "b" } });
+    for (text, expected) in [
+        (
+            "ls\n[ \"$RD_OPTION_MODE\" = a ]",
+            "line 2: `$RD_OPTION_MODE` is empty, because nothing sets it; did you mean `$PARAM_MODE`?",
+        ),
+        ("echo MODE=${MODE%x} $MODE", "`$PARAM_MODE`?"),
+        ("file=a; ls $fiel", "`$file`?"),
+        ("cat <<E\n$TRAGET\nE", "`$TARGET`?"),
+        ("ls $ESCAPEMENT_RUN_DTAE", "`$ESCAPEMENT_RUN_DATE`?"),
+        ("ls \"$OTHER\"", "set it in `env`"),
+        ("docker run -e OTHER image $OTHER", "set it in `env`"),
+        ("[ -n \"$TRAGET\" ]", "`$TARGET`?"),
+        ("ls $TMPDIR", "`$ESCAPEMENT_TEMP_DIR`"),
+        ("if ls $OTHER; then ls", "was not searched"),
+        (". ./lib; ls $PARAM_OTHER", "`$PARAM_OTHER` is empty"),
+    ] {
+        let found = warned(&script(text, fields.clone()));
+        assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
+    }
+
+    for text in [
+        "ls $TARGET $PARAM_MODE $HOME $1 $? $BASH_SOURCE $ESCAPEMENT_RESULT_FILE '$A' \\$B",
+        "ls ${A:-a} $A ${B:?} ${C+c}",
+        "read -r a b; for c in 1; do ls $a $b $c; done; local d; ((e++)); f[1]=2; ls $d $e ${f[1]}",
+        "source ./env; ls $A",
+        "export $(echo A=1); ls $A",
+        "if [ -n \"$DEBUG\" ]; then ls $DEBUG; fi",
+        "exec {lock}>file; flock $lock",
+        "ping host >/dev/null && echo up; ls",
+        "cat <<'E'\n$A\nE",
+    ] {
+        assert_eq!(warned(&script(text, fields.clone())), [""; 0], "{text}");
+    }
+
+    let line = json!({ "name": "a", "parameters": fields["parameters"], "action": { "type": "process", "shell": "ls $PARAM_MODE" } });
+    assert!(warned(&line)[0].contains("only a `script`"));
+}
+
+#[test]
+fn every_variable_in_the_manual_of_programs_is_known() {
+    let page = include_str!("../../../../../docs/guides/programs.md");
+    let names = page.lines().filter_map(|line| line.strip_prefix("| `ESCAPEMENT_")?.split('`').next());
+    let reads = Vec::from_iter(names.map(|name| format!("$ESCAPEMENT_{name}")));
+    assert!(reads.len() > 5);
+    assert_eq!(warned(&script(&format!("ls {}", reads.join(" ")), json!({}))), [""; 0]);
 }

@@ -208,7 +208,7 @@ fn invalid_process_limits_are_rejected_with_a_pointer() {
     let count =
         || [json!(0), json!(-1), json!(1.5), json!(1_048_577), json!("64"), json!("many"), json!(true)];
     let span = ["0s", "999ms", "-1s", "1.5s", "soon", "", "99999d"].map(|text| json!(text));
-    let bytes = ["", "lots", "512", "512MB", "0MiB", "-1MiB", "1.5GiB", "1023KiB", "1025GiB"];
+    let bytes = ["", "lots", "512", "512XB", "0MiB", "-1MiB", "1.5GiB", "1023KiB", "1025GiB"];
     let memory = bytes.map(|text| json!(text)).into_iter();
     let memory = memory.chain([json!(0), json!(-1), json!(1_048_575), json!(1_048_576.5), json!(true)]);
     let cases: [(&str, Vec<Value>); 6] = [

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::moves::ended_without_worker;
 use super::run::WorkflowRun;
+use crate::braces;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
@@ -74,8 +75,9 @@ impl Replica {
         let Some(step) = self.executions.get(&step) else { return false };
         let Some((whole, run, planned)) = self.step_of(step) else { return false };
         let template = planned.step.call().and_then(|call| call.parameters.get(name));
-        let source = template
-            .and_then(|it| it.strip_prefix("\"{{")?.strip_suffix("}}\"")?.trim().strip_prefix("parameters."));
+        let source = template.and_then(|it| {
+            braces::enclosed(it.strip_prefix('"')?.strip_suffix('"')?)?.trim().strip_prefix("parameters.")
+        });
         source.is_some_and(|source| {
             run.plan.parameters.get(source).is_some_and(|it| it.is_default(value))
                 && whole.options().given_defaults.as_ref().is_none_or(|given| !given.contains(source))
@@ -178,7 +180,7 @@ impl ApplyContext<'_> {
                 self.tenant = tenant;
                 Ok(Vec::new())
             }
-            (Ok(task), None) => self.values_of_call(&step, &call, task).map(|parameters| {
+            (Ok(task), None) => self.values_of_call(whole, &step, &call, task).map(|parameters| {
                 let binding = Binding { parameters, caller, ..Binding::default() };
                 self.decide_call(whole, id, task, binding).into_events()
             }),
@@ -214,14 +216,32 @@ impl ApplyContext<'_> {
     }
 
     /// The service validates these values, and those of the calling run, before each attempt of the called task.
-    fn values_of_call(&self, step: &Execution, call: &Call, task: &Task) -> Result<Option<Sealed>, String> {
+    fn values_of_call(
+        &self,
+        whole: &Execution,
+        step: &Execution,
+        call: &Call,
+        task: &Task,
+    ) -> Result<Option<Sealed>, String> {
         if call.parameters.is_empty() {
             return Ok(None);
         }
         let document = self.document_for_call(step, call)?;
         let templates: usize = call.parameters.values().map(String::len).sum();
         self.charge(task.definition.size() + JSON_BYTE_COST * (document.len() + templates));
-        let document = Json::parse(&document).unwrap_or_else(Json::null);
+        let mut document = Json::parse(&document).unwrap_or_else(Json::null);
+        if let Json::Object(fields) = &mut document
+            && whole.definition.may_use(Capability::RunReferences)
+            && let Ok(definition) = whole.definition.open_definition()
+        {
+            let mut work = whole.definition.size();
+            let binding = whole.binding.as_deref();
+            let run =
+                self.replica.values_of_run(&definition, whole.id, whole.scheduled_at, binding, &mut work);
+            fields.extend(run.map(|run| ("run".to_owned(), run)));
+            self.charge(work);
+        }
+
         let declared = task.definition.open_definition().map(|it| it.parameters).unwrap_or_default();
         let (mut values, mut bytes_left) = (std::collections::BTreeMap::new(), PARAMETER_VALUES_BYTES_MAX);
         for (name, text) in &call.parameters {

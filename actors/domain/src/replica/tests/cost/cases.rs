@@ -200,6 +200,7 @@ impl Case {
         }
         definition.extension.change(|extension| {
             extension.has_env = true;
+            extension.offsets = Some(crate::schedule::ZoneOffsets::default());
             extension.triggers = triggers;
             extension.reads_previous = reads_previous;
             extension.host_order = (self.items == Items::Rollout).then_some(HostOrder::ByHost);

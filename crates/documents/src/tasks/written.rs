@@ -1,15 +1,54 @@
-//! Converts between the short forms that people write in YAML and the long forms that the controls edit.
+//! A task's document before it is compiled, which may be invalid: its steps, and its short and long forms.
 //!
 //! Invariant: both directions keep the meaning of a document, and leave anything invalid for validation to report.
 
-use escapement_documents::tasks::SCRIPT_FIELDS;
 use escapement_domain::limits::WORKFLOW_STEPS_MAX;
 use serde_json::{Map, Value, json};
 
+use super::SCRIPT_FIELDS;
+use super::step_lists::Listed;
+
+/// Where a document can have steps, as a map by name or as a list.
+pub const STEP_LISTS: [&str; 3] = ["/steps", "/finally", "/action/steps"];
+
 type Object = Map<String, Value>;
 
-/// Writes out a list of steps or triggers, `script`, `retry: 3`, `misfire: skip`, `needs: one`, an expression in `if` and an `interpreter` of one line.
-pub(super) fn expand(document: &mut Value) {
+/// The steps of a document, by name.
+pub fn steps_of(task: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let mut named = Vec::new();
+    for steps in STEP_LISTS.into_iter().filter_map(|place| task.pointer(place)) {
+        named.extend(steps.as_object().into_iter().flatten());
+        for step in steps.as_array().into_iter().flatten() {
+            if let Value::String(name) = &step["name"] {
+                named.push((name, step));
+            }
+        }
+    }
+    named.into_iter()
+}
+
+/// Changes each step of a document.
+pub fn change_steps(task: &mut Value, change: &dyn Fn(&mut Value)) {
+    for place in STEP_LISTS {
+        match task.pointer_mut(place) {
+            Some(Value::Object(steps)) => steps.values_mut().for_each(change),
+            Some(Value::Array(steps)) => steps.iter_mut().for_each(change),
+            _ => {}
+        }
+    }
+}
+
+/// Writes out each `call: NAME`.
+pub fn expand_calls(task: &mut Value) {
+    change_steps(task, &|step| {
+        if let Some(call) = step.get_mut("call").filter(|call| call.is_string()) {
+            *call = json!({ "task": call.take() });
+        }
+    });
+}
+
+/// Writes out a list of steps or triggers, `script`, `retry: 3`, `misfire: skip`, `needs: one`, `call: NAME`, an expression in `if` and an `interpreter` of one line.
+pub fn expand(document: &mut Value) {
     let list = document["steps"].as_array().filter(|list| list.len() <= WORKFLOW_STEPS_MAX);
     if let Some(steps) = list.and_then(|list| steps_by_name(list)) {
         document["steps"] = steps.into();
@@ -25,9 +64,12 @@ pub(super) fn expand(document: &mut Value) {
         move_text(trigger, "filter", "expression");
     }
 
+    expand_calls(document);
     for_task_and_steps(document, |fields| {
         move_text(fields, "if", "expression");
-        if let Some(attempts) = fields.get("retry").and_then(Value::as_u64).filter(|count| *count != 1) {
+        if let Some(attempts) =
+            fields.get("retry").and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()))
+        {
             fields.insert("retry".into(), json!({ "max_attempts": attempts.max(1) }));
         }
         if let Some(needs) = fields.get_mut("needs").filter(|needs| needs.is_string()) {
@@ -53,22 +95,24 @@ pub(super) fn expand(document: &mut Value) {
 /// The steps of a list, with the `needs` and `when` that their order implies. `None` if the list is invalid.
 fn steps_by_name(list: &[Value]) -> Option<Object> {
     let mut steps = Object::new();
-    for (position, written) in list.iter().enumerate() {
+    let mut earlier = Vec::new();
+    for written in list {
         let name = written["name"].as_str().filter(|_| written["needs"].is_null())?;
-        let is_finally = written["finally"] == true;
-        let mut step = written.clone();
-        step.as_object_mut()?.remove("name");
+        let listed = Listed {
+            name,
+            is_finally: written["finally"] == true,
+            is_optional: !written["approval"].is_null() || written["allow_failure"] == true,
+            has_when: !written["when"].is_null(),
+            runs_on_failure: written["when"] == "failed",
+        };
+        let (needs, is_join) = listed.implied(&earlier);
+        earlier.push(listed);
 
-        let mut earlier = list[..position].iter().filter(|other| (other["finally"] == true) == is_finally);
-        if let Some(previous) = earlier.next_back() {
-            let watches_all = written["when"] == "failed" && !is_finally;
-            let watched = earlier
-                .filter(|other| watches_all && other["approval"].is_null() && other["allow_failure"] != true);
-            step["needs"] = watched.chain([previous]).map(|other| other["name"].clone()).collect();
-            if written["when"].is_null() && !is_finally {
-                step["when"] = "none_failed".into();
-            }
-        }
+        let mut step = written.clone();
+        let fields = step.as_object_mut()?;
+        fields.remove("name");
+        fields.extend((!needs.is_empty()).then(|| ("needs".to_owned(), needs.into())));
+        fields.extend(is_join.then(|| ("when".to_owned(), "none_failed".into())));
         if steps.insert(name.to_owned(), step).is_some() {
             return None;
         }
@@ -87,7 +131,8 @@ fn move_text(fields: &mut Object, old: &str, new: &str) {
 }
 
 /// The document with each script in place of its `action`, and each expression in `if`.
-pub(super) fn with_short_scripts(mut document: Value) -> Value {
+#[must_use]
+pub fn with_short_scripts(mut document: Value) -> Value {
     for_task_and_steps(&mut document, |fields| {
         move_text(fields, "expression", "if");
         let Some(mut action) = fields.get("action").and_then(Value::as_object).cloned() else { return };

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use escapement_domain::braces;
 use serde_saphyr::granit_parser::{Event, Parser, Span};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -15,7 +16,7 @@ const MERGE_KEY: &str = "<<";
 
 /// The values of a text. The first is the list of its documents.
 #[derive(Debug)]
-pub(super) struct Positions(Vec<Entry>);
+pub struct Positions(Vec<Entry>);
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -31,13 +32,15 @@ struct Entry {
 
 /// Where a value is written, in bytes from the start of the text.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) key: Option<Range<usize>>,
-    pub(super) value: Range<usize>,
+pub struct Position {
+    /// Its key, if it is in a mapping.
+    pub key: Option<Range<usize>>,
+    /// A scalar, or the start of a collection.
+    pub value: Range<usize>,
     /// The first alias or merge on the way to it.
-    pub(super) alias: Option<usize>,
+    pub alias: Option<usize>,
     /// Whether this is the requested value, rather than its nearest ancestor.
-    pub(super) is_exact: bool,
+    pub is_exact: bool,
 }
 
 fn bytes_of(span: &Span) -> Range<usize> {
@@ -46,7 +49,8 @@ fn bytes_of(span: &Span) -> Range<usize> {
 
 impl Positions {
     /// Indexes YAML or JSON. Empty documents are not counted.
-    pub(super) fn of_yaml(text: &str) -> Self {
+    #[must_use]
+    pub fn of_yaml(text: &str) -> Self {
         let mut positions = Self(vec![Entry::default()]);
         let mut open = vec![0];
         let mut anchors = BTreeMap::new();
@@ -95,7 +99,8 @@ impl Positions {
     }
 
     /// Indexes TOML, which has one document.
-    pub(super) fn of_toml(text: &str) -> Self {
+    #[must_use]
+    pub fn of_toml(text: &str) -> Self {
         let mut positions = Self(vec![Entry::default()]);
         if let Ok(table) = DeTable::parse(text) {
             positions.add_toml(0, None, &Spanned::new(0..0, DeValue::Table(table.into_inner())));
@@ -130,7 +135,8 @@ impl Positions {
 
     /// The position of the value at a path that starts with the number of its document, or else that of its
     /// nearest ancestor.
-    pub(super) fn find(&self, path: &[String]) -> Option<Position> {
+    #[must_use]
+    pub fn find(&self, path: &[String]) -> Option<Position> {
         let mut index = 0;
         let mut alias = None;
         let mut is_exact = true;
@@ -198,6 +204,8 @@ fn is_null(scalar: &str) -> bool {
 
 /// Whether a key with variables can have become `filled`.
 fn fits(key: &str, filled: &str) -> bool {
-    let ends = key.split_once("{{").zip(key.rsplit_once("}}"));
-    ends.is_some_and(|((start, _), (_, end))| filled.starts_with(start) && filled.ends_with(end))
+    let first = braces::find(key).next();
+    first.is_some_and(|it| {
+        filled.starts_with(&key[..it.range.start]) && filled.ends_with(braces::after_last(key))
+    })
 }

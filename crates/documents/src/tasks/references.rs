@@ -1,0 +1,181 @@
+//! The references of a whole definition: their short forms, and the scope in which each text is checked.
+
+use escapement_domain::braces;
+use escapement_domain::run_values::{self, TASK_NAME};
+use escapement_domain::schedule::{LocalClock, ZoneOffsets};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::texts::{References, WORKSPACE};
+use escapement_formats::json::{Field, ValidationErrors};
+use serde_json::Value;
+
+use super::compiler::Unread;
+use super::hosts::HOST_AXIS;
+use super::parameter_references::{ReferenceScope, check_action};
+use super::step_order;
+use super::steps::placed_steps;
+
+/// As a user writes the reference to the task's name.
+const WRITTEN_NAME: &str = "task.name";
+
+fn reference(inside: &str) -> String {
+    format!("{{{{{inside}}}}}")
+}
+
+/// Writes `items[0]` as `items.0`. `None` if a path has no such index.
+pub(super) fn with_dotted_indexes(path: &str) -> Option<String> {
+    let mut parts = path.split('[');
+    let mut dotted = parts.next().filter(|start| start.len() < path.len())?.to_owned();
+    for part in parts {
+        let (index, rest) = part.split_once(']')?;
+        let is_index = !index.is_empty() && index.bytes().all(|byte| byte.is_ascii_digit());
+        (is_index && (rest.is_empty() || rest.starts_with('.'))).then_some(())?;
+        dotted.extend([".", index, rest]);
+    }
+    Some(dotted)
+}
+
+/// The name in a reference to a value of the run that a default, a title or a call can have.
+pub(super) fn recorded_name(inside: &str) -> Option<&str> {
+    let name = if inside == WRITTEN_NAME { TASK_NAME } else { inside.strip_prefix("run.")? };
+    run_values::is_recorded(name).then_some(name)
+}
+
+/// Replaces the references of all texts that can have any. `replacement` also learns whether the state substitutes the text.
+fn rewrite(definition: &mut Definition, replacement: &mut dyn FnMut(&str, bool) -> Option<String>) {
+    definition.visit_texts(&mut |text| {
+        let is_recorded = text.references == References::Recorded;
+        if !matches!(text.references, References::Literal | References::Refused) && text.owner != WORKSPACE {
+            *text.value = braces::replace(text.value, &mut |inside| replacement(inside, is_recorded));
+        }
+    });
+    for default in definition.parameters.values_mut().filter_map(|parameter| parameter.default.as_mut()) {
+        *default = braces::replace(default, &mut |inside| {
+            replacement(recorded_name(inside).and(Some(inside))?, true)
+        });
+    }
+}
+
+/// Whether the braces in a task's action are references. In the oldest forms of a task they are text.
+pub(super) fn has_values(definition: &Definition) -> bool {
+    definition.has_run_references() || definition.has_steps() || !definition.parameters.is_empty()
+}
+
+/// The first reference that needs the mark of a definition. In an action, `task.name` is a reference only where `run.id` is.
+fn first_to_mark(definition: &mut Definition) -> Option<String> {
+    let has_run = definition.has_run_references();
+    let mut first = None;
+    rewrite(definition, &mut |inside, is_recorded| {
+        if recorded_name(inside).is_some_and(|name| is_recorded || name == TASK_NAME && has_run) {
+            first.get_or_insert_with(|| reference(inside));
+        }
+        None
+    });
+    first
+}
+
+/// Warns if a replacement substitutes a reference that is text in the stored definition.
+#[must_use]
+pub fn activation_warning(stored: &Definition, new: &Definition) -> Option<String> {
+    let is_activated = stored.extension.offsets.is_none() && new.extension.offsets.is_some();
+    let reference = is_activated.then(|| first_to_mark(&mut stored.clone()))??;
+    Some(format!("`{reference}` is text in the stored version, and gets its value in the new one"))
+}
+
+/// Expands indexes and the task's name, and marks a definition that needs the values of its run in the state.
+pub(super) fn expand(definition: &mut Definition, task: &Field<'_>, unread: &Unread) {
+    if !braces::occur_in(task.node.text()) {
+        return;
+    }
+
+    let has_values = has_values(definition);
+    rewrite(definition, &mut |inside, is_recorded| {
+        let is_value = ["parameters.", "matrix.", "steps."].iter().any(|root| inside.starts_with(root));
+        with_dotted_indexes(inside)
+            .filter(|_| is_value && (has_values || is_recorded))
+            .map(|it| reference(&it))
+    });
+    if first_to_mark(definition).is_none() {
+        return;
+    }
+
+    let mut marked = definition.clone();
+    let offsets = ZoneOffsets::of(LocalClock::of(&definition.trigger));
+    marked.extension.change(|extension| extension.offsets = Some(offsets));
+    rewrite(&mut marked, &mut |inside, _| {
+        (inside == WRITTEN_NAME).then(|| reference(&format!("run.{TASK_NAME}")))
+    });
+
+    // The mark makes references of all braces. A task in the older forms may have others that are valid only as text.
+    let is_valid = |definition: &mut Definition| {
+        let mut errors = ValidationErrors::default();
+        check(definition, task, unread, &mut errors);
+        errors.is_empty()
+    };
+    if is_valid(&mut marked) || !is_valid(definition) {
+        *definition = marked;
+    }
+}
+
+/// Reverses the expansion of the task's name.
+pub(super) fn shorten(definition: &mut Definition) {
+    if definition.extension.offsets.is_some() {
+        rewrite(definition, &mut |inside, _| {
+            (recorded_name(inside) == Some(TASK_NAME)).then(|| reference(WRITTEN_NAME))
+        });
+    }
+}
+
+/// Checks the references of the title, and of every action and call.
+pub(super) fn check(
+    definition: &mut Definition,
+    task: &Field<'_>,
+    unread: &Unread,
+    errors: &mut ValidationErrors,
+) {
+    let mut templates = Vec::new();
+    definition.visit_texts(&mut |text| {
+        if text.owner.is_empty() && text.references == References::Recorded {
+            templates.push((text.pointer(), Value::from(text.value.as_str())));
+        }
+    });
+
+    let has_commit = definition.workspace().is_some_and(|it| it.git.is_some()) || unread.has(&["workspace"]);
+    let mut run = if definition.has_run_references() { run_values::NAMES.to_vec() } else { Vec::new() };
+    run.retain(|name| {
+        (*name != "number" || definition.offline.is_none()) && (*name != "commit" || has_commit)
+    });
+    let of_task = ReferenceScope {
+        parameters: &definition.parameters,
+        axes: Vec::new(),
+        ancestors: Vec::new(),
+        run: &run,
+        unread,
+    };
+    for (place, template) in templates {
+        of_task.check_template(&template, &format!("{}{place}", task.pointer), errors);
+    }
+
+    let steps = definition.action.steps();
+    let on_each_host = definition.runs_on_each_host();
+    if steps.is_empty() && (!definition.parameters.is_empty() || on_each_host || !run.is_empty()) {
+        let scope = ReferenceScope {
+            axes: Vec::from_iter(on_each_host.then_some(HOST_AXIS)),
+            ancestors: Vec::new(),
+            ..of_task
+        };
+        let place = task.pointer_to("action");
+        definition.action.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
+        check_action(&definition.action, &scope, &place, errors);
+    }
+
+    let ancestors = step_order::ancestors(steps);
+    for (place, step) in placed_steps(task, steps) {
+        let host = definition.has_host_axis(step).then_some(HOST_AXIS);
+        let ancestors = ancestors[step.name.as_str()].iter().copied().collect();
+        let scope = ReferenceScope { axes: step.axes().chain(host).collect(), ancestors, ..of_task };
+        step.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
+        if let Some(action) = step.action() {
+            check_action(action, &scope, &format!("{place}/action"), errors);
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! All mistakes at once, the spellings that have one meaning, and references to the run.
+
+use super::*;
+
+fn compiled(task: &Value) -> Compiled {
+    let text = task.to_string();
+    let node = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
+    compile_without_cluster(node, &TaskNames::from([("other".into(), vec![TaskId(7)])]), Timestamp(0))
+}
+
+fn definition(task: &Value) -> Definition {
+    compiled(task).into_valid().expect("valid").definition
+}
+
+fn pointers(task: &Value) -> Vec<String> {
+    let mut pointers = Vec::from_iter(compiled(task).errors.into_iter().map(|error| error.pointer));
+    pointers.sort();
+    pointers
+}
+
+fn warned(task: &Value) -> Vec<String> {
+    let warnings = compiled(task).warnings().into_iter().chain(warnings_of_document(task));
+    warnings.map(|warning| warning.to_string()).collect()
+}
+
+#[test]
+fn an_invalid_field_hides_no_other_mistake() {
+    let task = json!({
+        "trigger": { "type": "cron" },
+        "parameters": { "size": { "type": "integer", "required": true, "default": "large" } },
+        "env": { "JOB": "{{task.title}}", "WHO": "{{run.user}}" },
+        "steps": [
+            { "name": "fetch", "action": { "type": "htp" } },
+            { "name": "convert", "memory": "2GB", "if": "steps.fech.result.count > 0", "script": "ls {{parameters.size}}" },
+        ],
+    });
+    let expected = "/env/WHO /name /parameters/size/default /parameters/size/required /steps/0/action/type /steps/1/if \
+                    /steps/1/memory /steps/1/script /trigger/expression";
+    assert_eq!(pointers(&task).join(" "), expected);
+    assert!(compiled(&task).errors.iter().any(|error| error.detail.ends_with("it belongs under `limits`")));
+    assert!(
+        matches!(&warned(&task)[..], [only] if only.contains("`{{task.title}}`") && only.ends_with("[reference]"))
+    );
+}
+
+#[test]
+fn every_bad_reference_is_reported() {
+    let task = json!({
+        "name": "job",
+        "trigger": { "type": "interval", "every": "1h" },
+        "title": "{{flow.id}} {{item.name}}",
+        "steps": [
+            { "name": "a", "call": { "task": "other", "inputs": {} } },
+            { "name": "b", "env": { "A": "{{parameters.x}} {{parameters.y}}" }, "script": "ls {{run.id}}\nls {{secrets.z}}" },
+        ],
+    });
+    let expected = "/steps/0/call/inputs /steps/1/env/A /steps/1/env/A /steps/1/script /steps/1/script";
+    assert_eq!(pointers(&task).join(" "), expected);
+    assert_eq!(warned(&task).len(), 2);
+
+    let trigger = json!({ "type": "interval", "every": "1h", "parameters": { "day": "{{run.date}}" } });
+    let task = json!({ "name": "job", "trigger": trigger, "parameters": { "day": {} }, "script": "ls" });
+    assert!(warned(&task)[0].contains("stays text in the values of a trigger"));
+}
+
+#[test]
+fn saving_an_older_task_warns_if_its_text_becomes_a_reference() {
+    let new = definition(&json!({ "name": "job", "script": "ls", "title": "{{run.date}}" }));
+    let mut stored = new.clone();
+    assert_eq!(activation_warning(&stored, &new), None);
+
+    stored.extension.change(|extension| extension.offsets = None);
+    assert!(activation_warning(&stored, &new).expect("a warning").starts_with("`{{run.date}}` is text"));
+    stored.title = None;
+    assert_eq!(activation_warning(&stored, &new), None);
+}
+
+#[test]
+fn a_mistake_causes_no_further_errors() {
+    let valid = json!({
+        "name": "job",
+        "trigger": { "type": "event", "name": "push" },
+        "parameters": { "tag": { "from": "/event/payload/tag" } },
+        "hosts": { "names": ["a"] },
+        "env": { "TAG": "{{parameters.tag}}" },
+        "directory": "/srv",
+        "steps": {
+            "a": { "script": "ls" },
+            "b": { "needs": "a", "if": "event.name == 'x' && steps.a.status == 'succeeded'", "matrix": { "os": [1] },
+                   "script": "ls", "env": { "A": "{{matrix.os}} {{steps.a.result.x}}" }, "reboots": true },
+        },
+    });
+    assert_eq!(pointers(&valid), [""; 0]);
+
+    for pointer in [
+        "/trigger",
+        "/parameters",
+        "/parameters/tag",
+        "/hosts",
+        "/steps/a",
+        "/steps/b/needs",
+        "/steps/b/matrix",
+        "/steps/b/script",
+    ] {
+        let mut task = valid.clone();
+        *task.pointer_mut(pointer).expect("a field") = json!(7);
+        assert_eq!(pointers(&task), [pointer]);
+    }
+}
+
+#[test]
+fn a_spelling_with_one_meaning_is_the_same_as_its_long_form() {
+    let task = |step: Value, parameter: Value| {
+        definition(&json!({ "name": "job", "parameters": { "list": parameter }, "steps": { "a": step } }))
+    };
+    for (short, long) in [
+        (json!({ "call": "other" }), json!({ "call": { "task": "other" } })),
+        (json!({ "script": "ls", "retry": 1 }), json!({ "script": "ls", "retry": { "max_attempts": 1 } })),
+        (json!({ "script": "ls", "retry": "3" }), json!({ "script": "ls", "retry": 3 })),
+        (
+            json!({ "script": "ls", "limits": { "memory": "2GB" } }),
+            json!({ "script": "ls", "limits": { "memory": 2_000_000_000 } }),
+        ),
+        (
+            json!({ "script": "ls", "env": { "A": "{{parameters.list[0].a[12]}}" }, "matrix": { "b": "{{parameters.list[1]}}" } }),
+            json!({ "script": "ls", "env": { "A": "{{parameters.list.0.a.12}}" }, "matrix": { "b": "{{parameters.list.1}}" } }),
+        ),
+    ] {
+        assert_eq!(task(short, json!({ "required": true })), task(long, json!({})));
+    }
+}
+
+#[test]
+fn references_to_the_run_mark_a_definition_and_are_printed_as_written() {
+    let call = json!({ "type": "http", "url": "https://example.com/{{task.name}}" });
+    for fields in [
+        json!({ "action": call, "env": {} }),
+        json!({ "script": "ls", "title": "{{task.name}} {{run.date}}" }),
+        json!({ "script": "ls", "parameters": { "day": { "type": "string", "format": "date", "default": "{{run.date}}" } } }),
+        json!({ "steps": { "a": { "call": { "task": "other", "parameters": { "day": "{{run.date}}" } } } } }),
+    ] {
+        let mut task = fields.clone();
+        task["name"] = "job".into();
+        let stored = definition(&task);
+        assert!(stored.extension.offsets.is_some() && warned(&task).is_empty(), "{fields}");
+
+        let printed = definition_json(&stored);
+        assert_eq!(definition(&printed), stored);
+        assert!(!printed.to_string().contains("task_name"));
+    }
+
+    let unmarked = json!({ "name": "job", "script": "ls", "env": { "DAY": "{{run.date}}" } });
+    assert_eq!(definition(&unmarked).extension.offsets, None);
+
+    // Where `{{run.id}}` is text, so is the task's name.
+    let text = json!({ "name": "job", "action": call });
+    assert_eq!(definition(&text).extension.offsets, None);
+    assert!(warned(&text)[0].contains("add `env: {}`"));
+
+    // Its other braces are valid only as text.
+    let older = json!({ "name": "job", "title": "{{task.name}}", "action": { "type": "http", "url": "https://a/{{run.x}}" } });
+    assert_eq!(definition(&older).extension.offsets, None);
+    assert_eq!(warned(&older).len(), 2);
+}
+
+#[test]
+fn what_is_valid_and_cannot_do_what_was_meant_gets_a_warning() {
+    let each = json!({ "names": ["north", "south"], "run": "each" });
+    let undo = json!([{ "name": "a", "script": "ls" }, { "name": "b", "when": "failed", "script": "ls" }]);
+    let day =
+        |format: &str| json!({ "day": { "type": "string", "format": format, "from": "/scheduled_at" } });
+    for (fields, expected) in [
+        (json!({ "hosts": each, "steps": undo }), Some("[failure-handler]")),
+        (
+            json!({ "hosts": { "names": ["web-2", "web-10"], "run": "each", "batch": 1 }, "script": "ls" }),
+            Some("[host-names]"),
+        ),
+        (json!({ "hosts": { "names": ["web-2", "web-10"], "run": "each" }, "script": "ls" }), None),
+        (json!({ "parameters": day("date"), "script": "ls" }), Some("[never-works]")),
+        (json!({ "parameters": day("date-time"), "script": "ls" }), None),
+        (json!({ "env": { "A": "{{ item.name | upper }}" }, "script": "ls" }), Some("[reference]")),
+        (json!({ "env": { "A": "{{.Id}} {{json .Config.Env}}" }, "script": "ls '{{item.name}}'" }), None),
+    ] {
+        let mut task = fields.clone();
+        task["name"] = "job".into();
+        let found = warned(&task);
+        let names = Vec::from_iter(found.iter().filter_map(|warning| warning.rsplit(' ').next()));
+        assert_eq!(names, Vec::from_iter(expected), "{found:?}");
+    }
+}
