@@ -57,3 +57,31 @@ fn a_retry_keeps_the_number_of_its_run_and_an_older_form_gets_only_variables() {
         "{url}"
     );
 }
+
+#[test]
+fn a_business_date_reaches_titles_calls_and_the_tasks_after_its_run() {
+    let development = Development::start();
+    let api = development.api();
+    let jobs = r#"
+calendars: [{name: bank, days: [Sat, Sun]}]
+tasks:
+- name: called
+  script: &report echo "seen=$ESCAPEMENT_RUN_BUSINESS_DATE $ESCAPEMENT_RUN_PREVIOUS_BUSINESS_DATE $ESCAPEMENT_RUN_TIMEZONE" > "$ESCAPEMENT_RESULT_FILE"
+- name: load
+  trigger: {type: cron, expression: "0 3 2 4 *", timezone: Asia/Tokyo, day_starts_at: "07:00", business_days: {calendar: bank}}
+  title: "{{run.business_date}} {{run.date}}"
+  steps: {call: {call: called}}
+- {name: send, trigger: {type: after, tasks: [load], timezone: America/Denver}, script: *report}
+"#;
+    run_cli(&api, &["apply", "-f", "-"], Some(jobs)).expect(0);
+    run_cli(&api, &["task", "backfill", "load", "--from", "2024-03-01", "--to", "2024-05-01"], None)
+        .expect(0);
+
+    let run_of = |name: &str| {
+        let task = run_cli(&api, &["task", "show", name, "-o", "json"], None).json();
+        await_count(&api, &text(&task, "id"), "succeeded", 1).remove(0)
+    };
+    assert_eq!(run_of("load")["title"], "2024-04-01 2024-04-02");
+    assert_eq!(run_of("called")["result"]["seen"], "2024-04-01 2024-03-29 Asia/Tokyo");
+    assert_eq!(run_of("send")["result"]["seen"], "2024-04-01 2024-03-29 America/Denver");
+}

@@ -202,6 +202,9 @@ capabilities! {
     /// Defaults, titles and calls can refer to their run, and any text to its task's name.
     #[doc(hidden)]
     RunReferences = 25,
+    /// Business days and dates, weekdays in calendars, and the zone of an `after` trigger.
+    #[doc(hidden)]
+    BusinessDays = 25,
     /// A task can be given to another owner.
     #[doc(hidden)]
     OwnerChanges = 25,

@@ -185,7 +185,7 @@ impl Subject {
             ),
             Event::TaskDeleted { task, .. } => (Self::Task(*task), None),
             Event::CalendarPut { name, calendar, .. } => {
-                (Self::Calendar(name.clone()), Some(Saved::Calendar(Arc::new(calendar.clone()))))
+                (Self::Calendar(name.clone()), Some(Saved::Calendar(Arc::new(calendar.without_edits()))))
             }
             Event::CalendarDeleted { name } => (Self::Calendar(name.clone()), None),
             Event::Placement(PlacementEvent::GatePut { gate, capacity, rate, .. }) => {

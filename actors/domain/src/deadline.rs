@@ -73,7 +73,7 @@ impl DeadlineRule {
     #[must_use]
     pub fn of(definition: &Definition) -> Option<Self> {
         let deadline = definition.deadline?;
-        Some(Self { deadline, zone: LocalClock::of(&definition.trigger).name().into() })
+        Some(Self { deadline, zone: definition.clock().name().into() })
     }
 
     /// The deadline of an occurrence. Only for proposers, because it reads time zone data.

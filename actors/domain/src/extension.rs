@@ -205,6 +205,10 @@ pub struct TriggerExtension {
     pub filter: Option<crate::expression::Expression>,
     /// The values that it gives its task's parameters, as a JSON object.
     pub parameters: Option<Sealed>,
+    /// Its business days, the start of its day, and the zone of an `after` trigger.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub dates: crate::schedule::DateRules,
 }
 
 /// Later fields of [`Backfill`](crate::replica::backfills::Backfill): the values of its runs, as JSON objects.
@@ -322,6 +326,14 @@ pub struct CalendarExtension {
     pub is_enforced: bool,
     /// Its windows that do not recur.
     pub dated_windows: Vec<DatedWindow>,
+    /// Whether its days include weekdays, which an older release would ignore.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub has_weekdays: bool,
+    /// The recent changes of its days while tasks have used it, oldest first. The state records them.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub edits: Vec<crate::schedule::CalendarEdit>,
 }
 
 /// Later fields of [`Binding`].

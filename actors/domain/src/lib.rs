@@ -45,6 +45,7 @@ pub mod codec;
 pub mod collecting;
 pub mod command;
 pub mod configuration;
+mod day;
 pub mod deadline;
 pub mod event;
 pub mod execution;

@@ -9,12 +9,14 @@ use chrono::{Datelike as _, NaiveDate, Timelike as _};
 
 use crate::agent::protocol::Order;
 use crate::capability::Capability;
+use crate::day::Day;
 use crate::execution::state::Execution;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::replica::Replica;
 use crate::replica::chains::AttemptValues;
-use crate::schedule::LocalClock;
+use crate::schedule::calendar::Calendar;
+use crate::schedule::{BusinessClock, LocalClock};
 use crate::task::action::Action;
 use crate::task::definition::Definition;
 use crate::template::as_text;
@@ -39,6 +41,8 @@ pub const NAMES: &[&str] = &[
     "weekday",
     "timezone",
     "commit",
+    "business_date",
+    "previous_business_date",
 ];
 /// A definition stores `{{task.name}}` as this value of the run, which older agents can substitute too.
 #[doc(hidden)]
@@ -47,6 +51,54 @@ pub const TASK_NAME: &str = "task_name";
 pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
 /// The dashboard's pages of executions.
 const PAGES_PATH: &str = "/executions/";
+
+/// In the order of a loan, this value has what its host needs to compute the business dates.
+const LENT_DAYS: &str = "lent_days";
+/// The open days on either side of the end of a loan that its host learns. A loan is shorter.
+const LENT_DAYS_REACH: i32 = 40;
+
+/// The business date of a run, and the business day before it if its calendar has one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BusinessDates {
+    date: Day,
+    previous: Option<Day>,
+}
+
+impl BusinessDates {
+    pub(crate) fn new(date: Day, calendar: Option<&Calendar>) -> Self {
+        let previous =
+            calendar.map_or(Some(Day(date.0 - 1)), |calendar| calendar.open_days_before(date).next());
+        Self { date, previous }
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (String, Json)> + use<> {
+        let dates = [("business_date", Some(self.date)), ("previous_business_date", self.previous)];
+        dates.into_iter().filter_map(|(name, date)| Some((name.to_owned(), Json::Text(date?.to_string()))))
+    }
+
+    /// The start of the day, and then any open days, latest first.
+    fn lend(definition: &Definition, calendar: Option<&Calendar>, until: Timestamp) -> String {
+        let end = Day(Day::in_utc(until).0 + LENT_DAYS_REACH);
+        let mut text = definition.day_starts_at().to_string();
+        for day in calendar.into_iter().flat_map(|calendar| calendar.open_days_before(end)) {
+            text += &format!(" {}", day.0);
+            if day.0 < end.0 - 2 * LENT_DAYS_REACH {
+                break;
+            }
+        }
+        text
+    }
+
+    fn of_lent(text: &str, clock: LocalClock, at: Timestamp) -> Option<Self> {
+        let mut words = text.split(' ').peekable();
+        let date = BusinessClock::new(clock, words.next()?.parse().ok()?).date(at);
+        let previous = match words.peek() {
+            Some(_) => words.filter_map(|word| word.parse().ok().map(Day)).find(|day| *day < date),
+            None => Some(Day(date.0 - 1)),
+        };
+        Some(Self { date, previous })
+    }
+}
 
 /// The values of one run.
 #[derive(Clone, Debug)]
@@ -58,6 +110,9 @@ pub struct RunValues {
     site: String,
     scheduled_at: Timestamp,
     clock: LocalClock,
+    /// `None` in the order of a loan, so that an older host gives no dates instead of wrong ones.
+    business_dates: Option<BusinessDates>,
+    lent_days: Option<String>,
     has_references: bool,
     /// `None` unless the task may refer to it.
     task_name: Option<String>,
@@ -80,16 +135,16 @@ impl RunValues {
         values.number = run.options().number;
         values.scheduled_at = run.scheduled_at;
         values.workspace = replica.workspace_of(open);
+        values.business_dates = replica.business_dates(run, &definition);
         values.shard = open.options().shard.as_deref().copied();
 
         // A called task without a zone works on the same day as its caller.
-        if definition.trigger.zoned().is_none() {
+        if !definition.has_zone() {
             let callers =
                 std::iter::successors(Some(run), |it| Some(&**replica.execution(it.caller()?.run)?));
-            let mut triggers =
-                callers.skip(1).filter_map(|it| Some(it.definition.open_definition().ok()?.trigger));
-            if let Some(trigger) = triggers.find(|trigger| trigger.zoned().is_some()) {
-                values.clock = LocalClock::of(&trigger);
+            let mut definitions = callers.skip(1).filter_map(|it| it.definition.open_definition().ok());
+            if let Some(calling) = definitions.find(Definition::has_zone) {
+                values.clock = calling.clock();
             }
         }
         Some(values)
@@ -101,7 +156,9 @@ impl RunValues {
             number: None,
             site: site.trim_end_matches('/').into(),
             scheduled_at: Timestamp(0),
-            clock: LocalClock::of(&definition.trigger),
+            clock: definition.clock(),
+            business_dates: None,
+            lent_days: None,
             has_references: definition.has_run_references(),
             task_name: definition.extension.offsets.as_ref().map(|_| definition.name.clone()),
             shard: None,
@@ -114,6 +171,19 @@ impl RunValues {
         Self::of_task(definition, site).add_to_order(order);
     }
 
+    /// As [`RunValues::prepare_loan`], with the business days around the end of the loan.
+    #[doc(hidden)]
+    pub fn prepare_dated_loan(
+        order: &mut Order,
+        definition: &Definition,
+        site: &str,
+        calendar: Option<&Calendar>,
+        until: Timestamp,
+    ) {
+        let lent_days = Some(BusinessDates::lend(definition, calendar, until));
+        Self { lent_days, ..Self::of_task(definition, site) }.add_to_order(order);
+    }
+
     /// Replaces the values in the order of a loan with those of one occurrence. Only the cluster knows its number.
     pub(crate) fn complete_loan(order: &mut Order, id: ExecutionId) {
         let document = order.values.take().and_then(|(document, _)| Json::parse(&document));
@@ -123,17 +193,22 @@ impl RunValues {
         };
         let Some((url, zone)) = value("url").zip(value("timezone")) else { return };
 
+        let clock = LocalClock::named(&zone);
         let values = Self {
             id,
             number: None,
             site: url.rsplit_once(PAGES_PATH).map_or("", |(site, _)| site).into(),
             scheduled_at: order.scheduled_at,
-            clock: LocalClock::named(&zone),
+            clock,
+            business_dates: value(LENT_DAYS)
+                .and_then(|text| BusinessDates::of_lent(&text, clock, order.scheduled_at)),
+            lent_days: None,
             has_references: document.is_some(),
             task_name: value(TASK_NAME),
             shard: None,
             workspace: None,
         };
+        order.action.env_mut().into_iter().for_each(|env| drop(env.remove(&variable(LENT_DAYS))));
         values.add_to_order(order);
     }
 
@@ -145,6 +220,8 @@ impl RunValues {
     fn entries(&self) -> BTreeMap<String, Json> {
         let mut entries = identity(self.id, self.number, self.scheduled_at);
         entries.extend(dates(self.clock.face(self.scheduled_at), self.clock.name()));
+        entries.extend(self.business_dates.iter().flat_map(BusinessDates::entries));
+        entries.extend(self.lent_days.clone().map(|days| (LENT_DAYS.to_owned(), Json::Text(days))));
         entries.insert("url".into(), Json::Text(format!("{}{PAGES_PATH}{}", self.site, self.id)));
         if let Some(workspace) = &self.workspace {
             // It is empty after a failed set-up, so that a `finally` step can still report that.
@@ -281,7 +358,9 @@ mod tests {
             };
             let shared =
                 RunValues::of_task(&Definition::new("a", Trigger::Manual, action), "https://h/base/");
-            RunValues { clock: LocalClock::named("Asia/Tokyo"), has_references, ..shared }
+            // The day begins at 07:00, and the 29th of January is the last open day.
+            let lent_days = Some("25200 20850 20847".to_owned());
+            RunValues { clock: LocalClock::named("Asia/Tokyo"), has_references, lent_days, ..shared }
                 .add_to_order(&mut order);
 
             order.scheduled_at = Timestamp::parse("2027-01-31T20:00:00Z").unwrap();
@@ -290,6 +369,9 @@ mod tests {
             assert_eq!(env["ESCAPEMENT_RUN_DATE"], "2027-02-01");
             let parts = ["year", "month_number", "day", "hour"].map(|name| &env[&variable(name)]);
             assert_eq!(parts, ["2027", "02", "01", "05"]);
+            let dates = ["business_date", "previous_business_date"].map(|name| &env[&variable(name)]);
+            assert_eq!(dates, ["2027-01-31", "2027-01-29"]);
+            assert!(!env.contains_key(&variable(LENT_DAYS)));
             assert_eq!(env["ESCAPEMENT_RUN_URL"], format!("https://h/base/executions/{}", ExecutionId(7)));
             let date =
                 order.values.map(|(document, _)| Json::parse(&document).unwrap().at("/run/date").cloned());

@@ -14,6 +14,7 @@ mod actor;
 mod bulk;
 mod changing;
 mod drafting;
+pub(crate) mod first_instants;
 mod occurrences;
 mod pairing;
 pub mod parts;

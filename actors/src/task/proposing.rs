@@ -20,6 +20,7 @@ use escapement_domain::workflow::WorkflowRequest;
 
 use super::TaskRouterDependencies;
 use super::drafting::unschedulable;
+use super::first_instants::{self, known};
 use crate::disk_space::DiskSpaceWatch;
 use crate::intent::{Submission, SubmitError};
 use crate::machine::Machine;
@@ -93,7 +94,9 @@ impl Proposer {
         }
         let limit =
             if matches!(request, Request::Shard(..)) { shard::COMMAND_BYTES_MAX } else { COMMAND_BYTES_MAX };
-        let request = self.machine.with_schedules(&origin, request);
+        let mut request = self.machine.with_schedules(&origin, request);
+        let find = |task, rules: &_| self.machine.read(|replica| known(replica, &origin, task, rules));
+        first_instants::plan(&mut request, stamp.at, &find);
         let command = Command { stamp, origin, request }.encode();
         if command.len() > limit {
             let detail = format!("the request takes {} bytes; at most {limit} are allowed", command.len());
@@ -230,6 +233,9 @@ pub(crate) fn overdue(task: &Task, replica: &Replica, at: Timestamp) -> Option<R
 fn overdue_occurrences(task: &Task, replica: &Replica, at: Timestamp) -> Option<Request> {
     let revision = replica.revision(task);
     let due = match Timetable::of(task, replica.calendars().named_by(task)) {
+        Ok(timetable) if let Some(correction) = timetable.correction(task, revision) => {
+            return Some(Request::Replan(vec![correction]));
+        }
         Ok(timetable) => match plan::gap(task, revision, &timetable, at) {
             Some(gap) => vec![gap],
             None => plan::due(task, revision, &timetable, at, Delay::Waived, FIRES_PER_COMMAND_MAX),

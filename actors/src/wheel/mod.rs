@@ -14,6 +14,7 @@
 
 mod actor;
 mod breakers;
+mod business_days;
 mod calendars;
 mod counters;
 mod expiries;

@@ -1,5 +1,5 @@
 //! The leader's maintenance proposals: leftover work, expired responses, uncommitted bulks, expired breakers,
-//! enforced calendars, deadlines, queues without a worker, and the reasons of waits.
+//! enforced calendars, business days, deadlines, queues without a worker, and the reasons of waits.
 //!
 //! Does not contain: when to check, which the caller decides.
 
@@ -22,6 +22,7 @@ use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::breakers::Breakers;
+use super::business_days::BusinessDayChecks;
 use super::calendars::CalendarChecks;
 use super::expiries::Expiries;
 use super::incidents::IncidentTimers;
@@ -39,6 +40,7 @@ pub(super) struct Upkeep {
     /// Whether the last proposal continued leftover work.
     continued: bool,
     breakers: Breakers,
+    business_days: BusinessDayChecks,
     calendars: CalendarChecks,
     incidents: IncidentTimers,
     /// No drain of an agent ends before this time.
@@ -59,6 +61,7 @@ impl Upkeep {
             window_divisor: NonZeroU64::MIN,
             continued: false,
             breakers,
+            business_days: BusinessDayChecks::of(replica),
             calendars: CalendarChecks::of(replica),
             incidents,
             drain_end: replica.agents().next_drain_end(),
@@ -80,6 +83,7 @@ impl Upkeep {
     pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], replica: &Replica) {
         for record in records {
             self.breakers.on_record(record);
+            self.business_days.on_record(record);
             self.calendars.on_record(record, replica);
             self.incidents.on_record(record);
             self.waits.on_record(record);
@@ -124,7 +128,9 @@ impl Upkeep {
             tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
         }
-        if let Some(request) = self.calendars.due(replica, now) {
+        if let Some(request) =
+            self.calendars.due(replica, now).or_else(|| self.business_days.due(replica, now))
+        {
             return Some(request);
         }
         let due = self.breakers.due(replica, now);
@@ -192,6 +198,7 @@ impl Upkeep {
             .into_iter()
             .chain([
                 self.calendars.next(),
+                self.business_days.next(),
                 self.drain_end,
                 attendance,
                 minute,

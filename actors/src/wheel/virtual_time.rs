@@ -23,6 +23,7 @@ use super::planning::Batch;
 use super::timers::Timers;
 use super::timetables::Timetables;
 use super::upkeep::Upkeep;
+use crate::task::first_instants::{self, known};
 use crate::task::overdue;
 
 /// The delay before work is proposed again that has changed nothing.
@@ -89,7 +90,10 @@ impl VirtualLeader {
     /// Its rejection.
     pub fn apply(&mut self, origin: Origin, request: Request) -> Result<Accepted, Rejection> {
         self.index += 1;
-        let request = with_schedules(&self.replica, &origin, request);
+        let mut request = with_schedules(&self.replica, &origin, request);
+        first_instants::plan(&mut request, self.now, &|task, rules| {
+            known(&self.replica, &origin, task, rules)
+        });
         let (command, mut records) = (Command { stamp: self.now.into(), origin, request }, Vec::new());
         let response = self.replica.apply(self.index, &command, &mut records);
         self.upkeep.follow(&mut self.timers, &records, &self.replica);

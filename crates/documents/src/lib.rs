@@ -4,6 +4,8 @@
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
+#[doc(hidden)]
+pub mod icalendar;
 pub mod import;
 #[doc(hidden)]
 pub mod positions;

@@ -30,7 +30,7 @@ impl CalendarDefinition {
     /// Reads the object and adds an error for every invalid or unknown field.
     pub fn read(object: &Field<'_>, errors: &mut ValidationErrors) -> Option<Self> {
         let calendar = Calendar::from(CalendarBody::read(object, errors)?);
-        if calendar.extension != CalendarExtension::default() {
+        if calendar.is_enforced() || !calendar.extension.dated_windows.is_empty() {
             errors.add(&object.pointer, "`enforce` and dated windows need `CalendarBody`");
         }
         Some(calendar.into())
@@ -45,7 +45,9 @@ impl From<Calendar> for CalendarDefinition {
 
 impl From<CalendarDefinition> for Calendar {
     fn from(CalendarDefinition { description, mode, timezone, days, windows }: CalendarDefinition) -> Self {
-        Self { description, mode, timezone, days, windows, extension: CalendarExtension::default() }
+        let mut extension = CalendarExtension::default();
+        extension.has_weekdays = days.iter().any(Days::are_weekdays);
+        Self { description, mode, timezone, days, windows, extension }
     }
 }
 

@@ -487,6 +487,7 @@ impl TestNode {
         for _ in 0..ROUNDS {
             let mut due = Vec::new();
             let mut moved = Vec::new();
+            let mut corrections = Vec::new();
             self.machine.read(|replica| {
                 for task in replica.tasks().iter() {
                     let first =
@@ -496,11 +497,14 @@ impl TestNode {
                     } else {
                         let revision = replica.revision(task);
                         let timetable = timetable_of(task, replica);
+                        corrections.extend(timetable.correction(task, revision));
                         due.extend(plan::due(task, revision, &timetable, now, Delay::Jittered, 100));
                     }
                 }
             });
-            if due.is_empty() && moved.is_empty() {
+            if !corrections.is_empty() {
+                self.scheduler(Request::Replan(corrections));
+            } else if due.is_empty() && moved.is_empty() {
                 return;
             }
             self.scheduler(Request::FireMoved(moved));

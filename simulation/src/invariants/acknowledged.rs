@@ -125,7 +125,7 @@ type History<T> = Vec<(u64, T)>;
 /// The history of the resources that clients change.
 #[derive(Default)]
 struct ResourceHistory<'a> {
-    calendars: BTreeMap<TenantId, History<&'a Calendar>>,
+    calendars: BTreeMap<TenantId, History<Calendar>>,
     /// The capacity of pools and limits, or `None` once deleted.
     limits: BTreeMap<(TenantId, &'a ConcurrencyLimit), History<Option<u32>>>,
     /// Queues that are paused.
@@ -150,7 +150,7 @@ impl<'a> ResourceHistory<'a> {
             resources.apply_placement(tenant, at, &record.event);
             match &record.event {
                 Event::CalendarPut { calendar, .. } => {
-                    resources.calendars.entry(tenant).or_default().push((at, calendar));
+                    resources.calendars.entry(tenant).or_default().push((at, calendar.without_edits()));
                 }
                 Event::TaskCancelRequested { execution, .. } | Event::TaskCancelled { execution, .. } => {
                     resources.stopped.entry(*execution).or_insert(at);
@@ -313,7 +313,7 @@ fn check_present(
             asked == execution && resources.stopped.get(asked).is_some_and(|at| *at <= operation.answered)
         }
         (ClientRequest::PutCalendar(asked), ClientResponse::Changed) => {
-            !effects.is_empty() || held_during(resources.calendars.get(&tenant), operation, &&**asked)
+            !effects.is_empty() || held_during(resources.calendars.get(&tenant), operation, &**asked)
         }
         (ClientRequest::Hold(change), _) => {
             resources.has_change(tenant, operation, change, done, !effects.is_empty())

@@ -149,7 +149,7 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
                 && instants.iter().all(|instant| from <= instant && instant <= to)
         }
         (ClientRequest::PutCalendar(requested), Event::CalendarPut { name, calendar, .. }) => {
-            **requested == *calendar && **name == *CALENDAR
+            **requested == calendar.without_edits() && **name == *CALENDAR
         }
         (
             ClientRequest::Timer((requested, name), TimerCall::Set { parameters: wanted, .. }),

@@ -31,6 +31,7 @@ fn minimal(name: &str) -> Value {
         "event" => json!({ "type": name, "name": "built" }),
         "after" => json!({ "type": name, "tasks": [TaskId(1).to_string()] }),
         "schedules" => json!({ "type": name, "schedules": [minimal("cron")] }),
+        "business_days" => json!({ "calendar": "bank" }),
         "call" => json!({ "task": TaskId(1).to_string() }),
         "manual" | "timer" => json!({ "type": name }),
         "per_key" => json!({ "parameter": "customer", "max_concurrent": 1, "rate": "1/s" }),

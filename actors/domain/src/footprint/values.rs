@@ -116,8 +116,8 @@ footprint! {
         heap: given, of_schedules, positions;
     }
     CalendarExtension, 32 {
-        heap: dated_windows;
-        flat: is_enforced;
+        heap: dated_windows, edits;
+        flat: is_enforced, has_weekdays;
     }
     TimerOrigin, 32 {
         heap: key, set_by;

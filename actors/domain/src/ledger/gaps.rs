@@ -13,7 +13,7 @@ use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
 use crate::event::CorrectionEvent;
 use crate::identifier::TaskId;
 use crate::planted::Defect;
-use crate::schedule::CalendarLookup;
+use crate::schedule::{CalendarLookup, Schedule};
 use crate::timestamp::{Span, Timestamp};
 
 /// As many as a task can make due again after a clock correction.
@@ -26,19 +26,19 @@ pub(super) type Stretch = (Entry, u64);
 /// unless a pause, `now` or an occurrence that is `listed` already divides it.
 fn instants(
     row: &TaskRow,
-    task: TaskId,
+    schedule: Option<&Schedule>,
     range: RangeInclusive<Timestamp>,
     listed: &[Timestamp],
     now: Timestamp,
 ) -> Vec<(Timestamp, u64)> {
-    let Some(schedule) = row.schedule(task) else { return Vec::new() };
+    let Some(schedule) = schedule else { return Vec::new() };
     let last = row.end_at.map_or(*range.end(), |end| end.min(*range.end()));
     let clock = row.clock();
 
     let mut found = Vec::new();
     let mut next = schedule.next_after(Timestamp(range.start().0 - 1));
     while let Some(first) = next.filter(|first| *first <= last) {
-        let end_of_day = clock.next_time_of_day(0, first).minus(Span(1));
+        let end_of_day = clock.next_time_of_day(row.day_starts_at, first).minus(Span(1));
         let changes =
             row.pauses.iter().flat_map(|pause| [pause.after, pause.through]).chain([now, end_of_day]);
         let next_listed = listed.get(listed.partition_point(|at| *at < first));
@@ -62,6 +62,15 @@ fn instants(
 }
 
 impl Reader<'_> {
+    fn schedule(&self, task: TaskId, row: &TaskRow) -> Option<Schedule> {
+        let find = |name: &str| Some(self.rows.calendars(self.source).get(name)?.1.clone());
+        Schedule::compile_with_dates(row.trigger.as_ref()?, &row.dates, task, row.created_at?, &find).ok()
+    }
+
+    fn schedule_of(&self, task: TaskId) -> Option<Schedule> {
+        self.schedule(task, &*self.row(task)?)
+    }
+
     pub(super) fn excuse_of_calendar(&self, name: &str) -> Outcome {
         let calendars = self.rows.calendars(self.source);
         let author = calendars.get(name).map(|(author, _)| author.clone()).unwrap_or_default();
@@ -88,7 +97,9 @@ impl Reader<'_> {
         let mut found = self.moved(row, &range);
         let start = first.max(*range.start());
         let listed = self.listed_times(task, start..=self.now.min(*range.end()));
-        for (at, count) in instants(row, task, start..=*range.end(), &listed, self.now) {
+        for (at, count) in
+            instants(row, self.schedule(task, row).as_ref(), start..=*range.end(), &listed, self.now)
+        {
             let calendar = lookup.forbidden_by(&calendars, at, zone).and_then(|place| names.get(place));
             let is_lent = row.next.is_none_or(|next| at < next);
             let outcome = match (calendar, row.skipped.get(&at).filter(|_| count == 1)) {
@@ -120,9 +131,9 @@ impl Reader<'_> {
     pub(super) fn was_followed(&self, task: TaskId, at: Timestamp, until: Timestamp) -> bool {
         self.ancestors(task).into_iter().chain([task]).filter_map(|id| Some((id, self.row(id)?))).any(
             |(id, row)| {
-                let next = row
-                    .next
-                    .and_then(|next| if next > at { Some(next) } else { row.schedule(id)?.next_after(at) });
+                let next = row.next.and_then(|next| {
+                    if next > at { Some(next) } else { self.schedule(id, &row)?.next_after(at) }
+                });
                 let is_recorded = id == task && row.newest.is_some_and(|(newest, _)| newest > at);
                 is_recorded || next.is_some_and(|next| next <= until)
             },
@@ -159,8 +170,9 @@ impl Fold<'_> {
     ) {
         let (first, last) = range.clone().into_inner();
         let listed = if count > 1 { self.reader().listed_times(task, range.clone()) } else { Vec::new() };
+        let schedule = (count > 1).then(|| self.reader().schedule_of(task)).flatten();
         let row = self.task(task);
-        let mut found = if count > 1 { instants(row, task, range, &listed, last) } else { Vec::new() };
+        let mut found = instants(row, schedule.as_ref(), range, &listed, last);
 
         // The record is the authority. The definition may be gone, or the time zone data may have changed.
         let counted: u64 = found.iter().map(|(_, count)| count).sum();
@@ -202,6 +214,7 @@ impl Fold<'_> {
     /// Takes back the occurrences that a clock which ran ahead has passed over, because they are due again.
     pub(super) fn rewind(&mut self, task: TaskId, next: Option<Timestamp>) {
         let to = CorrectionEvent::rewound_to(next, self.at);
+        let schedule = self.reader().schedule_of(task);
         let row = self.task(task);
         row.next = next;
         for pause in &mut row.pauses {
@@ -217,7 +230,7 @@ impl Fold<'_> {
             } else {
                 Outcome::NotRun(Cause::Misfire)
             };
-            let found = instants(row, task, first.max(to.plus(Span(1)))..=last, &[], last);
+            let found = instants(row, schedule.as_ref(), first.max(to.plus(Span(1)))..=last, &[], last);
             passed.extend(found.into_iter().map(|(at, count)| (row.entry(at, outcome.clone()), count)));
         }
 

@@ -10,7 +10,7 @@ use crate::deadline::DeadlineRule;
 use crate::event::PauseCause;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::monitor::MonitorSettings;
-use crate::schedule::{LocalClock, Schedule};
+use crate::schedule::{BusinessClock, DateRules, LocalClock};
 use crate::task::definition::Definition;
 use crate::task::rules::{After, Rules};
 use crate::task::state::PauseTerms;
@@ -26,6 +26,10 @@ pub(super) struct TaskRow {
     pub(super) labels: Vec<Arc<str>>,
     /// `None` unless it has a schedule.
     pub(super) trigger: Option<Trigger>,
+    /// The rules of each part of that trigger, if any has some.
+    pub(super) dates: Vec<DateRules>,
+    /// The second of the local day at which its dates begin.
+    pub(super) day_starts_at: u32,
     /// The anchor of its intervals.
     pub(super) created_at: Option<Timestamp>,
     pub(super) end_at: Option<Timestamp>,
@@ -100,7 +104,7 @@ pub(super) struct OpenRun {
 
 impl TaskRow {
     pub(super) fn define(&mut self, rules: &Rules, definition: &Definition, at: Timestamp) {
-        let zone = LocalClock::of(&definition.trigger).name();
+        let zone = definition.clock().name();
         let after = rules.after.as_deref().cloned();
         if after != self.after {
             self.after_since = at;
@@ -109,20 +113,19 @@ impl TaskRow {
         self.name = definition.name.as_str().into();
         self.labels = rules.claims.iter().flat_map(|claims| &claims.labels).cloned().collect();
         self.trigger = definition.trigger.has_schedule().then(|| definition.trigger.clone());
+        self.dates = definition.date_rules();
+        self.day_starts_at = definition.day_starts_at();
         self.end_at = definition.end_at;
         self.zone = (zone != "UTC").then(|| zone.into());
-        self.calendars.clone_from(&rules.calendars);
+        self.calendars = definition.calendars.iter().map(|name| name.as_str().into()).collect();
         self.deadline = rules.deadline.as_deref().cloned();
         self.after = after;
         self.deleted_at = None;
     }
 
-    pub(super) fn schedule(&self, task: TaskId) -> Option<Schedule> {
-        Schedule::compile(self.trigger.as_ref()?, task, self.created_at?).ok()
-    }
-
-    pub(super) fn has_zone(&self) -> bool {
-        self.zone.is_some()
+    /// Whether its dates differ from those of UTC.
+    pub(super) fn has_own_dates(&self) -> bool {
+        self.zone.is_some() || self.day_starts_at > 0
     }
 
     pub(super) fn clock(&self) -> LocalClock {
@@ -130,9 +133,9 @@ impl TaskRow {
     }
 
     pub(super) fn day_of(&self, at: Timestamp) -> Day {
-        match self.zone {
-            Some(_) => Day::in_utc(self.clock().face(at)),
-            None => Day::in_utc(at),
+        match self.has_own_dates() {
+            true => BusinessClock::new(self.clock(), self.day_starts_at).date(at),
+            false => Day::in_utc(at),
         }
     }
 

@@ -141,9 +141,9 @@ impl Reader<'_> {
         let row = self.row(task).filter(|row| is_wanted(&row.name, &row.labels))?;
         let mut found = self.stored_days(task, &row, &days);
 
-        // Zones differ from UTC by less than a day.
-        let margin = i32::from(row.has_zone() || row.after.is_some());
-        let range = Day(days.start().0 - margin).start()..=Day(days.end().0 + 1 + margin).start();
+        // Zones differ from UTC by less than a day, and a business date can end almost a day after midnight.
+        let margin = i32::from(row.has_own_dates() || row.after.is_some());
+        let range = Day(days.start().0 - margin).start()..=Day(days.end().0 + 1 + 2 * margin).start();
         let listed = found.entries.len();
         for (entry, count) in
             self.all_unsettled(task, &row, range).into_iter().filter(|(it, _)| days.contains(&it.day))

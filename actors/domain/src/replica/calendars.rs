@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::apply::ApplyContext;
 use super::users::UsageCounts;
+use crate::capability::Capability;
 use crate::event::Event;
 use crate::footprint::{Counted, account, footprint};
 use crate::identifier::TenantId;
@@ -82,6 +83,13 @@ impl Calendars {
     pub fn named_by(&self, task: &Task) -> Vec<Arc<Calendar>> {
         let stored = |name: &Arc<str>| self.by_name.get(&(task.tenant, name.clone()));
         task.rules.calendars.iter().filter_map(stored).map(|stored| stored.calendar.clone()).collect()
+    }
+
+    /// Whether no tenant has a calendar.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
     }
 
     /// How many tasks name a calendar.
@@ -172,8 +180,10 @@ impl ApplyContext<'_> {
         calendar: &Calendar,
     ) -> Result<Accepted, Rejection> {
         let calendars = &self.replica.calendars;
-        let version = match calendars.get(self.tenant, name) {
-            Some(stored) if *stored.calendar == *calendar => {
+        let mut calendar = calendar.without_edits();
+        let earlier = calendars.get(self.tenant, name);
+        let version = match earlier {
+            Some(stored) if stored.calendar.without_edits() == calendar => {
                 return Ok(Accepted::Calendar { version: stored.version });
             }
             Some(stored) => stored.version.saturating_add(1),
@@ -182,7 +192,14 @@ impl ApplyContext<'_> {
             }
             None => 1,
         };
-        let event = Event::CalendarPut { name: name.clone(), version, calendar: calendar.clone() };
+
+        let may_give_business_days = self.replica.supports(Capability::BusinessDays)
+            && calendars.users(self.tenant, name) > 0
+            && calendar.business_obstacle().is_none();
+        if let Some(earlier) = earlier.filter(|_| may_give_business_days) {
+            calendar = calendar.replacing(&earlier.calendar, self.at);
+        }
+        let event = Event::CalendarPut { name: name.clone(), version, calendar };
         self.record(self.tenant, event);
         Ok(Accepted::Calendar { version })
     }

@@ -22,7 +22,9 @@ impl Replica {
     #[must_use]
     pub fn saved(&self, tenant: TenantId, subject: &Subject) -> Option<Saved> {
         Some(match subject {
-            Subject::Calendar(name) => Saved::Calendar(self.calendars.get(tenant, name)?.calendar.clone()),
+            Subject::Calendar(name) => {
+                Saved::Calendar(self.calendars.get(tenant, name)?.calendar.without_edits().into())
+            }
             Subject::Limit(limit) => {
                 self.queue.limit(tenant, limit).map(|it| Saved::Limit(it.capacity, it.rate()))?
             }

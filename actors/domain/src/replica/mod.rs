@@ -37,6 +37,7 @@ mod breakers;
 pub mod budget;
 mod bulk;
 mod bulk_operations;
+mod business_dates;
 pub mod calendars;
 mod calls;
 pub mod causes;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::budget::JSON_BYTE_COST;
-use super::run_references::fill_defaults;
+use super::run_references::{RunIdentity, fill_defaults};
 use crate::braces;
 use crate::capability::Capability;
 use crate::command::Client;
@@ -55,7 +55,7 @@ impl Replica {
         let reads_previous = definition.as_ref().is_some_and(|it| it.extension.reads_previous);
         let is_exclusive = definition.as_ref().is_some_and(|it| it.is_exclusive());
         let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
-        let run = definition.as_ref().and_then(|it| self.values_of_opened(it, event, &mut work));
+        let run = definition.as_ref().and_then(|it| self.values_of_opened(task, it, event, &mut work));
         let (mut parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
         work += run.as_ref().map_or(0, |run| fill_defaults(&mut parameters, run));
         let reads_cause = parameters.values().any(|parameter| parameter.from.is_some());
@@ -153,14 +153,22 @@ impl Replica {
         cause
     }
 
-    fn values_of_opened(&self, definition: &Definition, event: &Event, work: &mut usize) -> Option<Json> {
-        let (Event::TaskScheduled { execution, scheduled_at, binding, .. }
-        | Event::TaskSkipped { execution, scheduled_at, binding, .. }
-        | Event::TaskReopened { execution, scheduled_at, binding, .. }) = event
+    fn values_of_opened(
+        &self,
+        task: &Task,
+        definition: &Definition,
+        event: &Event,
+        work: &mut usize,
+    ) -> Option<Json> {
+        let (Event::TaskScheduled { execution: id, occurrence, scheduled_at, ref binding, .. }
+        | Event::TaskSkipped { execution: id, occurrence, scheduled_at, ref binding, .. }
+        | Event::TaskReopened { execution: id, occurrence, scheduled_at, ref binding, .. }) = *event
         else {
             return None;
         };
-        self.values_of_run(definition, *execution, *scheduled_at, binding.as_deref(), work)
+        let run =
+            RunIdentity { tenant: task.tenant, id, occurrence, scheduled_at, binding: binding.as_deref() };
+        self.values_of_run(definition, run, work)
     }
 
     fn may_lease_values(&self, task: &Task) -> bool {

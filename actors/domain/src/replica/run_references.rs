@@ -5,45 +5,68 @@
 use std::collections::BTreeMap;
 
 use super::Replica;
+use super::business_dates::dated_time;
 use crate::braces;
+use crate::day::Day;
 use crate::execution::binding::Binding;
+use crate::execution::state::{Execution, Occurrence};
 use crate::extension::BindingExtension;
-use crate::identifier::ExecutionId;
+use crate::identifier::{ExecutionId, TenantId};
 use crate::json::{Json, quoted};
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
-use crate::run_values::{self, TASK_NAME};
+use crate::run_values::{self, BusinessDates, TASK_NAME};
 use crate::schedule::ZoneOffsets;
 use crate::task::definition::Definition;
 use crate::task::parameters::Parameter;
+use crate::task::trigger::Trigger;
 use crate::template::as_text;
 use crate::timestamp::Timestamp;
 
 /// The units of work for formatting the values of a run.
 const VALUES_COST: usize = 4_096;
+/// The units of work for sorting one entry of a calendar.
+const DAYS_COST: usize = 64;
+
+/// A run that is open, or about to be.
+#[derive(Clone, Copy)]
+pub(super) struct RunIdentity<'a> {
+    pub(super) tenant: TenantId,
+    pub(super) id: ExecutionId,
+    pub(super) occurrence: Occurrence,
+    pub(super) scheduled_at: Timestamp,
+    pub(super) binding: Option<&'a Binding>,
+}
+
+impl<'a> From<&'a Execution> for RunIdentity<'a> {
+    fn from(open: &'a Execution) -> Self {
+        let Execution { tenant, id, occurrence, scheduled_at, .. } = *open;
+        Self { tenant, id, occurrence, scheduled_at, binding: open.binding.as_deref() }
+    }
+}
+
+/// The zone of a definition, if the state can know it.
+fn offsets_of(definition: &Definition) -> Option<ZoneOffsets> {
+    definition.extension.offsets.clone().or(definition.is_in_utc().then(ZoneOffsets::default))
+}
 
 impl Replica {
     /// The values of a run, or `None` if references to them are text in its task. Adds the units of work to `work`.
     pub(super) fn values_of_run(
         &self,
         definition: &Definition,
-        id: ExecutionId,
-        scheduled_at: Timestamp,
-        binding: Option<&Binding>,
+        run: RunIdentity<'_>,
         work: &mut usize,
     ) -> Option<Json> {
+        let RunIdentity { id, scheduled_at, binding, .. } = run;
         let mut offsets = Some(definition.extension.offsets.clone()?);
         *work += VALUES_COST;
 
         // A called task without a zone works on the same day as its caller.
-        let caller =
-            binding.and_then(|it| it.caller.as_deref()).filter(|_| definition.trigger.zoned().is_none());
-        for run in self.callers_from(caller) {
+        let caller = binding.and_then(|it| it.caller.as_deref());
+        for run in self.callers_from(caller.filter(|_| !definition.has_zone())) {
             *work += run.definition.size();
-            if let Some(calling) =
-                run.definition.open_definition().ok().filter(|it| it.trigger.zoned().is_some())
-            {
-                let in_utc = calling.trigger.is_in_utc().then(ZoneOffsets::default);
-                offsets = calling.extension.offsets.clone().or(in_utc);
+            if let Some(calling) = run.definition.open_definition().ok().filter(Definition::has_zone) {
+                offsets = offsets_of(&calling);
                 break;
             }
         }
@@ -51,7 +74,36 @@ impl Replica {
         let mut values = run_values::identity(id, BindingExtension::of(binding).number, scheduled_at);
         values.insert(TASK_NAME.into(), Json::Text(definition.name.clone()));
         values.extend(offsets.iter().flat_map(|it| run_values::dates(it.face(scheduled_at), it.name())));
+        let dates = match self.callers_from(caller).last() {
+            Some(first) => {
+                *work += first.definition.size();
+                first
+                    .definition
+                    .open_definition()
+                    .ok()
+                    .and_then(|it| self.recorded_dates(&it, first.into(), work))
+            }
+            None => self.recorded_dates(definition, run, work),
+        };
+        values.extend(dates.iter().flat_map(BusinessDates::entries));
         Some(Json::Object(values))
+    }
+
+    /// The business dates of a run that no other has called. The state does not know the zone of a predecessor.
+    fn recorded_dates(
+        &self,
+        definition: &Definition,
+        run: RunIdentity<'_>,
+        work: &mut usize,
+    ) -> Option<BusinessDates> {
+        let offsets =
+            offsets_of(definition).filter(|_| !matches!(definition.trigger, Trigger::After { .. }))?;
+        let face = offsets.face(dated_time(run.occurrence, run.scheduled_at));
+        let date = Day::in_utc(Timestamp(face.0 - i64::from(definition.day_starts_at()) * 1_000));
+
+        let calendar = self.business_calendar(run.tenant, definition);
+        *work += calendar.map_or(0, |calendar| VALUES_COST + DAYS_COST * calendar.days.len());
+        Some(BusinessDates::new(date, calendar))
     }
 }
 

@@ -78,8 +78,9 @@ impl Search {
 impl Crons {
     /// The entry for a task; `None` if an entry cannot represent its trigger.
     fn entry_of(&mut self, task: &Task) -> Option<Entry> {
-        let trigger = task.definition.open_definition().ok()?.trigger;
-        let schedule = Schedule::compile(&trigger, task.id, task.created_at).ok()?;
+        // Business days move instants without a change of the task.
+        let definition = task.definition.open_definition().ok().filter(|it| !it.has_business_days())?;
+        let schedule = Schedule::compile(&definition.trigger, task.id, task.created_at).ok()?;
         let first = || schedule.next_after(Timestamp(Timestamp::MIN.0 - 1));
         Some(match schedule.recurrence() {
             Recurrence::Once => match first() {
@@ -89,6 +90,7 @@ impl Crons {
             Recurrence::Every(period) => {
                 Entry::Every { period_ms: period.0.try_into().ok()?, phase_ms: first()?.0.try_into().ok()? }
             }
+            Recurrence::Business(..) => return None,
             cron @ (Recurrence::Cron(_) | Recurrence::Rule(..) | Recurrence::Several(_)) => {
                 if !self.numbers.contains_key(&cron) && self.schedules.len() < CRONS_MAX {
                     self.numbers.insert(cron.clone(), self.schedules.len().try_into().ok()?);

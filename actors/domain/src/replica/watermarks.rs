@@ -52,7 +52,7 @@ impl ApplyContext<'_> {
         let mut binding = open.binding.as_deref().cloned().unwrap_or_default();
 
         let mut work = 0;
-        let run = self.replica.values_of_run(&definition, id, open.scheduled_at, Some(&binding), &mut work);
+        let run = self.replica.values_of_run(&definition, (&**open).into(), &mut work);
         work += run.as_ref().map_or(0, |run| fill_defaults(&mut definition.parameters, run));
 
         let watermarks = parameters::by_name(task.activity.extension.watermarks.as_ref());

@@ -6,14 +6,14 @@
 //!
 //! Does not contain: names, tenants, or the handling of forbidden instants.
 
-use std::fmt;
+mod text;
+
 use std::ops::Range;
-use std::str::FromStr;
 
 use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 
-use super::civil::{date_of, day_number, days_in_month, weekday_of};
+use super::civil::{date_of, day_number, weekday_of};
 use super::error::{ScheduleError, ScheduleFieldError};
 use super::timezone;
 use super::zone::Zone;
@@ -25,8 +25,6 @@ use crate::timestamp::Timestamp;
 
 const DAY_SECONDS: i64 = 86_400;
 const DAY_MINUTES: u16 = 24 * 60;
-const WEEK_MINUTES: u16 = 7 * DAY_MINUTES;
-const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
 /// A set of days and windows, as a client wrote it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +64,7 @@ pub enum Days {
         /// The last.
         to: (u16, u8, u8),
     },
-    /// The same days of every year; a range may span the new year.
+    /// The same days of every year; a range may span the new year. With the month 0, they are days of the week, from Monday as 0.
     Yearly {
         /// The first: month, day.
         from: (u8, u8),
@@ -191,11 +189,25 @@ impl Calendar {
                 let pair = |(month, day): (u8, u8)| (u32::from(month), u32::from(day));
                 let from = pair(*from);
                 let to = pair(*to);
-                let today = (month, day_of_month);
+                let today =
+                    if days.are_weekdays() { (0, weekday_from_monday(day)) } else { (month, day_of_month) };
                 if from <= to { (from..=to).contains(&today) } else { today >= from || today <= to }
             }
         })
     }
+}
+
+impl Days {
+    /// Whether they are days of every week.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_weekdays(&self) -> bool {
+        matches!(self, Self::Yearly { from: (0, _), .. })
+    }
+}
+
+pub(super) fn weekday_from_monday(day: i64) -> u32 {
+    (weekday_of(day) + 6) % 7
 }
 
 pub(super) fn zone_or(name: Option<&str>, default: Tz) -> Tz {
@@ -212,8 +224,7 @@ impl Window {
         let day = local.div_euclid(DAY_SECONDS);
         let minute_of_day = u16::try_from(local.rem_euclid(DAY_SECONDS) / 60).unwrap_or(0);
         let minute = if self.weekly {
-            // Sunday is 0 there, and Monday begins the week here.
-            let weekday = u16::try_from((weekday_of(day) + 6) % 7).unwrap_or(0);
+            let weekday = u16::try_from(weekday_from_monday(day)).unwrap_or(0);
             weekday * DAY_MINUTES + minute_of_day
         } else {
             minute_of_day
@@ -226,206 +237,12 @@ impl Window {
     }
 }
 
-impl FromStr for Days {
-    type Err = String;
-
-    /// Reads `2026-12-25`, `2026-12-24/2027-01-01`, `12-25` or `12-24/01-01`.
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (from, to) = text.split_once('/').unwrap_or((text, text));
-        let wrong = || {
-            format!(
-                "`{text}` is not a day such as `2026-12-25`, a day of every year such as `12-25`, or a range such as \
-                 `2026-12-24/2027-01-01`"
-            )
-        };
-        match (parts(from).ok_or_else(wrong)?, parts(to).ok_or_else(wrong)?) {
-            ((Some(first), month, day), (Some(last), to_month, to_day)) => {
-                let from = (first, month, day);
-                let to = (last, to_month, to_day);
-                if from > to {
-                    return Err(format!("`{text}` ends before it begins"));
-                }
-                Ok(Self::Dates { from, to })
-            }
-            ((None, month, day), (None, to_month, to_day)) => {
-                Ok(Self::Yearly { from: (month, day), to: (to_month, to_day) })
-            }
-            _ => Err(wrong()),
-        }
-    }
-}
-
-/// Reads `2026-12-25` or `12-25`.
-fn parts(text: &str) -> Option<(Option<u16>, u8, u8)> {
-    let number = |text: &str, digits: usize| {
-        (text.len() == digits && text.bytes().all(|byte| byte.is_ascii_digit()))
-            .then(|| text.parse::<u16>().ok())
-            .flatten()
-    };
-    let mut fields = text.trim().split('-');
-    let first = fields.next()?;
-    let second = fields.next()?;
-    let third = fields.next();
-    if fields.next().is_some() {
-        return None;
-    }
-    let (year, month, day) = match third {
-        Some(day) => (Some(number(first, 4).filter(|year| *year >= 1970)?), second, day),
-        None => (None, first, second),
-    };
-    let month = u8::try_from(number(month, 2)?).ok().filter(|month| (1..=12).contains(month))?;
-    let day = u8::try_from(number(day, 2)?).ok()?;
-    // A day of every year may be the 29th of February.
-    let longest = days_in_month(year.map_or(2_000, i64::from), u32::from(month));
-    (1..=longest).contains(&u32::from(day)).then_some((year, month, day))
-}
-
-impl fmt::Display for Days {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Dates { from, to } => {
-                let date = |(year, month, day): &(u16, u8, u8)| format!("{year:04}-{month:02}-{day:02}");
-                formatter.write_str(&date(from))?;
-                if from == to { Ok(()) } else { write!(formatter, "/{}", date(to)) }
-            }
-            Self::Yearly { from, to } => {
-                write!(formatter, "{:02}-{:02}", from.0, from.1)?;
-                if from == to { Ok(()) } else { write!(formatter, "/{:02}-{:02}", to.0, to.1) }
-            }
-        }
-    }
-}
-
-impl FromStr for Window {
-    type Err = String;
-
-    /// Reads `Sat 22:00-Sun 04:00 Europe/Paris`, or `22:00-04:00` for every day; the zone may be left out,
-    /// and the hyphen may be a dash with spaces around it.
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let invalid = || {
-            format!(
-                "`{text}` is not a window such as `Sat 22:00-Sun 04:00 Europe/Paris`, `22:00-04:00` for every day, \
-                 or `2027-11-25T18:00/2027-11-30T06:00`"
-            )
-        };
-        // The zone comes last, and may hold a hyphen itself: it is what follows the second time of day.
-        let plain = text.replace(['–', '—'], "-");
-        let (from, rest) = plain.split_once('-').ok_or_else(invalid)?;
-        let rest = rest.trim();
-        let end_of_time =
-            rest.find(':').map(|colon| colon + 3).filter(|end| *end <= rest.len()).ok_or_else(invalid)?;
-        let (to, zone) = rest.split_at_checked(end_of_time).ok_or_else(invalid)?;
-        let zone = zone.trim();
-        let from = moment(from).ok_or_else(invalid)?;
-        let to = moment(to).ok_or_else(invalid)?;
-        let (weekly, from, to) = match (from, to) {
-            ((Some(first), from), (Some(last), to)) => {
-                (true, first * DAY_MINUTES + from, (last * DAY_MINUTES + to) % WEEK_MINUTES)
-            }
-            ((None, from), (None, to)) => (false, from, to % DAY_MINUTES),
-            _ => return Err(format!("`{text}` names a day of the week at one end only")),
-        };
-        if from == to {
-            return Err(format!("`{text}` has no length"));
-        }
-        Ok(Self { weekly, from, to, timezone: (!zone.is_empty()).then(|| zone.to_owned()) })
-    }
-}
-
-/// Reads `Sat 22:00` or `22:00`: the day of the week, counted from Monday, and the minute of the day.
-fn moment(text: &str) -> Option<(Option<u16>, u16)> {
-    let text = text.trim();
-    let (weekday, time) = match text.rsplit_once(char::is_whitespace) {
-        Some((weekday, time)) => {
-            let weekday = weekday.trim();
-            let known = WEEKDAYS.iter().position(|name| {
-                weekday.get(..3).is_some_and(|start| start.eq_ignore_ascii_case(name))
-                    && (weekday.len() == 3 || weekday.to_ascii_lowercase().ends_with("day"))
-            });
-            (Some(u16::try_from(known?).ok()?), time)
-        }
-        None => (None, text),
-    };
-    let (hour, minute) = time.split_once(':')?;
-    let two_digits = |text: &str| {
-        (text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit()))
-            .then(|| text.parse::<u16>().ok())
-            .flatten()
-    };
-    let hour = two_digits(hour)?;
-    let minute = two_digits(minute)?;
-    let midnight_at_the_end = hour == 24 && minute == 0;
-    ((hour < 24 && minute < 60) || midnight_at_the_end).then_some((weekday, hour * 60 + minute))
-}
-
-impl fmt::Display for Window {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let moment = |minute: u16| {
-            let day = minute / DAY_MINUTES;
-            let minute = minute % DAY_MINUTES;
-            let time = format!("{:02}:{:02}", minute / 60, minute % 60);
-            match WEEKDAYS.get(usize::from(day)).filter(|_| self.weekly) {
-                Some(weekday) => format!("{weekday} {time}"),
-                None => time,
-            }
-        };
-        write!(formatter, "{}-{}", moment(self.from), moment(self.to))?;
-        match &self.timezone {
-            Some(zone) => write!(formatter, " {zone}"),
-            None => Ok(()),
-        }
-    }
-}
-
 impl DatedWindow {
     /// Its seconds since the epoch, in a calendar whose zone is `default`.
     pub(super) fn seconds(&self, default: Tz) -> Range<i64> {
         let zone = Zone::of(zone_or(self.timezone.as_deref(), default));
         let second = |minute: u32| zone.first_instant_from(i64::from(minute) * 60);
         second(self.minutes.start)..second(self.minutes.end)
-    }
-}
-
-impl FromStr for DatedWindow {
-    type Err = String;
-
-    /// Reads `2027-11-25T18:00/2027-11-30T06:00 Europe/Berlin`; the zone may be left out.
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let invalid = || {
-            format!(
-                "`{text}` is not a window such as `2027-11-25T18:00/2027-11-30T06:00`, which a space and a time zone may follow"
-            )
-        };
-        let (range, zone) = text.trim().split_once(' ').unwrap_or((text, ""));
-        let (from, to) = range.split_once('/').ok_or_else(invalid)?;
-
-        let minutes = dated_minute(from).ok_or_else(invalid)?..dated_minute(to).ok_or_else(invalid)?;
-        if minutes.is_empty() {
-            return Err(format!("`{text}` does not end after it begins"));
-        }
-        Ok(Self { minutes, timezone: (!zone.is_empty()).then(|| zone.trim().to_owned()) })
-    }
-}
-
-/// Reads `2027-11-25T18:00`.
-fn dated_minute(text: &str) -> Option<u32> {
-    let (date, time) = text.split_once('T')?;
-    let (year, month, day) = parts(date)?;
-    let (None, minute) = moment(time)? else { return None };
-
-    let minute =
-        day_number(year?.into(), month.into(), day.into()) * i64::from(DAY_MINUTES) + i64::from(minute);
-    u32::try_from(minute).ok().filter(|_| minute * 60_000 <= Timestamp::MAX.0)
-}
-
-impl fmt::Display for DatedWindow {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [from, to] = [self.minutes.start, self.minutes.end].map(|minute| {
-            let (year, month, day) = date_of(i64::from(minute) / i64::from(DAY_MINUTES));
-            format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}", minute / 60 % 24, minute % 60)
-        });
-        write!(formatter, "{from}/{to}")?;
-        self.timezone.iter().try_for_each(|zone| write!(formatter, " {zone}"))
     }
 }
 
@@ -542,7 +359,7 @@ mod tests {
 
     #[test]
     fn days_and_windows_round_trip_as_text() {
-        for text in ["2026-12-25", "2026-12-24/2027-01-01", "12-25", "12-24/01-01"] {
+        for text in ["2026-12-25", "2026-12-24/2027-01-01", "12-25", "12-24/01-01", "Sat", "Fri/Mon"] {
             assert_eq!(text.parse::<Days>().expect(text).to_string(), text);
         }
         for text in

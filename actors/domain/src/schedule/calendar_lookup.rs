@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use chrono_tz::Tz;
 
-use super::calendar::{Calendar, CalendarMode, Days, zone_or};
+use super::calendar::{Calendar, CalendarMode, Days, weekday_from_monday, zone_or};
 use super::civil::{DAY_SECONDS, date_of, day_number};
 use super::zone::{Segment, Zone};
 use crate::start::CalendarState;
@@ -100,10 +100,7 @@ impl Entry {
 #[derive(Debug)]
 struct Index {
     clock: Clock,
-    /// Day numbers.
-    dates: Ranges,
-    /// Values of [`month_and_day`].
-    yearly: Ranges,
+    days: DaySet,
     /// Seconds since the epoch.
     dated: Ranges,
     windows: Vec<ZoneWindows>,
@@ -121,12 +118,23 @@ fn month_and_day(month: u32, day: u32) -> i64 {
     i64::from(month << 8 | day)
 }
 
-impl Index {
-    fn of(calendar: &Calendar, task_zone: Tz) -> Self {
-        let own_zone = calendar.zone(task_zone);
+/// The days of a calendar, for fast lookups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct DaySet {
+    /// Day numbers.
+    dates: Ranges,
+    /// Values of [`month_and_day`].
+    yearly: Ranges,
+    /// Days from Monday.
+    weekly: Ranges,
+}
+
+impl DaySet {
+    pub(super) fn of(all: &[Days]) -> Self {
         let mut dates = Vec::new();
         let mut yearly = Vec::new();
-        for days in &calendar.days {
+        let mut weekly = Vec::new();
+        for days in all {
             match *days {
                 Days::Dates { from, to } => {
                     let [from, to] = [from, to]
@@ -135,10 +143,24 @@ impl Index {
                 }
                 Days::Yearly { from, to } => {
                     let [from, to] = [from, to].map(|(month, day)| month_and_day(month.into(), day.into()));
-                    push_wrapping(&mut yearly, from, to + 1);
+                    push_wrapping(if days.are_weekdays() { &mut weekly } else { &mut yearly }, from, to + 1);
                 }
             }
         }
+        Self { dates: Ranges::of(dates), yearly: Ranges::of(yearly), weekly: Ranges::of(weekly) }
+    }
+
+    pub(super) fn contains(&self, day: i64) -> bool {
+        let (_, month, day_of_month) = date_of(day);
+        self.dates.contains(day)
+            || self.yearly.contains(month_and_day(month, day_of_month))
+            || self.weekly.contains(weekday_from_monday(day).into())
+    }
+}
+
+impl Index {
+    fn of(calendar: &Calendar, task_zone: Tz) -> Self {
+        let own_zone = calendar.zone(task_zone);
         let mut by_zone = BTreeMap::new();
         for window in &calendar.windows {
             let zone = zone_or(window.timezone.as_deref(), own_zone);
@@ -152,8 +174,7 @@ impl Index {
         });
         Self {
             clock: Clock::of(own_zone),
-            dates: Ranges::of(dates),
-            yearly: Ranges::of(yearly),
+            days: DaySet::of(&calendar.days),
             dated: Ranges::of(
                 calendar.extension.dated_windows.iter().map(|it| it.seconds(own_zone)).collect(),
             ),
@@ -172,7 +193,7 @@ impl Index {
 
         note(self.dated.run_at(second));
         let day = self.clock.local(second).div_euclid(DAY_SECONDS);
-        note((self.covers_day(day), self.clock.reaches((day + 1) * DAY_SECONDS)));
+        note((self.days.contains(day), self.clock.reaches((day + 1) * DAY_SECONDS)));
         for ZoneWindows { clock, daily, weekly } in &mut self.windows {
             let minute = clock.local(second).div_euclid(60);
             for (ranges, period) in [(daily, DAY_MINUTES), (weekly, 7 * DAY_MINUTES)] {
@@ -184,14 +205,9 @@ impl Index {
         covered_until.unwrap_or(earliest)
     }
 
-    fn covers_day(&self, day: i64) -> bool {
-        let (_, month, day_of_month) = date_of(day);
-        self.dates.contains(day) || self.yearly.contains(month_and_day(month, day_of_month))
-    }
-
     fn covers(&mut self, second: i64) -> bool {
         let day = self.clock.local(second).div_euclid(DAY_SECONDS);
-        self.covers_day(day)
+        self.days.contains(day)
             || self.dated.contains(second)
             || self.windows.iter_mut().any(|windows| {
                 let minute = windows.clock.local(second).div_euclid(60);
@@ -207,7 +223,7 @@ fn push_wrapping(ranges: &mut Vec<Range<i64>>, from: i64, to: i64) {
 }
 
 /// Sorted and disjoint.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Ranges(Vec<Range<i64>>);
 
 impl Ranges {
@@ -284,6 +300,7 @@ mod tests {
         let days = prop_oneof![
             (date(), date()).prop_map(|(from, to)| Days::Dates { from, to }),
             (yearly(), yearly()).prop_map(|(from, to)| Days::Yearly { from, to }),
+            (0..7_u8, 0..7_u8).prop_map(|(from, to)| Days::Yearly { from: (0, from), to: (0, to) }),
         ];
         let window =
             (any::<bool>(), 0..48_u16, 0..48_u16, zone()).prop_map(|(weekly, from, to, timezone)| {
@@ -299,7 +316,8 @@ mod tests {
         });
         (any::<[bool; 2]>(), zone(), vec(days, 0..4), vec(window, 0..4), vec(dated, 0..3)).prop_map(
             |([only, is_enforced], timezone, days, windows, dated_windows)| {
-                let extension = CalendarExtension { is_enforced, dated_windows };
+                let extension =
+                    CalendarExtension { is_enforced, dated_windows, ..CalendarExtension::default() };
                 let mode = if only { CalendarMode::Only } else { CalendarMode::Exclude };
                 Arc::new(Calendar { description: String::new(), mode, timezone, days, windows, extension })
             },

@@ -14,9 +14,10 @@
 //! Invariants: `next_after(t) > t` always; equal arguments give equal results; a schedule compiled from a
 //! cron expression fires at least once after its task's creation.
 //!
-//! Does not contain: clocks, holiday calendars, misfire policies, or anything else that decides whether a due
+//! Does not contain: clocks, calendars that forbid instants, misfire policies, or anything else that decides whether a due
 //! instant becomes an execution. The application supplies the time zone data (`zone_data`).
 
+mod business;
 pub mod calendar;
 mod calendar_lookup;
 mod civil;
@@ -28,6 +29,7 @@ mod evaluation;
 mod expression;
 mod field;
 mod offsets;
+mod open_days;
 mod posix;
 mod quartz;
 mod recurrence;
@@ -43,12 +45,16 @@ use std::sync::Arc;
 
 use chrono_tz::Tz;
 
+#[doc(hidden)]
+pub use self::business::{BusinessClock, BusinessDays, DateRules, FindCalendar, Roll};
 pub use self::clock::{DisplayedInstant, LocalClock, local_time};
 pub use self::description::describe;
 pub use self::error::{ScheduleError, ScheduleFieldError};
 pub use self::expression::EXPRESSION_BYTES_MAX;
 #[doc(hidden)]
 pub use self::offsets::ZoneOffsets;
+#[doc(hidden)]
+pub use self::open_days::CalendarEdit;
 pub use self::quartz::looks_like_quartz;
 pub use self::rrule::RULE_BYTES_MAX;
 pub use self::spread::jitter_of;
@@ -57,6 +63,8 @@ pub use self::zone_data::{ZoneData, ZoneDataError, adopt, zone_data_source, zone
 pub(crate) use self::calendar_lookup::CalendarLookup;
 pub(crate) use self::recurrence::Recurrence;
 
+use self::business::BusinessSchedule;
+use self::calendar::Calendar;
 use self::cron::Cron;
 use self::evaluation::ClockRules;
 use self::expression::Body;
@@ -83,6 +91,7 @@ enum Plan {
     Cron { cron: Cron, tz: Tz, rules: ClockRules },
     Rule { set: Arc<RecurrenceSet>, tz: Tz },
     Several { parts: Arc<[Schedule]>, tz: Tz },
+    Business(Arc<BusinessSchedule>),
 }
 
 const _: () = assert!(size_of::<Schedule>() <= 104, "cheap to clone");
@@ -187,6 +196,7 @@ impl Schedule {
         match &self.0 {
             Plan::Never => None,
             Plan::Several { parts, .. } => parts.iter().filter_map(|part| part.next_after(after)).min(),
+            Plan::Business(schedule) => Some(schedule.next_after(after)?.0),
             Plan::Once(at) => (*at > after).then_some(*at),
             Plan::Interval { every, anchor } => next_interval(*every, *anchor, after),
             Plan::Cron { cron, tz, rules } => {
@@ -212,7 +222,9 @@ impl Schedule {
             Plan::Several { parts, .. } => {
                 return parts.iter().filter_map(|it| it.next_after_in(data, after)).min();
             }
-            Plan::Never | Plan::Once(_) | Plan::Interval { .. } => return self.next_after(after),
+            Plan::Never | Plan::Once(_) | Plan::Interval { .. } | Plan::Business(_) => {
+                return self.next_after(after);
+            }
         };
         Some(Timestamp(next * 1_000))
     }
@@ -222,6 +234,7 @@ impl Schedule {
     pub fn zone(&self) -> Tz {
         match &self.0 {
             Plan::Cron { tz, .. } | Plan::Rule { tz, .. } | Plan::Several { tz, .. } => *tz,
+            Plan::Business(schedule) => schedule.base.zone(),
             Plan::Never | Plan::Once(_) | Plan::Interval { .. } => Tz::UTC,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::cron::Cron;
 use super::evaluation::ClockRules;
 use super::rrule::RecurrenceSet;
-use super::{Plan, Schedule};
+use super::{BusinessDays, Plan, Schedule};
 use crate::timestamp::{Span, Timestamp};
 
 /// Schedules with the same recurrence that share an instant also share all later ones.
@@ -19,6 +19,8 @@ pub(crate) enum Recurrence {
     Cron(ZonedCron),
     /// A recurrence rule, and the number of its zone.
     Rule(Arc<RecurrenceSet>, usize),
+    /// A recurrence on business days that begin at this second. Its tasks must have the same calendars.
+    Business(Box<Recurrence>, BusinessDays, u32),
     /// Several schedules. Each has its first instant, because a shared instant aligns only one of them.
     Several(Vec<(Recurrence, Option<Timestamp>)>),
 }
@@ -35,6 +37,9 @@ impl Schedule {
             Plan::Several { ref parts, .. } => Recurrence::Several(
                 parts.iter().map(|it| (it.recurrence(), it.next_after(Timestamp::MIN))).collect(),
             ),
+            Plan::Business(ref it) => {
+                Recurrence::Business(Box::new(it.base.recurrence()), it.rule.clone(), it.day_starts_at)
+            }
             Plan::Interval { every, .. } => Recurrence::Every(every),
             Plan::Cron { cron, tz, rules } => Recurrence::Cron(ZonedCron(cron, tz as usize, rules)),
             Plan::Rule { ref set, tz } => Recurrence::Rule(Arc::clone(set), tz as usize),

@@ -32,6 +32,10 @@ pub struct NewJob {
     pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
     /// Its headers as a JSON object.
     pub headers: Option<Sealed>,
+    /// The past time for which it works, as an instant of a backfill does.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub scheduled_at: Option<Timestamp>,
 }
 
 impl NewJob {

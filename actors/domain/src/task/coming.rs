@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::plan::{Timetable, TimetableError};
 use super::rules::Timing;
 use super::state::{Phase, Task};
-use crate::schedule::CalendarLookup;
 use crate::schedule::calendar::Calendar;
+use crate::schedule::{CalendarLookup, DisplayedInstant};
 use crate::timestamp::Timestamp;
 
 /// The fires of one task, in order; none unless it is active.
@@ -44,6 +44,12 @@ impl Fires {
             Self { timetable, lookup: CalendarLookup::default(), next, changed, moved: moved.into(), left };
         fires.skip_to_next_fire();
         Ok(fires)
+    }
+
+    /// Adds a note to each instant that business days have moved.
+    #[doc(hidden)]
+    pub fn note_moves(&self, instants: &mut [DisplayedInstant]) {
+        self.timetable.iter().for_each(|timetable| timetable.note_moves(instants));
     }
 
     /// Advances to the next instant of the schedule that fires.

@@ -227,10 +227,14 @@ pub fn change_occurrence(
 }
 
 /// Decides a task's next instant under newer time zone data. An instant that is already due is settled as
-/// planned.
+/// planned. After a change of business days, the proposer may also replace a due instant, or revive a finished task.
 #[must_use]
 pub fn replan(task: &Task, revision: u64, item: &Replanned, now: Timestamp) -> Option<Event> {
-    let current = revision == item.revision && task.next == Some(item.before) && item.before > now;
+    let is_planned = match task.may_have_business_days() {
+        true => task.next.unwrap_or(Timestamp::MAX) == item.before,
+        false => task.next == Some(item.before) && item.before > now,
+    };
+    let current = revision == item.revision && is_planned;
     let plausible = item.next != Some(item.before) && item.next.is_none_or(|next| next > task.settled);
     (current && plausible).then_some(Event::TaskReplanned {
         slot: task.slot,

@@ -262,6 +262,7 @@ impl Forecast {
                 Recurrence::Every(_)
                 | Recurrence::Cron(..)
                 | Recurrence::Rule(..)
+                | Recurrence::Business(..)
                 | Recurrence::Several(_) => {
                     timetable.and_then(|table| table.next_allowed_with(&mut lookup, instant))
                 }

@@ -10,6 +10,7 @@ pub mod action;
 pub mod claims;
 pub mod clock_skew;
 pub mod coming;
+mod dates;
 pub mod decide;
 pub mod definition;
 pub mod forecast;

@@ -13,9 +13,13 @@ use super::misfire;
 use super::rules::Timing;
 use super::state::{Phase, Task};
 use crate::codec::{CodecError, Since};
-use crate::command::{Due, SkippedRange, SkippedRangeCause};
+use crate::command::{Due, Replanned, SkippedRange, SkippedRangeCause};
+use crate::identifier::TaskId;
 use crate::schedule::calendar::Calendar;
-use crate::schedule::{CalendarLookup, OVERDUE_STEPS_MAX, Recurrence, Schedule, ScheduleError, jitter_of};
+use crate::schedule::{
+    CalendarLookup, DisplayedInstant, FindCalendar, OVERDUE_STEPS_MAX, Recurrence, Schedule, ScheduleError,
+    jitter_of,
+};
 use crate::timestamp::{Span, Timestamp};
 
 pub use super::misfire::is_catch_up;
@@ -46,17 +50,51 @@ impl Timetable {
     /// [`ScheduleError`], as [`Schedule::compile`].
     pub fn compile(
         definition: &Definition,
-        task: crate::identifier::TaskId,
+        task: TaskId,
         created_at: Timestamp,
         calendars: Vec<Arc<Calendar>>,
     ) -> Result<Self, ScheduleError> {
-        Ok(Self {
-            schedule: Schedule::compile(&definition.trigger, task, created_at)?,
+        if definition.has_business_days() {
+            let names = definition.calendar_names();
+            let find = |name: &str| calendars.get(names.iter().position(|known| *known == name)?).cloned();
+            return Self::with_calendars(definition, task, created_at, &find);
+        }
+        Ok(Self::new(Schedule::compile(&definition.trigger, task, created_at)?, definition, calendars))
+    }
+
+    /// As [`Timetable::compile`]. A calendar that is not found has no effect.
+    ///
+    /// # Errors
+    /// [`ScheduleError`], as [`Schedule::compile`].
+    #[doc(hidden)]
+    pub fn with_calendars(
+        definition: &Definition,
+        task: TaskId,
+        created_at: Timestamp,
+        find: FindCalendar<'_>,
+    ) -> Result<Self, ScheduleError> {
+        let schedule = Schedule::compile_with_dates(
+            &definition.trigger,
+            &definition.date_rules(),
+            task,
+            created_at,
+            find,
+        )?;
+        Ok(Self::new(
+            schedule,
+            definition,
+            definition.calendars.iter().filter_map(|name| find(name)).collect(),
+        ))
+    }
+
+    fn new(schedule: Schedule, definition: &Definition, calendars: Vec<Arc<Calendar>>) -> Self {
+        Self {
+            schedule,
             start_at: definition.start_at,
             end_at: definition.end_at,
             calendars,
             early: Vec::new(),
-        })
+        }
     }
 
     /// Compiles the timetable of a task; `calendars` are those that it names.
@@ -159,6 +197,33 @@ impl Timetable {
         }
     }
 
+    /// Adds a note to each instant that business days have moved.
+    #[doc(hidden)]
+    pub fn note_moves(&self, instants: &mut [DisplayedInstant]) {
+        for instant in instants {
+            if let Some(source) = self.schedule.moved_from(instant.at) {
+                let moved = format!("moved from {}", source.date().format("%a %-d %b"));
+                instant.note =
+                    Some(instant.note.take().map_or(moved.clone(), |note| format!("{moved}; {note}")));
+            }
+        }
+    }
+
+    /// The correction of a task's next instant, if its business days have changed since that was planned.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn correction(&self, task: &Task, revision: u64) -> Option<Replanned> {
+        let edited_at = self.schedule.edited_at()?;
+        let before = task.next.unwrap_or(Timestamp::MAX);
+
+        // No change affects the instants before it, and those of a loan belong to its host.
+        let lent_until = task.activity.lent.as_ref().map_or(Timestamp::MIN, |window| window.until);
+        let planned_from = edited_at.max(task.updated_at).max(lent_until).min(Timestamp(before.0 - 1));
+        let is_exhausted = task.rules.max_runs.is_some_and(|most| task.runs >= most);
+        let next = if is_exhausted { task.next } else { self.next_after(planned_from.max(task.settled)) };
+        (next != task.next).then_some(Replanned { slot: task.slot, revision, before, next })
+    }
+
     fn within(&self, next: Option<Timestamp>) -> Option<Timestamp> {
         next.filter(|next| self.end_at.is_none_or(|end| *next <= end))
     }
@@ -186,6 +251,7 @@ pub enum Delay {
 }
 
 /// Lists a task's due instants at `now`, oldest first, in at most `limit` items. The remainder stays due.
+/// Nothing is due while its next instant awaits a correction for changed business days.
 #[must_use]
 pub fn due(
     task: &Task,
@@ -197,7 +263,8 @@ pub fn due(
 ) -> Vec<Due> {
     let plan = Plan { task, revision, timetable, now, lookup: RefCell::default() };
     let mut items = Vec::new();
-    let mut candidate = if task.phase() == Phase::Active { task.next } else { None };
+    let is_planned = timetable.correction(task, revision).is_none();
+    let mut candidate = task.next.filter(|_| task.phase() == Phase::Active && is_planned);
     while let Some(instant) = candidate.filter(|_| items.len() < limit) {
         let jitter = match delay {
             Delay::Jittered => jitter_of(task.id, instant, task.rules.jitter),
@@ -218,6 +285,7 @@ pub fn due(
 #[must_use]
 pub fn gap(task: &Task, revision: u64, timetable: &Timetable, now: Timestamp) -> Option<Due> {
     let first = task.next.filter(|next| task.phase() == Phase::Paused && *next <= now)?;
+    timetable.correction(task, revision).is_none().then_some(())?;
     let plan = Plan { task, revision, timetable, now, lookup: RefCell::default() };
     if let Some(lent) = plan.lent(first) {
         return Some(lent);

@@ -53,7 +53,7 @@ pub struct Rules {
     pub pause_after_failures: Option<u32>,
     /// The capability that a worker needs.
     pub requirement: Requirement,
-    /// The names of the calendars that narrow the schedule.
+    /// The names of the calendars that narrow the schedule, and then those with its business days.
     pub calendars: Vec<Arc<str>>,
     /// The events that make it run; `None` if it listens to none.
     pub listens: Option<Arc<Listening>>,
@@ -282,7 +282,7 @@ impl Rules {
             max_runs: definition.max_runs,
             pause_after_failures: definition.pause_after_failures,
             requirement,
-            calendars: definition.calendars.iter().map(|name| name.as_str().into()).collect(),
+            calendars: definition.calendar_names().into_iter().map(Arc::from).collect(),
             listens: Listening::of(definition).map(Arc::new),
             claims: Claims::of(definition).map(Arc::new),
             after: After::of(&definition.trigger).map(Arc::new),

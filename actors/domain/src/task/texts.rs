@@ -185,7 +185,7 @@ impl Definition {
 
         // Every execution shows its parameters and its cause, so a mask on their sources would hide nothing.
         for Parameter { schema: _, default: _, from: _ } in parameters.values() {}
-        for TriggerExtension { filter: _, parameters: _ } in triggers {}
+        for TriggerExtension { filter: _, parameters: _, dates: _ } in triggers {}
         public_trigger(trigger);
 
         public_hosts(hosts.as_deref());

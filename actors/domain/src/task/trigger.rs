@@ -112,19 +112,6 @@ impl Trigger {
     pub fn zoned(&self) -> Option<&Self> {
         self.parts().iter().find(|part| matches!(part, Self::Cron { .. } | Self::Rrule { .. }))
     }
-
-    /// Whether it names no zone but UTC. This reads no time zone data.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_in_utc(&self) -> bool {
-        match self.zoned() {
-            Some(Self::Cron { expression, timezone, .. }) => timezone == "UTC" && !expression.contains("TZ="),
-            Some(Self::Rrule { rule, timezone, .. }) => {
-                timezone == "UTC" && !rule.to_ascii_uppercase().contains("TZID")
-            }
-            _ => true,
-        }
-    }
 }
 
 /// How a cron expression is read.

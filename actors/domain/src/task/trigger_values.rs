@@ -11,7 +11,7 @@ use crate::command::{Due, Origin, Request};
 use crate::extension::{BackfillExtension, RequestExtension, TriggerExtension};
 use crate::identifier::TaskId;
 use crate::replica::Replica;
-use crate::schedule::Schedule;
+use crate::schedule::{DateRules, Schedule};
 use crate::start::{FireKind, StartRequest};
 use crate::timestamp::Timestamp;
 
@@ -21,7 +21,8 @@ const NO_SCHEDULE: u8 = u8::MAX;
 impl Definition {
     /// The parts of its trigger, each with its later fields.
     pub fn triggers(&self) -> impl Iterator<Item = (&Trigger, &TriggerExtension)> {
-        const NONE: &TriggerExtension = &TriggerExtension { filter: None, parameters: None };
+        const NONE: &TriggerExtension =
+            &TriggerExtension { filter: None, parameters: None, dates: DateRules::NONE };
         let parts = self.trigger.parts().iter().enumerate();
         parts.map(|(position, part)| (part, self.extension.triggers.get(position).unwrap_or(NONE)))
     }

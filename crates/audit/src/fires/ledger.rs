@@ -137,18 +137,17 @@ impl Ledger {
             return Err(ReconciliationError::LetGo { begin });
         }
         let calendars = state.calendars().of(tenant);
-        let calendars: Calendars =
+        self.calendars =
             calendars.map(|(name, stored)| (name.clone(), stored.calendar.clone())).collect_tree();
         for task in state.tasks_of(tenant, None) {
             if self.only.is_some_and(|only| only != task.id) {
                 continue;
             }
             let definition = decode_definition(task.id, &task.definition)?;
-            self.names_calendars |= !definition.calendars.is_empty();
+            self.names_calendars |= !definition.calendar_names().is_empty();
             self.assume(task.id, InitialTaskState::of(task, &definition, Vec::new()));
             self.assume_loan(task, state.loan_of(task).map(|(_, loan)| &**loan));
         }
-        self.calendars = calendars;
         self.last = self.last.max(begin);
         Ok(())
     }
@@ -162,9 +161,15 @@ impl Ledger {
         if paused {
             timeline.pause(since);
         }
-        timeline.define(task, definition, since, None, self.range);
-        changes.into_iter().for_each(|(at, change)| timeline.change(at, change));
         self.calendars.extend(calendars);
+        timeline.define(
+            task,
+            definition,
+            since,
+            None,
+            Scope { range: self.range, calendars: &self.calendars },
+        );
+        changes.into_iter().for_each(|(at, change)| timeline.change(at, change));
         self.weight += timeline.weight();
         self.timelines.insert(task, timeline);
     }
@@ -235,6 +240,11 @@ impl Ledger {
         match &record.event {
             Event::CalendarPut { name, calendar, .. } => {
                 self.calendars.insert(name.clone(), Arc::new(calendar.clone()));
+                if record.header.at < self.range.to {
+                    self.timelines
+                        .values_mut()
+                        .for_each(|timeline| timeline.follow_calendar(name, &self.calendars));
+                }
             }
             Event::CalendarDeleted { name } => drop(self.calendars.remove(name)),
             Event::Shard(event, _) => match event.fact {
@@ -262,24 +272,25 @@ impl Ledger {
             return Ok(());
         };
         let weight = timeline.weight();
+        let scope = Scope { range, calendars: &self.calendars };
         match &record.event {
             Event::TaskCreated { definition, created_at, next, paused, .. } => {
                 let definition = decode_definition(task, definition)?;
-                self.names_calendars |= !definition.calendars.is_empty();
+                self.names_calendars |= !definition.calendar_names().is_empty();
                 self.on_each_host.extend(runs_on_each_host(&definition).then_some(task));
                 if *paused {
                     timeline.pause(*created_at)
                 } else {
                     timeline.resume(*created_at)
                 }
-                timeline.define(task, &definition, *created_at, *next, range);
+                timeline.define(task, &definition, *created_at, *next, scope);
             }
             Event::TaskUpdated { definition, next, .. } => {
                 let definition = decode_definition(task, definition)?;
-                self.names_calendars |= !definition.calendars.is_empty();
+                self.names_calendars |= !definition.calendar_names().is_empty();
                 self.on_each_host.extend(runs_on_each_host(&definition).then_some(task));
                 timeline.end(at);
-                timeline.define(task, &definition, at, *next, range);
+                timeline.define(task, &definition, at, *next, scope);
             }
             Event::Change(event, _) if let ChangeEvent::Restored(_, lineage) = &**event => {
                 timeline.restore(lineage, at)
@@ -290,7 +301,7 @@ impl Ledger {
             }
             Event::TaskResumed { .. } => timeline.resume(at),
             Event::TaskDeleted { .. } => timeline.delete(at),
-            _ => timeline.apply(record, Scope { range, calendars: &self.calendars }),
+            _ => timeline.apply(record, scope),
         }
         self.weight += timeline.weight() - weight;
         if matches!(record.event, Event::TaskDeleted { .. }) && timeline.is_empty() {

@@ -14,10 +14,25 @@ use super::Range;
 /// A tenant's calendars by their names, as they are now.
 pub(super) type Calendars = BTreeMap<Arc<str>, Arc<Calendar>>;
 
+/// A definition, its task, and when that was created.
+type Source = (Definition, TaskId, Timestamp);
+
+fn compile(
+    definition: &Definition,
+    task: TaskId,
+    created_at: Timestamp,
+    calendars: &Calendars,
+) -> Option<Schedule> {
+    let find = |name: &str| calendars.get(name).cloned();
+    Schedule::compile_with_dates(&definition.trigger, &definition.date_rules(), task, created_at, &find).ok()
+}
+
 /// The validity period of one definition.
 #[derive(Clone, Debug)]
 pub(super) struct Period {
     schedule: Schedule,
+    /// Set if the schedule follows business days, and so changes with a calendar.
+    source: Option<Arc<Source>>,
     /// When it was defined; nothing could fire earlier.
     pub(super) since: Timestamp,
     /// Only occurrences after this time.
@@ -34,15 +49,19 @@ pub(super) struct Period {
 }
 
 impl Period {
-    /// A definition valid from `since`. A `first` occurrence that was already in the past still counts.
+    /// A definition valid from `since`. A `first` occurrence that was already in the past still counts. `None` if it does not compile,
+    /// which an accepted definition always does.
     pub(super) fn new(
-        schedule: Schedule,
         definition: &Definition,
+        task: TaskId,
+        created_at: Timestamp,
         since: Timestamp,
         first: Option<Timestamp>,
-    ) -> Self {
-        Self {
-            schedule,
+        calendars: &Calendars,
+    ) -> Option<Self> {
+        Some(Self {
+            schedule: compile(definition, task, created_at, calendars)?,
+            source: definition.has_business_days().then(|| Arc::new((definition.clone(), task, created_at))),
             since,
             after: first.map_or(since, |first| since.min(Timestamp(first.0 - 1))),
             until: None,
@@ -52,6 +71,20 @@ impl Period {
             calendars: definition.calendars.iter().map(|name| name.as_str().into()).collect(),
             misfire: definition.misfire,
             jitter: definition.jitter,
+        })
+    }
+
+    pub(super) fn has_business_days(&self) -> bool {
+        self.source.is_some()
+    }
+
+    /// Follows a change of a calendar. The calendar's edits keep the earlier instants as they were.
+    pub(super) fn follow(&mut self, name: &str, calendars: &Calendars) {
+        if let Some((definition, task, created_at)) = self.source.as_deref()
+            && definition.business_calendars().any(|own| own == name)
+            && let Some(schedule) = compile(definition, *task, *created_at, calendars)
+        {
+            self.schedule = schedule;
         }
     }
 

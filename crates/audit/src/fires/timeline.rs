@@ -16,7 +16,6 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::record::{Record, RecordHeader};
-use escapement_domain::schedule::Schedule;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::{Definition, Misfire};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -142,7 +141,7 @@ impl TaskTimeline {
         definition: &Definition,
         since: Timestamp,
         first: Option<Timestamp>,
-        range: Range,
+        scope: Scope<'_>,
     ) {
         self.max_runs = definition.max_runs;
         self.misfire = definition.misfire;
@@ -150,13 +149,15 @@ impl TaskTimeline {
             self.drop_pending_moves();
             return;
         }
-        // Accepted definitions always compile; one that does not has no occurrences.
-        let Ok(schedule) = Schedule::compile(&definition.trigger, task, self.created_at) else { return };
-        self.add_period(Period::new(schedule, definition, since, first), range);
+        if let Some(period) = Period::new(definition, task, self.created_at, since, first, scope.calendars) {
+            self.add_period(period, scope.range);
+        }
     }
 
     fn add_period(&mut self, period: Period, range: Range) {
-        if period.next(Timestamp(range.from.0 - 1), range).is_some() {
+        // A later change of its calendar can move an occurrence into the range.
+        let may_gain = period.has_business_days() && period.since < range.to;
+        if may_gain || period.next(Timestamp(range.from.0 - 1), range).is_some() {
             self.queried.periods.push(period);
         } else if period.since >= range.to {
             self.queried.later = Some(Box::new(period));
@@ -166,6 +167,13 @@ impl TaskTimeline {
     /// The current definition, if it overlaps the range.
     pub(super) fn current(&self) -> Option<&Period> {
         self.queried.periods.last().filter(|period| period.until.is_none())
+    }
+
+    /// Follows a change of a calendar.
+    pub(super) fn follow_calendar(&mut self, name: &str, calendars: &Calendars) {
+        if let Some(period) = self.queried.periods.last_mut().filter(|period| period.until.is_none()) {
+            period.follow(name, calendars);
+        }
     }
 
     /// Ends the current definition for occurrences after `until`.
@@ -391,6 +399,10 @@ impl TaskTimeline {
 
     /// From here on, unsettled occurrences follow newer time zone data, starting with `next`.
     fn replan(&mut self, before: Timestamp, next: Option<Timestamp>, range: Range) {
+        // The change of its calendar has been followed already.
+        if self.current().is_some_and(Period::has_business_days) {
+            return;
+        }
         let following =
             self.current().zip(next).map(|(period, next)| period.by_newer_zone_data(before, next));
         self.end(self.settled);

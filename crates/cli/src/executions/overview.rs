@@ -24,6 +24,7 @@ use serde_json::json;
 use crate::ledger::view::health_sections;
 use crate::limits::memory;
 use crate::notifications::notification_view::{FailingDestination, failing_destinations, failing_section};
+use crate::schedules::ending_calendars;
 
 /// Rows per section.
 const ROWS: u32 = 8;
@@ -75,6 +76,10 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         return screen.line(&output.to_string());
     }
     cluster.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+    ending_calendars::fetch_warnings(client)
+        .await?
+        .iter()
+        .for_each(|warning| note(&format!("warning: {warning}")));
     let causes = latest_causes(&failed.items, client).await;
     let parts = [
         summary_line(&cluster, &counts) + &memory.as_deref().map(memory::summary).unwrap_or_default(),

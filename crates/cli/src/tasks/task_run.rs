@@ -48,6 +48,9 @@ pub(crate) struct RunOptions {
     /// zone=eu. Can be repeated or separated by commas
     #[arg(long, value_name = "NAME|LABEL", value_delimiter = ',')]
     on: Vec<String>,
+    /// Work for this business date, such as 2027-01-29. A success makes up for the date's only occurrence
+    #[arg(long, value_name = "DATE", conflicts_with = "key")]
+    date: Option<String>,
     /// Share the job that waits with this key and the same values; if one runs, wait behind it
     #[arg(long)]
     key: Option<String>,
@@ -124,6 +127,7 @@ impl RunOptions {
     fn options(&self) -> BTreeMap<String, Json> {
         let options = [
             ("on", (!self.on.is_empty()).then(|| Json::Plain(Value::from(&self.on[..]).to_string()))),
+            ("date", self.date.clone().map(Json::Text)),
             ("key", self.key.clone().map(Json::Text)),
             ("delay", self.delay.map(|delay| Json::Text(delay.to_string()))),
             ("priority", self.priority.map(|priority| Json::Plain(priority.to_string()))),

@@ -223,7 +223,7 @@ const TRIGGER: &[Field] = &[
     field("trigger.expression", Text, "Cron expression, or words", "`weekdays at 2:30`, `in 30m`").of("cron"),
     field("trigger.rule", Script, "Recurrence rule", "Such as `FREQ=WEEKLY;INTERVAL=2;BYDAY=FR`").of("rrule"),
     field("trigger.start", Text, "Rule starts at", "Such as `2027-01-01T09:00:00`").of("rrule"),
-    field("trigger.timezone", Text, "Time zone", "Such as Europe/Berlin").of("cron rrule"),
+    field("trigger.timezone", Text, "Time zone", "Such as Europe/Berlin").of("cron rrule after"),
     field("trigger.every", Text, "Interval", "Such as `10m` or `2 hours`").of("interval"),
     field("trigger.anchor", Time, "Counted from", "Default: the task's creation").of("interval"),
     field("trigger.at", Time, "Time", "`in 30m`, `tomorrow at 9:00` or `2027-01-31 08:00`").of("once"),
@@ -259,6 +259,11 @@ const TRIGGER_OPTIONS: &[Field] = &[
         .of("cron rrule"),
     field("trigger.dst.fold", Choice("cron first second both"), "If a clock change repeats it", "")
         .of("cron rrule"),
+    field("trigger.business_days.calendar", Text, "Calendar of business days", "").of("cron rrule"),
+    field("trigger.business_days.roll", Choice("skip previous next"), "On a closed day", "").of("cron rrule"),
+    field("trigger.business_days.offset", Number, "Then move by business days", "Default: 0")
+        .of("cron rrule"),
+    field("trigger.day_starts_at", Text, "Business date begins at", "Default: `00:00`").of("cron rrule"),
     field("start_at", Time, "Not before", "Such as `2027-01-31 08:00`"),
     field("end_at", Time, "Not after", "Such as `in 30d`"),
     field("max_runs", Number, "Maximum executions", "Default: unlimited"),

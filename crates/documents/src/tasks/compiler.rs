@@ -17,9 +17,9 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 
 use super::action::is_placeholder;
 use super::{
-    Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, hosts, http_call,
-    inputs, no_occurrence_error, offline, parameters, predecessors, rates, references, step_references,
-    task_env, trigger_settings, trigger_values, watermarks, workspace, written_pointer,
+    Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
+    http_call, inputs, no_occurrence_error, offline, parameters, predecessors, rates, references,
+    step_references, task_env, trigger_settings, trigger_values, watermarks, workspace, written_pointer,
 };
 
 /// The result of all passes.
@@ -114,6 +114,7 @@ fn distribute(
     let shared = body.workspace.take();
     let mut definition = body.into_definition();
     trigger_values::store_filters(&mut definition);
+    dates::read(&mut definition, task, context.now, errors);
 
     if let Some(env) = env {
         task_env::inherit(&mut definition, &env, &context.rules.env_deny, task, errors);
@@ -168,6 +169,7 @@ fn resolve(
     }
     if knows(&["trigger"]) {
         parameters::resolve_sources(definition, task, names, errors);
+        dates::check(definition, task, errors);
     }
     references::check(definition, task, unread, errors);
 }

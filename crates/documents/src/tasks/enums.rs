@@ -60,6 +60,8 @@ in_documents! {
     pub(crate) Gap(trigger::Gap);
     /// What happens to a local time that a clock change repeats.
     pub(crate) Fold(trigger::Fold);
+    /// What happens to an occurrence on a closed day.
+    pub(crate) Roll(escapement_domain::schedule::Roll);
     /// What to do with a time that has already passed.
     pub(crate) IfPast(trigger::IfPast);
     /// The required outcome of the preceding tasks.

@@ -42,6 +42,7 @@ lints! {
     SecretAsCode = "secret-as-code", true;
     SharedWatermark = "shared-watermark", true;
     Syntax = "syntax", true;
+    TimeZone = "time-zone", false;
     UnknownWarning = "unknown-warning", false;
     UnreachableStep = "unreachable-step", true;
     UnsetVariable = "unset-variable", true;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::agent::HostSelector;
+use escapement_domain::ledger::Day;
 use escapement_domain::limits::{
     LABEL_BYTES_MAX, LABELS_MAX, MATRIX_ITEMS_MAX, PRIORITY_MAX, STARTS_PER_COMMAND_MAX,
 };
@@ -50,6 +51,10 @@ pub struct RunRequestExtension {
     pub headers: Option<BTreeMap<String, String>>,
     /// Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead.
     pub override_calendar: Option<String>,
+    /// The business date for which it works: today's or an earlier one. Not with `key`, and not in a bulk start.
+    #[doc(hidden)]
+    #[schema(example = "2027-01-29")]
+    pub date: Option<String>,
 }
 
 /// The body of a bulk start.
@@ -72,6 +77,9 @@ pub struct ManualStart {
     pub override_reason: Option<Arc<str>>,
     /// The `on` of each job, which the service resolves to its `hosts`.
     pub selectors: Vec<Option<HostSelector>>,
+    /// The business date of a single job, which the service resolves to its scheduled time.
+    #[doc(hidden)]
+    pub date: Option<Day>,
 }
 
 impl ManualStart {
@@ -88,13 +96,21 @@ impl ManualStart {
                 jobs: vec![NewJob::new(sealed_values(parameters, None)?)],
                 override_reason: None,
                 selectors: vec![None],
+                date: None,
             });
         };
         read::document(body, |body, errors| {
             let mut fields = body.object(errors)?;
             let override_reason = override_reason(&mut fields, errors);
+            let date = fields.read("date", errors, date);
             let (job, selector) = read_job(parameters, Some(fields), "", errors);
-            Some(Self { jobs: vec![job], override_reason, selectors: vec![selector] })
+            if date.is_some() && job.key.is_some() {
+                errors.add(
+                    "/date",
+                    "a start with `key` may join a job of another date, so it cannot have `date`",
+                );
+            }
+            Some(Self { jobs: vec![job], override_reason, selectors: vec![selector], date })
         })
     }
 
@@ -121,7 +137,7 @@ impl ManualStart {
                 Some(read_job(parameters, fields, &run.pointer, errors))
             });
             let (jobs, selectors) = jobs.unzip();
-            Some(Self { jobs, override_reason, selectors })
+            Some(Self { jobs, override_reason, selectors, date: None })
         })
     }
 
@@ -130,6 +146,7 @@ impl ManualStart {
     pub fn has_options(&self) -> bool {
         self.override_reason.is_some()
             || self.is_narrowed()
+            || self.date.is_some()
             || self.jobs.iter().any(|job| {
                 job.key.is_some() || job.delay.is_some() || job.priority.is_some() || job.headers.is_some()
             })
@@ -148,6 +165,14 @@ impl ManualStart {
 
 fn override_reason(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Arc<str>> {
     fields.read("override_calendar", errors, read::line(REASON_BYTES_MAX)).map(Arc::from)
+}
+
+fn date(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Day> {
+    let date = Day::parse(&field.string(errors)?);
+    if date.is_none() {
+        errors.add(&field.pointer, "expected a date such as `2027-01-29`");
+    }
+    date
 }
 
 /// An empty object counts as omitted.

@@ -57,6 +57,9 @@ fn shorten_trigger(trigger: &mut Value) {
         .flatten()
         .for_each(shorten_trigger);
     shorten(trigger);
+    if let Some(rule) = trigger.get_mut("business_days").and_then(Value::as_object_mut) {
+        rule.retain(|name, value| !(name == "roll" && value == "skip" || name == "offset" && *value == 0));
+    }
     if trigger["type"] == "event"
         && trigger["filter"].is_null()
         && let Some(expression) = trigger.as_object_mut().and_then(|fields| fields.remove("expression"))

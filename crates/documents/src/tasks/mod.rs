@@ -12,6 +12,7 @@ mod coincidence;
 mod compiler;
 mod condition_warnings;
 mod container;
+mod dates;
 mod definition;
 mod enums;
 mod expression;
@@ -100,6 +101,7 @@ pub use self::without_cluster::{validate_without_cluster, warnings_without_clust
 #[doc(hidden)]
 pub use self::{
     compiler::Compiled,
+    dates::{business_calendar_pointer, unfit_calendars, zone_warning},
     lints::{Lint, Warning, silenced_in},
     references::activation_warning,
     warnings::{named_warnings, warnings_of_document},

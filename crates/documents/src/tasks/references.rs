@@ -2,7 +2,7 @@
 
 use escapement_domain::braces;
 use escapement_domain::run_values::{self, TASK_NAME};
-use escapement_domain::schedule::{LocalClock, ZoneOffsets};
+use escapement_domain::schedule::ZoneOffsets;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::texts::{References, WORKSPACE};
 use escapement_formats::json::{Field, ValidationErrors};
@@ -73,6 +73,18 @@ fn first_to_mark(definition: &mut Definition) -> Option<String> {
     first
 }
 
+/// The first reference in a default, a title or a call to a value of the run whose name passes a test.
+pub(super) fn first_recorded(definition: &mut Definition, test: fn(&str) -> bool) -> Option<String> {
+    let mut first = None;
+    rewrite(definition, &mut |inside, is_recorded| {
+        if is_recorded && recorded_name(inside).is_some_and(test) {
+            first.get_or_insert_with(|| reference(inside));
+        }
+        None
+    });
+    first
+}
+
 /// Warns if a replacement substitutes a reference that is text in the stored definition.
 #[must_use]
 pub fn activation_warning(stored: &Definition, new: &Definition) -> Option<String> {
@@ -99,7 +111,7 @@ pub(super) fn expand(definition: &mut Definition, task: &Field<'_>, unread: &Unr
     }
 
     let mut marked = definition.clone();
-    let offsets = ZoneOffsets::of(LocalClock::of(&definition.trigger));
+    let offsets = ZoneOffsets::of(definition.clock());
     marked.extension.change(|extension| extension.offsets = Some(offsets));
     rewrite(&mut marked, &mut |inside, _| {
         (inside == WRITTEN_NAME).then(|| reference(&format!("run.{TASK_NAME}")))

@@ -2,6 +2,7 @@
 
 mod compiler;
 mod containers;
+mod dates;
 mod events;
 mod hosts;
 mod offline;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
+use escapement_domain::deadline::Deadline;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SCHEDULES_MAX, SPAN_MAX};
-use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
+use escapement_domain::schedule::{DateRules, EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
 use escapement_domain::task::trigger as domain;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration;
@@ -14,9 +15,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::dates::BusinessDays;
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::expression::FILTER_KEY;
-use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors, trigger_values};
+use super::{Purpose, TaskNames, ValidationContext, dates, inputs, predecessors, trigger_values};
 
 const AVAILABLE: [&str; 9] =
     ["cron", "interval", "once", "event", "after", "manual", "rrule", "timer", "schedules"];
@@ -41,6 +43,13 @@ pub(crate) enum Trigger {
         /// The syntax of the expression. Default: `crontab`.
         #[serde(default, skip_serializing_if = "Syntax::is_default")]
         syntax: Syntax,
+        /// Drops or moves the occurrences whose business dates a calendar closes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        business_days: Option<BusinessDays>,
+        /// The local time at which a business date begins. An earlier occurrence works for the day before. Default: midnight.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(example = "07:00")]
+        day_starts_at: Option<String>,
         /// Values for the task's parameters, in the runs that this trigger starts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(value_type = Option<Object>)]
@@ -98,6 +107,10 @@ pub(crate) enum Trigger {
         /// The required outcome of those tasks. Default: `all_succeeded`.
         #[serde(default)]
         condition: AfterCondition,
+        /// The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(example = "Europe/Berlin")]
+        timezone: Option<String>,
     },
     /// Only when started manually.
     Manual,
@@ -118,6 +131,13 @@ pub(crate) enum Trigger {
         /// How daylight saving time changes are handled.
         #[serde(default)]
         dst: Dst,
+        /// Drops or moves the occurrences whose business dates a calendar closes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        business_days: Option<BusinessDays>,
+        /// The local time at which a business date begins. An earlier occurrence works for the day before. Default: midnight.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(example = "07:00")]
+        day_starts_at: Option<String>,
         /// Values for the task's parameters, in the runs that this trigger starts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(value_type = Option<Object>)]
@@ -152,14 +172,23 @@ request_body! {
 
 impl From<domain::Trigger> for Trigger {
     fn from(trigger: domain::Trigger) -> Self {
-        let (trigger, parameters) = match trigger_values::unpaired(&trigger) {
-            Some((trigger, values)) => (trigger.clone(), json::raw(values)),
-            None => (trigger, None),
+        let (trigger, parameters, dates) = match trigger_values::unpaired(&trigger) {
+            Some((trigger, values, dates)) => (trigger.clone(), values.and_then(|it| json::raw(it)), dates),
+            None => (trigger, None, DateRules::NONE),
         };
+        let business_days = dates.business_days.map(Into::into);
+        let day_starts_at =
+            (dates.day_starts_at > 0).then(|| Deadline::TimeOfDay(dates.day_starts_at).to_string());
         match trigger {
-            domain::Trigger::Cron { expression, timezone, dst, syntax } => {
-                Self::Cron { expression, timezone, dst: dst.into(), syntax: Syntax(syntax), parameters }
-            }
+            domain::Trigger::Cron { expression, timezone, dst, syntax } => Self::Cron {
+                expression,
+                timezone,
+                dst: dst.into(),
+                syntax: Syntax(syntax),
+                business_days,
+                day_starts_at,
+                parameters,
+            },
             domain::Trigger::Interval { every, anchor } => Self::Interval {
                 every: every.to_string(),
                 anchor: anchor.map(|anchor| anchor.to_string()),
@@ -176,15 +205,22 @@ impl From<domain::Trigger> for Trigger {
             domain::Trigger::After { tasks, condition } => Self::After {
                 tasks: tasks.iter().map(ToString::to_string).collect(),
                 condition: AfterCondition(condition),
+                timezone: dates.timezone,
             },
             domain::Trigger::Manual => Self::Manual,
             domain::Trigger::Schedules { schedules, .. } => {
                 Self::Schedules { schedules: schedules.into_iter().map(Self::from).collect() }
             }
             domain::Trigger::Timer { .. } => Self::Timer,
-            domain::Trigger::Rrule { rule, start, timezone, dst, .. } => {
-                Self::Rrule { rule, start, timezone, dst: dst.into(), parameters }
-            }
+            domain::Trigger::Rrule { rule, start, timezone, dst, .. } => Self::Rrule {
+                rule,
+                start,
+                timezone,
+                dst: dst.into(),
+                business_days,
+                day_starts_at,
+                parameters,
+            },
         }
     }
 }
@@ -230,6 +266,8 @@ pub(super) fn read(
         // `trigger_values` reads them, when the task's parameters are known.
         fields.take("parameters");
     }
+    // `dates` reads these.
+    dates::fields_of(&name).iter().for_each(|field| drop(fields.take(field)));
     fields.finish(&format!("a trigger of type {name}"), errors);
     let trigger = trigger.filter(|_| errors.len() == before)?;
     compiled(&trigger, field, context, errors).then_some(trigger)

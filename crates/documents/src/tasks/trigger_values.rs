@@ -1,6 +1,6 @@
 //! The `parameters` of schedules and events, and the other fields of a trigger that a definition has in its extension.
 //!
-//! The released type of `TaskDefinition::trigger` has no field for values. For serialization, a trigger with values is
+//! The released type of `TaskDefinition::trigger` has no such fields. For serialization, a trigger that has some is
 //! therefore paired with an event without a name, which no client can write. Invariant: no definition has such a pair.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use escapement_domain::codec::Since;
 use escapement_domain::extension::TriggerExtension;
 use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_domain::schedule::DateRules;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::sealed::Sealed;
@@ -19,6 +20,7 @@ use super::expression::{FILTER_KEY, take_filter};
 use super::{coincidence, given_values};
 
 const VALUES_KEY: &str = "parameters";
+const DATES_KEY: &str = "dates";
 
 fn parts_mut(trigger: &mut Trigger) -> &mut [Trigger] {
     match trigger {
@@ -54,9 +56,15 @@ pub(super) fn for_document(definition: &Definition) -> Trigger {
         {
             filter.insert(FILTER_KEY.into(), expression.text().into());
         }
-        if let Some(values) = extension.parameters.as_ref().and_then(Sealed::text) {
-            let mut filter = BTreeMap::new();
-            filter.insert(VALUES_KEY.into(), values.into());
+
+        let mut filter = BTreeMap::new();
+        filter.extend(
+            extension.parameters.as_ref().and_then(Sealed::text).map(|it| (VALUES_KEY.into(), it.into())),
+        );
+        if extension.dates != DateRules::NONE {
+            filter.extend(serde_json::to_string(&extension.dates).ok().map(|it| (DATES_KEY.into(), it)));
+        }
+        if !filter.is_empty() {
             let schedules = vec![part.clone(), Trigger::Event { name: String::new(), filter }];
             *part = Trigger::Schedules { schedules, since: Since };
         }
@@ -64,14 +72,15 @@ pub(super) fn for_document(definition: &Definition) -> Trigger {
     trigger
 }
 
-/// The trigger and the values of a pair that [`for_document`] has made.
-pub(super) fn unpaired(pair: &Trigger) -> Option<(&Trigger, &str)> {
-    let [trigger, Trigger::Event { filter, .. }] = pair.parts() else { return None };
-    Some((trigger, filter.get(VALUES_KEY)?))
+/// The trigger, the values and the date rules of a pair that [`for_document`] has made.
+pub(super) fn unpaired(pair: &Trigger) -> Option<(&Trigger, Option<&String>, DateRules)> {
+    let [trigger, Trigger::Event { name, filter }] = pair.parts() else { return None };
+    let dates = filter.get(DATES_KEY).and_then(|dates| serde_json::from_str(dates).ok());
+    name.is_empty().then(|| (trigger, filter.get(VALUES_KEY), dates.unwrap_or_default()))
 }
 
 /// The parts of a valid trigger as they were written.
-fn written_parts<'a>(task: &Field<'a>, errors: &mut ValidationErrors) -> Option<Vec<Field<'a>>> {
+pub(super) fn written_parts<'a>(task: &Field<'a>, errors: &mut ValidationErrors) -> Option<Vec<Field<'a>>> {
     let mut trigger = Field::new(task.node.field("trigger")?, task.pointer_to("trigger"));
     if let Some(list) = trigger.node.field("schedules").filter(|list| list.shape() == Shape::List) {
         trigger = Field::new(list, trigger.pointer_to("schedules"));

@@ -157,3 +157,31 @@ fn for_task_and_steps(document: &mut Value, change: fn(&mut Object)) {
         document.get_mut("steps").and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut);
     steps.filter_map(Value::as_object_mut).for_each(change);
 }
+
+/// The pointers of the parts of a task's trigger.
+fn trigger_parts(task: &Value) -> Vec<String> {
+    let list = ["/trigger", "/trigger/schedules"]
+        .into_iter()
+        .find_map(|at| Some((at, task.pointer(at)?.as_array()?)));
+    list.map_or_else(
+        || vec!["/trigger".into()],
+        |(at, parts)| (0..parts.len()).map(|it| format!("{at}/{it}")).collect(),
+    )
+}
+
+/// The calendars from which a task's schedules take their business days.
+pub fn business_calendars(task: &Value) -> impl Iterator<Item = &str> {
+    trigger_parts(task)
+        .into_iter()
+        .filter_map(|part| task.pointer(&part)?["business_days"]["calendar"].as_str())
+}
+
+/// Removes the `business_days` whose calendars pass a test.
+pub fn remove_business_days(task: &mut Value, test: &dyn Fn(&str) -> bool) {
+    for part in trigger_parts(task) {
+        if let Some(Value::Object(fields)) = task.pointer_mut(&part) {
+            fields
+                .retain(|name, rule| name != "business_days" || !rule["calendar"].as_str().is_some_and(test));
+        }
+    }
+}

@@ -136,6 +136,10 @@ fn timetable(task: &Affected, definition: &Definition, calendars: &Calendars) ->
     if grace_of(&rules).is_some() || rules.max_runs.is_some() {
         return None;
     }
+    // An occurrence that business days have moved is not lacking, and must not run again.
+    if definition.has_business_days() {
+        return None;
+    }
     let named = rules.calendars.iter().filter_map(|name| calendars.get(name).cloned()).collect();
     Timetable::compile(definition, task.id, task.created_at, named).ok()
 }

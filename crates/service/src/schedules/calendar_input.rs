@@ -40,7 +40,7 @@ request_body! {
         /// The IANA time zone of the days, and of windows without their own. If null, each task's own time
         /// zone applies, or UTC if the calendar is enforced.
         timezone: Option<String> = optional(timezone),
-        /// Days and inclusive ranges of days. Without a year, they recur every year.
+        /// Days and inclusive ranges of days. Without a year they recur every year, and weekdays such as `Sat` every week.
         #[schema(max_items = 5000, example = json!(["2026-12-25", "2026-12-24/2027-01-01", "12-25"]))]
         days: Vec<Days> as Vec<String> = optional(days) or Vec::new(),
         /// Weekly, daily or dated windows, with an exclusive end. A window may have its own time zone.
@@ -66,6 +66,7 @@ impl From<CalendarBody> for Calendar {
         let CalendarBody { description, mode, timezone, days, windows: all_windows, enforce } = body;
         let mut extension = CalendarExtension::default();
         extension.is_enforced = enforce;
+        extension.has_weekdays = days.iter().any(Days::are_weekdays);
 
         let mut windows = Vec::new();
         for window in all_windows {

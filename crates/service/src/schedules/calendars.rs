@@ -15,6 +15,7 @@ use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::start::CalendarState;
 use escapement_domain::task::rules::Timing;
 use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::ScheduleService;
@@ -63,17 +64,48 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<(CalendarView, bool), ServiceError> {
         caller.may(Permission::ManageCalendars)?;
         calendar_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        if calendar.extension != CalendarExtension::default() {
+        if calendar.extension.has_weekdays {
+            self.require(Capability::BusinessDays, "weekdays in a calendar").await?;
+        } else if calendar.extension != CalendarExtension::default() {
             self.require(Capability::StartRules, "enforced calendars and dated windows").await?;
         }
 
         let before = self.find_calendar_consistently(caller, name).await?;
+        if let Some(obstacle) = calendar.business_obstacle()
+            && before.as_ref().is_some_and(|it| {
+                it.calendar.business_obstacle().is_none() && self.gives_business_days(caller, it)
+            })
+        {
+            let detail = format!(
+                "tasks take their business days from this calendar, and the new version {obstacle}; use a separate one"
+            );
+            return Err(ServiceError::Invalid {
+                faults: vec![ValidationError { pointer: String::new(), detail }],
+            });
+        }
         let committed = self
             .execute(caller, Intent::Shared(Request::PutCalendar { name: name.into(), calendar }))
             .await?;
         let new = before.is_none() && committed.accepted == Accepted::Calendar { version: 1 };
         let view = self.find_calendar(caller.tenant(), name).ok_or_else(|| no_such(name))?;
         Ok((view, new))
+    }
+
+    fn gives_business_days(self, caller: &Caller, view: &CalendarView) -> bool {
+        let definitions: Vec<_> = self.deps.machine.read(|replica| {
+            let tasks =
+                replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.tasks_of(it, None));
+            let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
+            let users = users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX));
+            users.filter(|task| task.may_have_business_days()).map(|task| task.definition.clone()).collect()
+        });
+        let mut definitions = definitions.iter().filter_map(|definition| definition.open_definition().ok());
+        definitions.any(|definition| definition.business_calendars().any(|name| *name == *view.name))
+    }
+
+    /// A calendar of the caller's tenant, without any check of rights.
+    pub(crate) fn stored_calendar(self, caller: &Caller, name: &str) -> Option<Arc<Calendar>> {
+        Some(self.find_calendar(caller.tenant(), name)?.calendar)
     }
 
     /// Whether a calendar allows work now, if it is enforced.
@@ -102,6 +134,7 @@ impl<'a> ScheduleService<'a> {
         }
 
         let mut unscheduled = 0;
+        let mut overridden = 0;
         let mut borrowers = BTreeMap::new();
         self.deps.machine.read(|replica| {
             let tasks =
@@ -109,6 +142,8 @@ impl<'a> ScheduleService<'a> {
             let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
             for task in users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX)) {
                 unscheduled += usize::from(task.rules.timing == Timing::Unscheduled);
+                overridden +=
+                    usize::from(task.may_have_business_days() && !task.activity.overrides.is_empty());
                 if let Some((host, loan)) =
                     replica.loan_of(task).filter(|(_, loan)| loan.recalled_at.is_some())
                 {
@@ -121,6 +156,11 @@ impl<'a> ScheduleService<'a> {
         });
         if unscheduled > 0 && !calendar.is_enforced() {
             warnings.push(format!("without `enforce: true`, it has no effect on tasks without a schedule ({unscheduled} of its tasks)"));
+        }
+        if overridden > 0 {
+            warnings.push(format!(
+                "a manual skip or move keeps its time when business days move the occurrence; check `task explain` for the tasks that have one ({overridden})"
+            ));
         }
 
         // A host that counts as online may have lost its connection a moment ago, so all are named, the offline ones first.

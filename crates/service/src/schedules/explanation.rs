@@ -129,12 +129,13 @@ impl<'a> ScheduleService<'a> {
         };
         let clock = LocalClock::of(&definition.trigger);
         let calendars = |task: &Task| self.deps.machine.read(|replica| replica.calendars().named_by(task));
-        let fires = task.as_ref().map(|task| Fires::of(task, calendars(task))).transpose()?;
-        let fires: Vec<Timestamp> = fires.into_iter().flatten().take(count).collect();
-        let next = match &task {
+        let mut coming = task.as_ref().map(|task| Fires::of(task, calendars(task))).transpose()?;
+        let fires: Vec<Timestamp> = coming.iter_mut().flatten().take(count).collect();
+        let mut next = match &task {
             Some(task) if task.phase() == Phase::Active => upcoming(task, clock, now, &fires, count),
             _ => Vec::new(),
         };
+        coming.iter().for_each(|coming| coming.note_moves(&mut next));
         let instant = match (at, &history) {
             (Some(at), Some(history)) if history.has_only_timers() => {
                 Some(self.explained_timers(tenant, id, at, history).await?)
@@ -289,7 +290,11 @@ impl<'a> ScheduleService<'a> {
         let clock = LocalClock::of(&history.definition.trigger);
         let mut explanation = match &history.fire {
             Some(fire) => wording::explain_occurrence(fire, history, execution.as_deref(), self.now()),
-            None => wording::explain_no_occurrence(id, at, history),
+            None => wording::explain_no_occurrence(id, at, history, &|name| {
+                self.deps
+                    .machine
+                    .read(|replica| Some(replica.calendars().get(tenant, name)?.calendar.clone()))
+            }),
         };
         if let Some(row) = self.backfilled(tenant, id, at)? {
             explanation += "; a backfill ran it: ";

@@ -186,6 +186,7 @@ impl<'a> SecretService<'a> {
         found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
         found.extend(Lint::Calendar.each(tasks.calendar_warnings(caller, definition)));
         found.extend(Lint::Call.each(tasks.call_warnings(caller, definition)));
+        found.extend(Lint::TimeZone.each(tasks.zone_warning(caller, definition)));
         found.extend(Lint::Requester.each(tasks.requester_warning(caller, definition)));
         found.extend(
             Lint::Hosts

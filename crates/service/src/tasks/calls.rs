@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_documents::tasks::TaskNames;
+use escapement_documents::tasks::{TaskNames, zone_warning};
 use escapement_domain::braces;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Way;
@@ -33,9 +33,8 @@ pub fn call_mismatches(definition: &Definition, find: &dyn Fn(TaskId) -> Option<
             ));
         }
         // Only a task that refers to its own run stores its zone for the tasks that it calls.
-        let takes_zone = called.extension.offsets.is_some() && called.trigger.zoned().is_none();
-        let lacks_zone =
-            takes_zone && definition.extension.offsets.is_none() && !definition.trigger.is_in_utc();
+        let takes_zone = called.extension.offsets.is_some() && !called.has_zone();
+        let lacks_zone = takes_zone && definition.extension.offsets.is_none() && !definition.is_in_utc();
         for (name, parameter) in
             called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
         {
@@ -84,6 +83,17 @@ impl TaskService<'_> {
     pub(crate) fn call_warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
         call_mismatches(definition, &|id| {
             self.find_task(caller.tenant(), id)?.definition.open_definition().ok()
+        })
+    }
+
+    /// Warns if a task has its dates in another zone than a predecessor.
+    pub(crate) fn zone_warning(self, caller: &Caller, definition: &Definition) -> Option<String> {
+        zone_warning(definition, &|id| {
+            self.find_task(caller.tenant(), id)
+                .filter(|task| caller.reaches(task))?
+                .definition
+                .open_definition()
+                .ok()
         })
     }
 

@@ -5,6 +5,7 @@ use std::borrow::{Borrow, Cow};
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
     ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, predecessor_names,
+    unfit_calendars,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -157,6 +158,11 @@ impl<'a> TaskService<'a> {
         errors.extend(self.refused_name(original, replaced, definition, pointer));
         errors.extend(self.unknown_roles(definition, pointer));
         errors.extend(self.refused_calls(original, definition, pointer, names));
+        let unfit =
+            unfit_calendars(definition, &|name| self.schedule_service().stored_calendar(caller, name));
+        errors.extend(
+            unfit.into_iter().map(|it| ValidationError { pointer: format!("{pointer}{}", it.pointer), ..it }),
+        );
         point_into(node, pointer, &mut errors);
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }

@@ -139,7 +139,11 @@ impl<'a> TaskService<'a> {
             }
         };
         let start = authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)?;
-        self.narrow(caller, &task, start, Way::Manual).await
+        let mut start = self.narrow(caller, &task, start, Way::Manual).await?;
+        if let Some((date, job)) = start.date.zip(start.jobs.first_mut()) {
+            job.scheduled_at = self.time_for_date(caller, &task, job, date).await?;
+        }
+        Ok(start)
     }
 
     async fn submit_start(
@@ -174,7 +178,10 @@ impl<'a> TaskService<'a> {
             self.recorded_execution(caller, committed.index, *ids.first().ok_or_else(unexpected)?).await?;
 
         // Without options, the response names only the first job. Its command may be an earlier one with the same idempotency key.
-        let Occurrence::Manual(command) = first.occurrence else { return Err(unexpected()) };
+        let (Occurrence::Manual(command) | Occurrence::Backfill { backfill: command, .. }) = first.occurrence
+        else {
+            return Err(unexpected());
+        };
         let rest = ids.len()..count;
         ids.extend(rest.map(|it| ExecutionId::of(task, job_occurrence(command, it), first.scheduled_at)));
         Ok(StartedJobs { first, ids, joined })

@@ -1,10 +1,6 @@
 //! Previews the schedule of a definition that has not been saved.
 
-use std::sync::Arc;
-
 use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::Replica;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::{Timetable, TimetableError};
@@ -45,15 +41,14 @@ impl TaskService<'_> {
         let present = task.and_then(|task| self.find_task(caller.tenant(), task));
         // A series without an anchor counts from the creation of its task.
         let (id, created_at) = present.map_or((TaskId(0), now), |task| (task.id, task.created_at));
+        let find = |name: &str| self.schedule_service().stored_calendar(caller, name);
         let timetable =
-            Timetable::compile(definition, id, created_at, self.calendars_named_by(caller, definition))
-                .map_err(TimetableError::from)?;
+            Timetable::with_calendars(definition, id, created_at, &find).map_err(TimetableError::from)?;
         let max = definition.max_runs.map_or(count, |max| count.min(max as usize));
         let next = timetable.allowed(Timestamp(now.0 + 1), Timestamp::MAX).take(max);
-        Ok(Preview {
-            schedule: self.schedule_service().describe_schedule(caller, definition),
-            next: DisplayedInstant::row(LocalClock::of(&definition.trigger), now, next),
-        })
+        let mut next = DisplayedInstant::row(LocalClock::of(&definition.trigger), now, next);
+        timetable.note_moves(&mut next);
+        Ok(Preview { schedule: self.schedule_service().describe_schedule(caller, definition), next })
     }
 
     /// Returns the task's scheduled time closest to `at`, if one is within `near`.
@@ -78,14 +73,5 @@ impl TaskService<'_> {
         let instants = std::iter::successors(next(&Timestamp(at.minus(near).0 - 1)), next);
         let instants = instants.take_while(|instant| *instant <= last).take(SEARCHED_MAX);
         Ok(instants.min_by_key(|instant| instant.0.abs_diff(at.0)))
-    }
-
-    fn calendars_named_by(self, caller: &Caller, definition: &Definition) -> Vec<Arc<Calendar>> {
-        let stored = |replica: &Replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            let calendar = |name: &String| Some(replica.calendars().get(tenant, name)?.calendar.clone());
-            Some(definition.calendars.iter().filter_map(calendar).collect())
-        };
-        self.deps.machine.read(stored).unwrap_or_default()
     }
 }

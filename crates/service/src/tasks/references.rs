@@ -19,6 +19,8 @@ pub(crate) struct TaskReferences {
     calendars: Vec<String>,
     /// The shares that the task and its steps request: the pointer of their owner, the pool and the amount.
     resources: Vec<(String, String, u32)>,
+    /// The calendars with its business days, and the pointer to them.
+    business_calendars: (Vec<String>, &'static str),
     /// Its predecessors.
     awaited: Vec<TaskId>,
     /// The tasks that it calls, each with the pointer of the call.
@@ -39,6 +41,10 @@ impl TaskReferences {
         let calls = super::calls::placed_calls(definition).map(|(place, call)| (place, call.task)).collect();
         Self {
             calendars: definition.calendars.clone(),
+            business_calendars: (
+                definition.business_calendars().map(str::to_owned).collect(),
+                escapement_documents::tasks::business_calendar_pointer(definition),
+            ),
             resources: own.chain(of_steps).collect(),
             awaited,
             calls,
@@ -67,8 +73,18 @@ impl TaskReferences {
         };
         let invalid = match error {
             ServiceError::Rejected(Rejection::MissingCalendars { names }) => {
-                let named = names.iter().filter(|name| self.calendars.iter().any(|other| **other == ***name));
-                return named.map(|name| no_such_calendar(name, &self.calendars)).collect();
+                let (business, pointer) = &self.business_calendars;
+                let error = |name: &Arc<str>| {
+                    let error = no_such_calendar(name, &self.calendars);
+                    let is_in = |names: &[String]| names.iter().any(|other| **other == **name);
+                    match is_in(&self.calendars) {
+                        true => Some(error),
+                        false => {
+                            is_in(business).then(|| ValidationError { pointer: (*pointer).into(), ..error })
+                        }
+                    }
+                };
+                return names.iter().filter_map(error).collect();
             }
             ServiceError::Rejected(Rejection::NoSuchPool { name }) => pool(
                 name,

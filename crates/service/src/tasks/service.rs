@@ -222,7 +222,10 @@ impl<'a> TaskService<'a> {
         let (task, calendars) =
             self.find_task_with_calendars(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let clock = LocalClock::of(&task.definition.open_definition()?.trigger);
-        Ok((clock, DisplayedInstant::row(clock, self.now(), Fires::of(&task, calendars)?.take(count))))
+        let mut fires = Fires::of(&task, calendars)?;
+        let mut next = DisplayedInstant::row(clock, self.now(), fires.by_ref().take(count));
+        fires.note_moves(&mut next);
+        Ok((clock, next))
     }
 
     /// Finds a task in the caller's scope. If it is missing locally, catches up with the leader and checks

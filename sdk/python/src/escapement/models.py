@@ -10,7 +10,7 @@ else:
 
 Acknowledgement = TypedDict("Acknowledgement", {"until": NotRequired[str | None]})
 AfterTrigger = TypedDict("AfterTrigger", {"condition": NotRequired["AfterCondition"], "tasks": list[str],
-    "type": Literal['after']})
+    "timezone": NotRequired[str | None], "type": Literal['after']})
 Agent = TypedDict("Agent", {"attempts": "list[AgentAttempt]", "changed_at": str, "condition": "AgentCondition",
     "drain_reason": NotRequired[str | None], "drained_until": NotRequired[str | None], "facts": dict[str, str],
     "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str], "last_result": "AgentResult | None",
@@ -83,6 +83,7 @@ BulkResult = TypedDict("BulkResult", {"created": int, "failed": int, "items": "l
 BulkRunRequest = TypedDict("BulkRunRequest", {"override_calendar": NotRequired[str | None], "runs": "list[RunRequest]"})
 BulkTimer = TypedDict("BulkTimer", {"at": NotRequired[str | None], "in": NotRequired[str | None], "key": str,
     "max_delay": NotRequired[str | None], "parameters": NotRequired[Any]})
+BusinessDays = TypedDict("BusinessDays", {"calendar": str, "offset": NotRequired[int], "roll": NotRequired["Roll"]})
 Calendar = TypedDict("Calendar", {"days": NotRequired[list[str]], "description": NotRequired[str],
     "enforce": NotRequired[bool], "mode": NotRequired["CalendarMode"], "timezone": NotRequired[str | None],
     "windows": NotRequired[list[str]], "name": str, "state": NotRequired["CalendarState"], "tasks": int,
@@ -122,7 +123,8 @@ ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[st
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
-CronTrigger = TypedDict("CronTrigger", {"dst": NotRequired["Dst"], "expression": str,
+CronTrigger = TypedDict("CronTrigger", {"business_days": NotRequired["BusinessDays | None"],
+    "day_starts_at": NotRequired[str | None], "dst": NotRequired["Dst"], "expression": str,
     "parameters": NotRequired[dict[str, Any] | None], "syntax": NotRequired["Syntax"], "timezone": NotRequired[str],
     "type": Literal['cron']})
 DeadLettersRetried = TypedDict("DeadLettersRetried", {"next_cursor": str | None, "refused": "list[NotRetried]",
@@ -453,16 +455,19 @@ RetryOn = TypedDict("RetryOn", {"connection": NotRequired[bool], "exit_codes": N
     "timeout": NotRequired[bool]})
 RevokedToken = TypedDict("RevokedToken", {"expires_at": str | None, "jti": str, "revoked_at": str, "revoked_by": str})
 Rollback = TypedDict("Rollback", {"version": int})
-RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "parameters": NotRequired[dict[str, Any] | None],
-    "rule": str, "start": NotRequired[str | None], "timezone": NotRequired[str], "type": Literal['rrule']})
+RruleTrigger = TypedDict("RruleTrigger", {"business_days": NotRequired["BusinessDays | None"],
+    "day_starts_at": NotRequired[str | None], "dst": NotRequired["Dst"],
+    "parameters": NotRequired[dict[str, Any] | None], "rule": str, "start": NotRequired[str | None],
+    "timezone": NotRequired[str], "type": Literal['rrule']})
 Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at": str | None,
     "host_grid": NotRequired["list[RunHostGrid]"], "host_steps": NotRequired[list[str]], "id": str,
     "retry_from": NotRequired[str | None], "started_at": str | None, "status": "RunStanding", "steps": "list[Step]",
     "task_id": str})
 RunHostGrid = TypedDict("RunHostGrid", {"hosts": list[str], "reason": NotRequired[str | None], "statuses": list[str]})
-RunRequest = TypedDict("RunRequest", {"delay": NotRequired[str | None], "headers": NotRequired[dict[str, str] | None],
-    "key": NotRequired[str | None], "on": NotRequired[list[str] | None], "override_calendar": NotRequired[str | None],
-    "parameters": NotRequired[dict[str, Any] | None], "priority": NotRequired[int | None]})
+RunRequest = TypedDict("RunRequest", {"date": NotRequired[str | None], "delay": NotRequired[str | None],
+    "headers": NotRequired[dict[str, str] | None], "key": NotRequired[str | None], "on": NotRequired[list[str] | None],
+    "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
+    "priority": NotRequired[int | None]})
 RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None],
     "override_calendar": NotRequired[str | None]})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
@@ -642,6 +647,7 @@ CompletionOutcome: TypeAlias = Literal['succeeded', 'failed', 'interrupted', 'no
 ReportedStream: TypeAlias = Literal['stdout', 'stderr']
 BreakerState: TypeAlias = Literal['closed', 'open', 'half_open']
 WantedBreakerState: TypeAlias = Literal['closed', 'open']
+Roll: TypeAlias = Literal['skip', 'previous', 'next']
 CalendarMode: TypeAlias = Literal['exclude', 'only']
 Change: TypeAlias = Literal['create', 'replace', 'none']
 Channel: TypeAlias = (WebhookChannel | EmailChannel | SlackChannel | TeamsChannel | PagerdutyChannel | ProgramChannel |

@@ -3771,6 +3771,11 @@ export interface components {
             /** @description Their ids or names, 1 to 32. Responses contain ids. */
             tasks: string[];
             /**
+             * @description The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC.
+             * @example Europe/Berlin
+             */
+            timezone?: string | null;
+            /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
              */
@@ -4537,6 +4542,21 @@ export interface components {
             /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
             parameters?: unknown;
         };
+        /** @description What happens to the occurrences of a schedule on the days that a calendar closes. */
+        BusinessDays: {
+            /**
+             * @description The name of a calendar without windows. It lists the closed days or, with `mode: only`, the business days.
+             * @example bank
+             */
+            calendar: string;
+            /**
+             * Format: int32
+             * @description The business days by which each occurrence then moves; earlier if negative. Default: `0`.
+             */
+            offset?: number;
+            /** @description Whether an occurrence on a closed day is dropped, or moves to the previous or the next business day. Default: `skip`. */
+            roll?: components["schemas"]["Roll"];
+        };
         /** @description A named set of days and windows that restricts the schedules of the tasks that reference it. */
         Calendar: components["schemas"]["CalendarDefinition"] & {
             /**
@@ -4564,7 +4584,7 @@ export interface components {
         /** @description The definition of a calendar. */
         CalendarDefinition: {
             /**
-             * @description Days and inclusive ranges of days. Without a year, they recur every year.
+             * @description Days and inclusive ranges of days. Without a year they recur every year, and weekdays such as `Sat` every week.
              * @example [
              *       "2026-12-25",
              *       "2026-12-24/2027-01-01",
@@ -4914,6 +4934,12 @@ export interface components {
         };
         /** @description At the local times that match a cron expression. */
         CronTrigger: {
+            business_days?: components["schemas"]["BusinessDays"] | null;
+            /**
+             * @description The local time at which a business date begins. An earlier occurrence works for the day before. Default: midnight.
+             * @example 07:00
+             */
+            day_starts_at?: string | null;
             /** @description How daylight saving time changes are handled. */
             dst?: components["schemas"]["Dst"];
             /**
@@ -8932,6 +8958,11 @@ export interface components {
             /** @description Who revoked the token. */
             revoked_by: string;
         };
+        /**
+         * @description What happens to an occurrence on a closed day.
+         * @enum {string}
+         */
+        Roll: "skip" | "previous" | "next";
         /** @description The version to return to. */
         Rollback: {
             /**
@@ -8942,6 +8973,12 @@ export interface components {
         };
         /** @description At the local times of a recurrence rule (RFC 5545), such as every other Friday. */
         RruleTrigger: {
+            business_days?: components["schemas"]["BusinessDays"] | null;
+            /**
+             * @description The local time at which a business date begins. An earlier occurrence works for the day before. Default: midnight.
+             * @example 07:00
+             */
+            day_starts_at?: string | null;
             /** @description How daylight saving time changes are handled. */
             dst?: components["schemas"]["Dst"];
             /** @description Values for the task's parameters, in the runs that this trigger starts. */
@@ -9018,6 +9055,11 @@ export interface components {
         RunOn: "one" | "each";
         /** @description The body of a manual start. */
         RunRequest: {
+            /**
+             * @description The business date for which it works: today's or an earlier one. Not with `key`, and not in a bulk start.
+             * @example 2027-01-29
+             */
+            date?: string | null;
             /** @description How long the job waits before it is queued, such as `30s`. At most `366d`. */
             delay?: string | null;
             /** @description Up to 32 strings by name, with 4,096 bytes of JSON in all. Only leases of the job, its steps and its calls return them. */

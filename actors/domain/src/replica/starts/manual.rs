@@ -219,6 +219,11 @@ impl ApplyContext<'_> {
 
 fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Timestamp) -> Start {
     let mut start = Start::new(way, task, occurrence, at);
+    if let (Some(instant), Occurrence::Manual(backfill)) = (job.scheduled_at.map(|it| it.min(at)), occurrence)
+    {
+        start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
+        start.binding_mut().extension.change(|options| options.is_catch_up = true);
+    }
     if job.parameters.is_some() {
         start.binding_mut().parameters.clone_from(&job.parameters);
     }

@@ -60,7 +60,7 @@ fn through_a_snapshot(world: &mut World) {
 fn listener_if(text: &str) -> Definition {
     let expression = crate::expression::Expression::parse(text, &["event"]).expect("valid");
     let mut definition = listener(&[]);
-    let trigger = TriggerExtension { filter: Some(expression), parameters: None };
+    let trigger = TriggerExtension { filter: Some(expression), ..TriggerExtension::default() };
     definition.extension.change(|extension| extension.triggers = vec![trigger]);
     definition
 }

@@ -24,7 +24,9 @@ fn listed(max_runs: Option<u32>) -> World {
     definition.parameters.insert("n".into(), Parameter { schema: "{}".into(), default: None, from: None });
     for position in 0..5 {
         let parameters = Some(Sealed::in_clear(format!(r#"{{"n":{position}}}"#).into_bytes()));
-        definition.extension.change(|it| it.triggers.push(TriggerExtension { filter: None, parameters }));
+        definition
+            .extension
+            .change(|it| it.triggers.push(TriggerExtension { parameters, ..TriggerExtension::default() }));
     }
 
     let mut world = World::with_worker(9);

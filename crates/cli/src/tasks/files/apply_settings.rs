@@ -9,6 +9,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
+use escapement_documents::tasks::written;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_formats::json::escaped;
 use escapement_security::secrets_named;
@@ -177,13 +178,18 @@ impl SettingsPlan {
             self.writes().any(|setting| setting.id.kind == kind && setting.id.name == name)
         };
         let mut task = task.clone();
+        // Removing a calendar that exists could need an administrator.
+        let is_new = |name: &str| {
+            self.steps.iter().any(|(it, change)| {
+                it.id.kind == SettingKind::Calendar
+                    && matches!(change, SettingChange::Create)
+                    && it.id.name == name
+            })
+        };
         if let Some(Value::Array(names)) = task.get_mut("calendars") {
-            // Removing a calendar that exists could need an administrator.
-            let created = self.steps.iter().filter(|(it, change)| {
-                it.id.kind == SettingKind::Calendar && matches!(change, SettingChange::Create)
-            });
-            names.retain(|name| created.clone().all(|(it, _)| *name != it.id.name));
+            names.retain(|name| !name.as_str().is_some_and(is_new));
         }
+        written::remove_business_days(&mut task, &is_new);
         let remove_pools = |owner: &mut Value| {
             if let Some(Value::Object(shares)) = owner.get_mut("resources") {
                 shares.retain(|name, _| !is_pending(SettingKind::Pool, name));
@@ -285,7 +291,9 @@ fn shares(task: &Value) -> impl Iterator<Item = (&String, &Value)> {
 fn references(definition: &Value) -> impl Iterator<Item = SettingId> {
     let calendars = definition["calendars"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let pools = shares(definition);
-    let calendars = calendars.map(|name| SettingId::new(SettingKind::Calendar, name));
+    let calendars = calendars
+        .chain(written::business_calendars(definition))
+        .map(|name| SettingId::new(SettingKind::Calendar, name));
     calendars.chain(pools.map(|(name, _)| SettingId::new(SettingKind::Pool, name)))
 }
 

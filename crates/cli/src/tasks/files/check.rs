@@ -14,7 +14,8 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    Lint, TaskNames, Warning, compile_without_cluster, named_warnings, no_occurrence_error, predecessor_names,
+    Lint, TaskNames, Warning, compile_without_cluster, named_warnings, no_occurrence_error,
+    predecessor_names, unfit_calendars, zone_warning,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Hash;
@@ -36,7 +37,7 @@ use super::apply_settings::oversized_shares;
 use super::export_portability::fit_to_cluster;
 use super::loading::Loader;
 use super::setting::{Setting, SettingKind};
-use super::{Manifest, VariableOptions};
+use super::{Manifest, VariableOptions, removed_occurrences};
 
 /// How many of a schedule's next times are shown.
 const NEXT_TIMES: usize = 3;
@@ -107,6 +108,10 @@ impl CheckCommand {
         }
         errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
         errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
+        for (manifest, definition) in &valid.tasks {
+            let unfit = unfit_calendars(definition, &|name| valid.calendar(name));
+            errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
+        }
         valid.add_warnings(&found.settings, now, &mut warnings);
 
         let is_fatal = |warning: &Warning| {
@@ -150,6 +155,10 @@ pub(crate) fn assumed_id(name: &str) -> TaskId {
 }
 
 impl<'a> Valid<'a> {
+    fn calendar(&self, name: &str) -> Option<Arc<Calendar>> {
+        self.calendars.get(name).cloned()
+    }
+
     fn add_setting(&mut self, setting: &'a Setting, errors: &mut Vec<String>) {
         if let Err(found) = setting.normalized() {
             errors.extend(found.iter().map(|error| setting.error(&error.pointer, &error.detail)));
@@ -205,10 +214,11 @@ impl<'a> Valid<'a> {
         for (manifest, definition) in &self.tasks {
             let mut found = named_warnings(definition, None);
             found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
-            found.extend(
-                Lint::Call
-                    .each(call_mismatches(definition, &|id| by_id.get(&id).map(|called| (*called).clone()))),
-            );
+            let find = |id| by_id.get(&id).map(|other| (*other).clone());
+            found.extend(Lint::Call.each(call_mismatches(definition, &find)));
+            found.extend(Lint::TimeZone.each(zone_warning(definition, &find)));
+            let removed = removed_occurrences::warning(definition, &|name| self.calendar(name), now);
+            found.extend(removed.map(|text| Warning { is_strict: false, ..Lint::Calendar.warning(text) }));
             found.extend(Lint::Requester.each(blind_approvals(&manifest.task, &mut settings.iter())));
             // Only a warning, because `apply` accepts it for a task that exists.
             found.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
@@ -223,13 +233,9 @@ impl<'a> Valid<'a> {
         let mode = |name: &str| self.calendars.get(name).map(|calendar| calendar.mode);
         let schedule = describe_definition(definition, mode, |id| self.names.get(&id).cloned());
 
-        let calendars: Vec<_> = definition
-            .calendars
-            .iter()
-            .filter_map(|name| self.calendars.get(name.as_str()).cloned())
-            .collect();
+        let timetable = |id| Timetable::with_calendars(definition, id, now, &|name| self.calendar(name));
         let count = definition.max_runs.map_or(NEXT_TIMES, |most| NEXT_TIMES.min(most as usize));
-        let times = |id| match Timetable::compile(definition, id, now, calendars.clone()) {
+        let times = |id| match timetable(id) {
             Ok(timetable) => timetable.allowed(Timestamp(now.0 + 1), Timestamp::MAX).take(count).collect(),
             Err(_) => Vec::new(),
         };
@@ -241,13 +247,19 @@ impl<'a> Valid<'a> {
                 "these times are examples, because `H` depends on the id that the cluster assigns".to_owned(),
             );
         }
-        for name in definition.calendars.iter().filter(|name| mode(name).is_none() && !instants.is_empty()) {
+        for name in definition
+            .calendar_names()
+            .into_iter()
+            .filter(|name| mode(name).is_none() && !instants.is_empty())
+        {
             notes.push(format!("these times ignore the calendar `{name}`, which is not in the files"));
         }
 
         let clock = LocalClock::of(&definition.trigger);
         let mut next = Vec::new();
-        for DisplayedInstant { at, local, note } in DisplayedInstant::row(clock, now, instants) {
+        let mut row = DisplayedInstant::row(clock, now, instants);
+        timetable(assumed_id(&definition.name)).iter().for_each(|timetable| timetable.note_moves(&mut row));
+        for DisplayedInstant { at, local, note } in row {
             next.push(
                 json!({ "at": at.to_string(), "local": local, "weekday": clock.weekday(at), "note": note }),
             );

@@ -1,4 +1,4 @@
-//! Turns a definition as a file has it into the document for the node: fills in variables, reads script files, and
+//! Turns a definition as a file has it into the document for the node: fills in variables, reads script and calendar files, and
 //! keeps the spelling of numbers in `env`.
 //!
 //! Invariant: the text of a script is never changed by a variable.
@@ -6,7 +6,10 @@
 use std::fs;
 use std::io::Read as _;
 
+use escapement_client::system;
+use escapement_documents::icalendar;
 use escapement_documents::tasks::{Lint, Warning};
+use escapement_domain::ledger::Day;
 use escapement_formats::json::{escaped, shown, suggestion};
 use escapement_formats::text;
 use serde_json::{Map, Value};
@@ -16,7 +19,8 @@ use super::origin::Origin;
 use super::variables::{Variables, references};
 
 /// Maximum size of a script file: that of a request. The node has the exact limit.
-const SCRIPT_FILE_BYTES_MAX: u64 = 1024 * 1024;
+const SCRIPT_FILE_MIB_MAX: u64 = 1;
+const CALENDAR_FILE_MIB_MAX: u64 = 16;
 /// Fields that take only text, or collections of text. A number in a variable is text there.
 const TEXT_FIELDS: [&str; 24] = [
     "name",
@@ -91,6 +95,7 @@ impl Expansion<'_> {
                 Ok(filled) => *value = filled.unwrap_or_else(|| value.take()),
                 Err(text) => self.fail(pointer, text),
             },
+            Value::Array(items) if pointer == "/days" => self.days(items),
             Value::Array(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
                     self.expand(item, &format!("{pointer}/{index}"));
@@ -169,7 +174,12 @@ impl Expansion<'_> {
 
         let mut source = "the script".to_owned();
         if let Value::Object(fields) = script {
-            match self.script_file(fields, pointer) {
+            match self.file(
+                fields,
+                pointer,
+                "`script` takes the text of a script, or {file: PATH}",
+                SCRIPT_FILE_MIB_MAX,
+            ) {
                 Ok((path, text)) => {
                     source = path;
                     *script = text.into();
@@ -191,19 +201,49 @@ impl Expansion<'_> {
         }
     }
 
-    /// Reads `{file: PATH}`, and returns the path and the text. An error has its pointer.
-    fn script_file(
+    /// Replaces each `{file: PATH}` among the days of a calendar with the days of that iCalendar file.
+    fn days(&mut self, items: &mut Vec<Value>) {
+        // They come last, so that an error about a written entry keeps its position as far as possible.
+        let mut read = Vec::new();
+        for (index, mut item) in std::mem::take(items).into_iter().enumerate() {
+            let pointer = format!("/days/{index}");
+            let Value::Object(fields) = &mut item else {
+                self.expand(&mut item, &pointer);
+                items.push(item);
+                continue;
+            };
+            match self.file(
+                fields,
+                &pointer,
+                "`days` takes days, or {file: PATH} of an iCalendar file",
+                CALENDAR_FILE_MIB_MAX,
+            ) {
+                Ok((path, text)) => match icalendar::days(&text, Day::in_utc(system::now())) {
+                    Ok(days) => read.extend(days.into_iter().map(Value::from)),
+                    Err(detail) => self.fail(&pointer, Some(format!("{path}: {detail}"))),
+                },
+                Err((place, text)) => self.fail(&place, text),
+            }
+        }
+        items.append(&mut read);
+    }
+
+    /// Reads `{file: PATH}`, and returns the path and the text. An error has its pointer. `usage` says what the field takes.
+    fn file(
         &mut self,
         fields: &mut Map<String, Value>,
         pointer: &str,
+        usage: &str,
+        mib_max: u64,
     ) -> Result<(String, String), (String, Option<String>)> {
         if let Some(key) = fields.keys().find(|key| *key != "file") {
-            let text = format!("`{}` is not a field of `script`; {}", shown(key), suggestion(key, &["file"]));
+            let owner = if pointer.ends_with("/script") { "`script`" } else { "this entry" };
+            let text = format!("`{}` is not a field of {owner}; {}", shown(key), suggestion(key, &["file"]));
             return Err((format!("{pointer}/{}", escaped(key)), Some(text)));
         }
         let place = format!("{pointer}/file");
         let Some(Value::String(written)) = fields.get("file") else {
-            return Err((place, Some("`script` takes the text of a script, or {file: PATH}".into())));
+            return Err((place, Some(usage.into())));
         };
         let filled = self.fill(written, &place, true).map_err(|text| (place.clone(), text))?;
         let path =
@@ -217,10 +257,10 @@ impl Expansion<'_> {
         if !metadata.is_file() {
             return Err(failed("it is not a regular file".into()));
         }
-        if metadata.len() > SCRIPT_FILE_BYTES_MAX {
-            return Err(failed("it is larger than the 1 MiB that the API accepts".into()));
+        if metadata.len() > mib_max << 20 {
+            return Err(failed(format!("it is larger than the {mib_max} MiB that this field accepts")));
         }
-        let text = fs::File::open(&path).and_then(|file| text::read(file.take(SCRIPT_FILE_BYTES_MAX)));
+        let text = fs::File::open(&path).and_then(|file| text::read(file.take(mib_max << 20)));
         // A checkout on Windows must give the same task, and a shell would take each CR as part of a word.
         Ok((
             path.display().to_string(),

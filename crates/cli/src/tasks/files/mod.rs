@@ -16,6 +16,7 @@ pub(crate) mod loading;
 pub(crate) mod manifest;
 mod manifest_syntax;
 pub(crate) mod origin;
+mod removed_occurrences;
 pub(crate) mod setting;
 pub(crate) mod setting_credentials;
 pub(crate) mod setting_hooks;

@@ -11,7 +11,8 @@ use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    TaskNames, definition_json, named_warnings, predecessor_names, validate_without_cluster, written_pointer,
+    TaskNames, definition_json, named_warnings, predecessor_names, validate_without_cluster, written,
+    written_pointer,
 };
 use escapement_domain::expression::Expression;
 use escapement_domain::identifier::TaskId;
@@ -110,8 +111,8 @@ pub(super) fn remove(object: &mut Value, field: &str) -> Option<Value> {
     object.as_object_mut()?.remove(field).filter(|value| !value.is_null())
 }
 
-fn pools(file: &Definitions) -> impl Iterator<Item = &Setting> {
-    file.settings.iter().filter(|setting| setting.id.kind == SettingKind::Pool)
+fn has_setting(file: &Definitions, kind: SettingKind, name: &str) -> bool {
+    file.settings.iter().any(|setting| setting.id.kind == kind && setting.id.name == name)
 }
 
 /// What tasks are adapted to.
@@ -250,6 +251,13 @@ impl<'a> Adaptation<'a> {
             remove(document, field);
         }
         document["state"] = "paused".into();
+        let is_missing = |name: &str| !has_setting(self.file, SettingKind::Calendar, name);
+        for name in task.definition.business_calendars().filter(|name| is_missing(name)) {
+            note(&format!(
+                "note: the calendar `{name}` is not in this file, so every day counts as a business day"
+            ));
+        }
+        written::remove_business_days(document, &is_missing);
         // The node would refuse a time that has passed.
         if document["trigger"]["type"] == "once" {
             document["trigger"] = json!({ "type": "manual" });
@@ -317,7 +325,7 @@ impl<'a> Adaptation<'a> {
 
     fn drop_missing_pools(&self, holder: &mut Value) {
         if let Some(shares) = holder.get_mut("resources").and_then(Value::as_object_mut) {
-            shares.retain(|name, _| pools(self.file).any(|pool| pool.id.name == *name));
+            shares.retain(|name, _| has_setting(self.file, SettingKind::Pool, name));
         }
     }
 }
@@ -328,15 +336,22 @@ fn hosts_of<'a>(step: &'a Value, task: &'a Value) -> Option<&'a Value> {
     [&step["hosts"], &task["hosts"]].into_iter().find(|hosts| runs_on_hosts && hosts.is_object())
 }
 
-/// Creates the file's pools and the tasks, and returns the id of the last task.
+/// Creates the file's pools, the calendars with business days and the tasks, and returns the id of the last task.
 pub(super) async fn create_all(
     file: &Definitions,
     tasks: &[TrialTask],
     client: &Client,
 ) -> Result<String, Failure> {
-    for pool in pools(file) {
-        let created = client.execute(&Request::put(pool.id.path()).body(pool.body.to_string())).await;
-        created.map_err(|failure| located_failure(failure, &|pointer, text| pool.error(pointer, text)))?;
+    let is_needed = |setting: &&Setting| match setting.id.kind {
+        SettingKind::Calendar => tasks
+            .iter()
+            .flat_map(|task| task.definition.business_calendars())
+            .any(|name| name == setting.id.name),
+        kind => kind == SettingKind::Pool,
+    };
+    for setting in file.settings.iter().filter(is_needed) {
+        let created = client.execute(&Request::put(setting.id.path()).body(setting.body.to_string())).await;
+        created.map_err(|failure| located_failure(failure, &|pointer, text| setting.error(pointer, text)))?;
     }
 
     let mut ids = BTreeMap::new();

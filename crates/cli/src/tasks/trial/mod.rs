@@ -25,7 +25,7 @@ use escapement_client::zone::Zone;
 use escapement_documents::tasks::typed_value;
 use escapement_domain::braces;
 use escapement_domain::json::Json;
-use escapement_domain::schedule::LocalClock;
+use escapement_domain::ledger::Day;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters;
 use escapement_domain::task::sealed::Sealed;
@@ -80,6 +80,9 @@ pub struct TryCommand {
     /// The run's scheduled time, past or future, in the task's time zone [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<String>,
+    /// The run's business date, such as 2027-01-29. Its scheduled time is the middle of that day
+    #[arg(long, value_name = "DATE", conflicts_with = "at", value_parser = parse_date)]
+    date: Option<Day>,
     /// Run only this step of a workflow
     #[arg(long, value_name = "NAME")]
     step: Option<String>,
@@ -92,6 +95,12 @@ pub struct TryCommand {
     /// Run as a node would: each step in an empty directory, without your PATH and your SSH agent
     #[arg(long)]
     isolated: bool,
+}
+
+fn parse_date(text: &str) -> Result<Day, &'static str> {
+    Day::parse(text)
+        .filter(|date| date.0 > 0 && date.start().0 < YEAR_9000_MS)
+        .ok_or("expected a date such as 2027-01-29")
 }
 
 fn parse_scheduled_time(text: &str, zone: Zone) -> Result<Timestamp, Failure> {
@@ -145,8 +154,9 @@ impl TryCommand {
         };
         let mut task = TrialTask::read(self.choose(file, recorded.as_ref())?)?;
         // A date must become the date of the run, which is that of the task's zone.
-        let zone = LocalClock::of(&task.definition.trigger).name().parse().map_or(screen.zone, Zone);
+        let zone = task.definition.clock().name().parse().map_or(screen.zone, Zone);
         let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
+        let at = at.or(self.date.map(|date| task.definition.business_clock().midday(date)));
         let parameters = self.values(&task, recorded.as_ref(), at)?;
         if let Some(run) = recorded.as_ref().filter(|_| task.document["workspace"]["git"].is_string()) {
             take_commit(run, &mut task).await?;
@@ -226,7 +236,7 @@ impl TryCommand {
             values.insert(name.to_owned(), Json::Plain(typed_value(&declared[name], text)));
         }
         if let Some(recorded) = recorded {
-            recorded.add_parameters(&mut values, task, self.at.is_some());
+            recorded.add_parameters(&mut values, task, at.is_some());
         }
 
         let at = at.or(recorded.map(RecordedRun::scheduled_at).transpose()?);

@@ -8,11 +8,11 @@ fn compiled(task: &Value) -> Compiled {
     compile_without_cluster(node, &TaskNames::from([("other".into(), vec![TaskId(7)])]), Timestamp(0))
 }
 
-fn definition(task: &Value) -> Definition {
+pub(super) fn definition(task: &Value) -> Definition {
     compiled(task).into_valid().expect("valid").definition
 }
 
-fn pointers(task: &Value) -> Vec<String> {
+pub(super) fn pointers(task: &Value) -> Vec<String> {
     let mut pointers = Vec::from_iter(compiled(task).errors.into_iter().map(|error| error.pointer));
     pointers.sort();
     pointers

@@ -6,6 +6,7 @@
 mod bad_calls;
 mod bad_input;
 mod breakage;
+mod business_days;
 mod calls;
 mod chains;
 mod changes;

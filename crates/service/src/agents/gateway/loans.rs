@@ -198,7 +198,8 @@ fn order(replica: &Replica, task: &Task, loan: &Loan, site: Option<&str>) -> Opt
         id_tokens: BTreeMap::new(),
     };
     if let Some(site) = site {
-        RunValues::prepare_loan(&mut order, &definition, site);
+        let calendar = replica.business_calendar(task.tenant, &definition);
+        RunValues::prepare_dated_loan(&mut order, &definition, site, calendar, loan.until);
     }
     Some(EncodedOrder(codec::encode(&order)))
 }

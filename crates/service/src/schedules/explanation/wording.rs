@@ -4,7 +4,9 @@ use escapement_audit::fires::{Fire, FireReason, FireStatus};
 use escapement_domain::event::SkipReason;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::CalendarMode;
-use escapement_domain::schedule::{LocalClock, Schedule, describe, jitter_of};
+use escapement_domain::schedule::{
+    BusinessDays, FindCalendar, LocalClock, Roll, Schedule, describe, jitter_of,
+};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
@@ -32,6 +34,7 @@ pub fn schedule(
             }
             trigger => describe(trigger),
         };
+        sentence.extend(extension.dates.business_days.iter().map(business_days));
         if let Some(expression) = &extension.filter {
             sentence += &format!(", if `{}`", expression.one_line());
         }
@@ -48,6 +51,23 @@ pub fn schedule(
         sentence += name;
     }
     sentence
+}
+
+/// Continues the description of a schedule.
+fn business_days(rule: &BusinessDays) -> String {
+    let calendar = &rule.calendar;
+    let roll = match rule.roll {
+        Roll::Skip => format!(", on the business days of {calendar}"),
+        Roll::Previous => format!(", or on the previous business day of {calendar}"),
+        Roll::Next => format!(", or on the next business day of {calendar}"),
+    };
+    let days = rule.offset.unsigned_abs();
+    let direction = if rule.offset > 0 { "later" } else { "earlier" };
+    match days {
+        0 => roll,
+        1 => format!("{roll}, moved 1 business day {direction}"),
+        _ => format!("{roll}, moved {days} business days {direction}"),
+    }
 }
 
 /// Describes an `after` trigger.
@@ -198,7 +218,12 @@ fn rounded(span: Span) -> Span {
 }
 
 /// Explains why the task had no occurrence at `at`.
-pub(super) fn explain_no_occurrence(id: TaskId, at: Timestamp, history: &TaskHistory) -> String {
+pub(super) fn explain_no_occurrence(
+    id: TaskId,
+    at: Timestamp,
+    history: &TaskHistory,
+    find: FindCalendar<'_>,
+) -> String {
     let definition = &history.definition;
     let clock = LocalClock::of(&definition.trigger);
     if at < history.created_at {
@@ -210,8 +235,10 @@ pub(super) fn explain_no_occurrence(id: TaskId, at: Timestamp, history: &TaskHis
     if history.has_only_timers() {
         return "no timer of the task has exactly this time; `escapement audit fires` lists the timers of a range".into();
     }
-    let sentence = describe(&definition.trigger);
-    let plan = Schedule::compile(&definition.trigger, id, history.created_at).ok();
+    let rules = definition.date_rules();
+    let moves = rules.iter().filter_map(|rules| rules.business_days.as_ref()).map(business_days);
+    let sentence = describe(&definition.trigger) + &moves.collect::<String>();
+    let plan = Schedule::compile_with_dates(&definition.trigger, &rules, id, history.created_at, find).ok();
     let after = |instant| plan.as_ref().and_then(|plan| plan.next_after(instant));
     if after(Timestamp(at.0 - 1)) == Some(at) {
         return match (definition.start_at, definition.end_at) {

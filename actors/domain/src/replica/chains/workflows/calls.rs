@@ -235,9 +235,7 @@ impl ApplyContext<'_> {
             && let Ok(definition) = whole.definition.open_definition()
         {
             let mut work = whole.definition.size();
-            let binding = whole.binding.as_deref();
-            let run =
-                self.replica.values_of_run(&definition, whole.id, whole.scheduled_at, binding, &mut work);
+            let run = self.replica.values_of_run(&definition, whole.into(), &mut work);
             fields.extend(run.map(|run| ("run".to_owned(), run)));
             self.charge(work);
         }

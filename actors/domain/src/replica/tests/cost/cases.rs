@@ -184,6 +184,7 @@ impl Case {
                 triggers.extend((1..=SCHEDULES_MAX).map(|number| TriggerExtension {
                     filter: self.expression(&paths, number == SCHEDULES_MAX),
                     parameters: Some(Sealed::in_clear(r#"{"n0":1}"#.into())),
+                    dates: crate::schedule::DateRules { day_starts_at: 1, ..Default::default() },
                 }));
                 let event = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
                 Trigger::Schedules { schedules: vec![event; SCHEDULES_MAX], since: Since }

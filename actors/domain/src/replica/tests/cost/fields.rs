@@ -38,7 +38,7 @@ impl Seen {
         } }
         note! { self, &*definition.extension, DefinitionExtension { has_env, triggers, reads_previous, host_order, offsets } }
         for (_, extension) in definition.triggers() {
-            note! { self, extension, TriggerExtension { filter, parameters } }
+            note! { self, extension, TriggerExtension { filter, parameters, dates } }
         }
         for parameter in definition.parameters.values() {
             note! { self, parameter, Parameter { schema, default, from } }

@@ -140,9 +140,9 @@ fn an_event_does_not_match_filters_that_compare_too_much_of_it() {
     let event = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
     let trigger = Trigger::Schedules { schedules: vec![event; SCHEDULES_MAX], since: Since };
     let mut listener = Definition { trigger, ..definition() };
-    listener
-        .extension
-        .change(|it| it.triggers = vec![TriggerExtension { filter, parameters: None }; SCHEDULES_MAX]);
+    listener.extension.change(|it| {
+        it.triggers = vec![TriggerExtension { filter, ..TriggerExtension::default() }; SCHEDULES_MAX]
+    });
 
     let started = |bytes: usize| {
         let mut world = World::new();

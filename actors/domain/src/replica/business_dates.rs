@@ -1,0 +1,74 @@
+//! The business date of a run. It reads time zone data, so no command may depend on it.
+//!
+//! Invariant: a run that another one has called or started has the date of that run.
+
+use std::borrow::Cow;
+
+use super::Replica;
+use crate::execution::state::{Execution, Occurrence};
+use crate::identifier::TenantId;
+use crate::limits::CHAIN_TASKS_MAX;
+use crate::run_values::BusinessDates;
+use crate::schedule::calendar::Calendar;
+use crate::task::definition::Definition;
+use crate::task::trigger::Trigger;
+use crate::timestamp::Timestamp;
+
+/// The time that gives an occurrence its date. A manual move does not change it.
+pub(super) fn dated_time(occurrence: Occurrence, scheduled_at: Timestamp) -> Timestamp {
+    if let Occurrence::Moved(original) = occurrence { original } else { scheduled_at }
+}
+
+impl Replica {
+    /// The definition whose trigger gives a task's runs their business dates: its own, or that of its first predecessor.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dating_definition<'a>(&self, tenant: TenantId, own: &'a Definition) -> Cow<'a, Definition> {
+        let mut found = Cow::Borrowed(own);
+        for _ in 0..CHAIN_TASKS_MAX {
+            let Trigger::After { tasks, .. } = &found.trigger else { break };
+            let first = tasks.first().and_then(|task| self.task(tenant, *task));
+            let Some(Ok(earlier)) = first.map(|task| task.definition.open_definition()) else { break };
+            found = Cow::Owned(earlier);
+        }
+        found
+    }
+
+    /// The calendar whose closed days `previous_business_date` skips.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn business_calendar(&self, tenant: TenantId, definition: &Definition) -> Option<&Calendar> {
+        Some(&self.calendars.get(tenant, definition.business_calendars().next()?)?.calendar)
+    }
+
+    /// The dates of a run that has this definition.
+    pub(crate) fn business_dates(&self, run: &Execution, definition: &Definition) -> Option<BusinessDates> {
+        if let Some(first) = self.callers_from(run.caller()).last() {
+            return Some(self.dates_of_uncalled(first, &first.definition.open_definition().ok()?));
+        }
+        Some(self.dates_of_uncalled(run, definition))
+    }
+
+    fn dates_of_uncalled(&self, run: &Execution, definition: &Definition) -> BusinessDates {
+        let dated = |definition: &Definition, at: Timestamp| {
+            let dating = self.dating_definition(run.tenant, definition);
+            (dating.business_clock().date(at), self.business_calendar(run.tenant, &dating))
+        };
+
+        // A join runs at a time of its own, and works for the latest date among its predecessors.
+        let causes = self.chains.run(run.run()).into_iter().flat_map(|chain| chain.causes());
+        let joined = causes.filter_map(|(task, end)| {
+            Some(dated(
+                &self.task(run.tenant, task)?.definition.open_definition().ok()?,
+                end.execution.scheduled_at(),
+            ))
+        });
+
+        let (date, calendar) = joined.max_by_key(|(date, _)| *date).unwrap_or_else(|| {
+            let origin = self.chains.origin_of(run.occurrence);
+            let own = dated_time(run.occurrence, run.scheduled_at);
+            dated(definition, origin.map_or(own, |origin| dated_time(origin.occurrence, origin.scheduled_at)))
+        });
+        BusinessDates::new(date, calendar)
+    }
+}

@@ -1,0 +1,331 @@
+//! Business dates, and schedules that follow the business days of a calendar.
+//!
+//! A rule judges the business date of each occurrence, and drops it or moves it by whole days. An edit of the calendar
+//! applies only to occurrences that were not yet due. So the instants are a function of the calendar and its recent edits,
+//! and every reader finds the same ones without knowing what has fired.
+//!
+//! Invariant: an edit changes no instant at or before its own time, and gives no occurrence a second instant.
+
+use std::sync::Arc;
+
+use chrono_tz::Tz;
+use serde::{Deserialize, Serialize};
+
+use super::open_days::{MOVE_DAYS_MAX, OpenDays};
+use super::zone::Zone;
+use super::{Calendar, LocalClock, Plan, Schedule, ScheduleError};
+use crate::day::{DAY_MILLIS, Day};
+use crate::identifier::TaskId;
+use crate::task::trigger::Trigger;
+use crate::timestamp::{Span, Timestamp};
+use crate::words::words;
+
+/// The days with occurrences that one search examines. More than the longest moves in both directions.
+const SEARCHED_DAYS_MAX: usize = 1_500;
+
+/// Finds a calendar by its name.
+pub type FindCalendar<'a> = &'a dyn Fn(&str) -> Option<Arc<Calendar>>;
+
+/// How a part of a trigger relates to dates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DateRules {
+    /// The second of the local day at which a business date begins.
+    pub day_starts_at: u32,
+    /// What happens on closed days.
+    pub business_days: Option<BusinessDays>,
+    /// The zone of an `after` trigger.
+    pub timezone: Option<String>,
+}
+
+impl DateRules {
+    /// Those of a trigger without such fields.
+    pub const NONE: Self = Self { day_starts_at: 0, business_days: None, timezone: None };
+}
+
+/// The rule for the occurrences of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BusinessDays {
+    /// The name of the calendar.
+    pub calendar: String,
+    /// What happens to an occurrence on a closed day.
+    pub roll: Roll,
+    /// The business days by which each occurrence moves afterwards.
+    pub offset: i8,
+}
+
+/// What happens to an occurrence on a closed day.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Roll {
+    /// It is dropped.
+    #[default]
+    Skip,
+    /// It moves to the business day before.
+    Previous,
+    /// It moves to the business day after.
+    Next,
+}
+
+words!(Roll { "skip" => Skip, "previous" => Previous, "next" => Next });
+
+/// A clock on which each business date begins at zero.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BusinessClock {
+    clock: LocalClock,
+    start_millis: i64,
+}
+
+impl BusinessClock {
+    /// The clock of days that begin at this second of the local day.
+    #[must_use]
+    pub fn new(clock: LocalClock, day_starts_at: u32) -> Self {
+        Self { clock, start_millis: i64::from(day_starts_at) * 1_000 }
+    }
+
+    /// The business date of an instant.
+    #[must_use]
+    pub fn date(self, at: Timestamp) -> Day {
+        Day::in_utc(Timestamp(self.reading(at)))
+    }
+
+    /// A time in the middle of a date, at which no schedule with local times is due.
+    #[must_use]
+    pub fn midday(self, date: Day) -> Timestamp {
+        self.instant(date.start().0 + DAY_MILLIS / 2).plus(Span(1))
+    }
+
+    fn reading(self, at: Timestamp) -> i64 {
+        self.clock.face(at).0 - self.start_millis
+    }
+
+    /// The first instant with this reading, or a later one.
+    fn instant(self, reading: i64) -> Timestamp {
+        let local = reading + self.start_millis;
+        let second = Zone::of(self.clock.zone()).first_instant_from(local.div_euclid(1_000));
+        Timestamp(second * 1_000 + local.rem_euclid(1_000))
+    }
+}
+
+/// A cron expression or a recurrence rule on business days. Dates are day numbers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct BusinessSchedule {
+    pub(super) base: Schedule,
+    /// The base without clock changes. An occurrence that leaves the day of a change gets its regular time back.
+    regular: Schedule,
+    pub(super) rule: BusinessDays,
+    pub(super) day_starts_at: u32,
+    days: OpenDays,
+}
+
+impl BusinessSchedule {
+    fn clock(&self) -> BusinessClock {
+        BusinessClock::new(LocalClock(self.base.zone()), self.day_starts_at)
+    }
+
+    /// The date to which a version of the calendar moves a date.
+    fn target(&self, version: usize, source: i64) -> Option<i64> {
+        let step = |from: i64, direction: i64| {
+            let following = (1..).map(|distance| from + direction * distance);
+            let mut near = following.take_while(|day| (day - source).abs() <= MOVE_DAYS_MAX);
+            near.find(|day| self.days.is_open(version, *day))
+        };
+        let rolled = match self.rule.roll {
+            _ if self.days.is_open(version, source) => source,
+            Roll::Skip => return None,
+            Roll::Previous => step(source, -1)?,
+            Roll::Next => step(source, 1)?,
+        };
+        (0..self.rule.offset.unsigned_abs())
+            .try_fold(rolled, |day, _| step(day, self.rule.offset.signum().into()))
+    }
+
+    /// The number of days in a direction beyond which no occurrence can move to a date.
+    fn reach(&self, date: i64, direction: i64) -> i64 {
+        let of_version = |version| {
+            let mut open =
+                (1..MOVE_DAYS_MAX).filter(|distance| self.days.is_open(version, date + direction * distance));
+            open.nth(self.rule.offset.unsigned_abs().into()).unwrap_or(MOVE_DAYS_MAX)
+        };
+        (0..=self.days.edits().len()).map(of_version).max().unwrap_or(MOVE_DAYS_MAX)
+    }
+
+    /// The reading of the first regular occurrence at or after a reading.
+    fn regular_from(&self, reading: i64) -> Option<i64> {
+        let start = self.clock().start_millis;
+        Some(self.regular.next_after(Timestamp(reading + start - 1))?.0 - start)
+    }
+
+    /// The dates with occurrences, from this one on.
+    fn sources_from(&self, first: i64) -> impl Iterator<Item = i64> {
+        let from = |date: i64| Some(self.regular_from(date * DAY_MILLIS)?.div_euclid(DAY_MILLIS));
+        std::iter::successors(from(first), move |date| from(date + 1))
+    }
+
+    /// Whether a version of the calendar has a run on a date.
+    fn runs_on(&self, version: usize, date: i64) -> bool {
+        let last = date + self.reach(date, 1);
+        let mut sources = self.sources_from(date - self.reach(date, -1)).take_while(|source| *source <= last);
+        sources.any(|source| self.target(version, source) == Some(date))
+    }
+
+    /// The date on which an occurrence at this time of day is due, given its date in each version of the calendar.
+    fn after_edits(&self, targets: &[Option<i64>], time: i64) -> Option<i64> {
+        let mut target = targets[0];
+        for (before, edit) in self.days.edits().iter().enumerate() {
+            let edited = self.clock().reading(edit.at);
+            let is_past = |date: i64| date * DAY_MILLIS + time <= edited;
+            if target.is_some_and(is_past) {
+                break;
+            }
+            target = match targets[before + 1] {
+                // It cannot move into the past. It stays where it is, unless it would have met a run there.
+                Some(date) if is_past(date) => target.filter(|_| !self.runs_on(before, date)),
+                later => later,
+            };
+        }
+        target
+    }
+
+    /// The first instant after `after` that an occurrence of one date gets.
+    fn first_of(&self, source: i64, after: Timestamp) -> Option<Timestamp> {
+        let clock = self.clock();
+        let targets =
+            Vec::from_iter((0..=self.days.edits().len()).map(|version| self.target(version, source)));
+
+        // An edit divides the date into the times that were due, and those that were not.
+        let mut bounds = vec![0, DAY_MILLIS];
+        if targets.iter().any(|target| *target != targets[0]) {
+            bounds.extend(
+                self.days.edits().iter().map(|edit| clock.reading(edit.at).rem_euclid(DAY_MILLIS) + 1),
+            );
+            bounds.sort_unstable();
+        }
+
+        let first_between = |bounds: &[i64]| {
+            let shift = (self.after_edits(&targets, bounds[0])? - source) * DAY_MILLIS;
+            let start = source * DAY_MILLIS + bounds[0];
+            let end = source * DAY_MILLIS + bounds[1];
+            if shift == 0 {
+                let from = after.max(Timestamp(clock.instant(start).0 - 1));
+                return self.base.next_after(from).filter(|at| *at < clock.instant(end));
+            }
+
+            let first = self.regular_from(start.max(clock.reading(after) - shift + 1));
+            let readings = std::iter::successors(first, |reading| self.regular_from(reading + 1));
+            readings
+                .take_while(|reading| *reading < end)
+                .map(|it| clock.instant(it + shift))
+                .find(|at| *at > after)
+        };
+        bounds.windows(2).filter_map(first_between).min()
+    }
+
+    /// The first instant after `after`, with the date of its occurrence unless that is its own.
+    pub(super) fn next_after(&self, after: Timestamp) -> Option<(Timestamp, Option<Day>)> {
+        let clock = self.clock();
+        let after = after.clamp(Timestamp(Timestamp::MIN.0 - 1), Timestamp::MAX);
+        let today = i64::from(clock.date(after).0);
+
+        let mut best = None;
+        let mut last = i64::MAX;
+        for source in self.sources_from(today - self.reach(today, -1)).take(SEARCHED_DAYS_MAX) {
+            if source > last {
+                break;
+            }
+            let Some(at) = self.first_of(source, after).filter(|at| *at <= Timestamp::MAX) else { continue };
+            let date = clock.date(at);
+            let found = (at, i32::try_from(source).ok().map(Day).filter(|source| *source != date));
+            if best.is_none_or(|best| found < best) {
+                best = Some(found);
+                last = i64::from(date.0) + self.reach(date.0.into(), 1);
+            }
+        }
+        best
+    }
+}
+
+impl Schedule {
+    /// As [`Schedule::compile`], with the rules of each part of the trigger. A rule whose calendar is unknown has no effect.
+    ///
+    /// # Errors
+    /// As [`Schedule::compile`].
+    #[doc(hidden)]
+    pub fn compile_with_dates(
+        trigger: &Trigger,
+        dates: &[DateRules],
+        task: TaskId,
+        created_at: Timestamp,
+        find: FindCalendar<'_>,
+    ) -> Result<Self, ScheduleError> {
+        let plain = Self::compile(trigger, task, created_at)?;
+        if dates.iter().all(|rules| rules.business_days.is_none()) {
+            return Ok(plain);
+        }
+
+        // Only a part whose years have passed can fail here.
+        let part = |(part, rules)| {
+            Some(Self::compile(part, task, created_at).ok()?.on_business_days(rules, created_at, find))
+        };
+        Ok(Self(Plan::Several {
+            parts: trigger.parts().iter().zip(dates).filter_map(part).collect(),
+            tz: plain.zone(),
+        }))
+    }
+
+    fn on_business_days(self, rules: &DateRules, created_at: Timestamp, find: FindCalendar<'_>) -> Self {
+        let Some(((rule, calendar), regular)) = rules
+            .business_days
+            .as_ref()
+            .and_then(|rule| Some((rule, find(&rule.calendar)?)))
+            .zip(self.in_utc())
+        else {
+            return self;
+        };
+        let days = OpenDays::with_edits(&calendar, created_at);
+        let day_starts_at = rules.day_starts_at;
+        Self(Plan::Business(Arc::new(BusinessSchedule {
+            base: self,
+            regular,
+            rule: rule.clone(),
+            day_starts_at,
+            days,
+        })))
+    }
+
+    fn in_utc(&self) -> Option<Self> {
+        match &self.0 {
+            Plan::Cron { cron, rules, .. } => {
+                Some(Self(Plan::Cron { cron: *cron, tz: Tz::UTC, rules: *rules }))
+            }
+            Plan::Rule { set, .. } => Some(Self(Plan::Rule { set: set.clone(), tz: Tz::UTC })),
+            _ => None,
+        }
+    }
+
+    /// Whether it names times of day, which business days can move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_local_times(&self) -> bool {
+        self.in_utc().is_some()
+    }
+
+    fn business_parts(&self) -> impl Iterator<Item = &BusinessSchedule> {
+        let parts = if let Plan::Several { parts, .. } = &self.0 { &parts[..] } else { &[] };
+        parts.iter().filter_map(|part| if let Plan::Business(part) = &part.0 { Some(&**part) } else { None })
+    }
+
+    /// When one of its calendars was last edited; `None` unless it follows business days.
+    pub(crate) fn edited_at(&self) -> Option<Timestamp> {
+        self.business_parts()
+            .map(|part| part.days.edits().last().map_or(Timestamp::MIN, |edit| edit.at))
+            .max()
+    }
+
+    /// The date from which business days have moved an instant.
+    pub(crate) fn moved_from(&self, at: Timestamp) -> Option<Day> {
+        let found = self.business_parts().filter_map(|part| part.next_after(Timestamp(at.0 - 1)));
+        found.filter(|(next, _)| *next == at).min()?.1
+    }
+}
+
+#[cfg(test)]
+mod tests;

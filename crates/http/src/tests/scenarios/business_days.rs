@@ -1,0 +1,100 @@
+//! Schedules on business days, and starts for a date. The clock begins on Sunday, 1 March 2026.
+
+use super::*;
+
+const HOUR_MS: i64 = 3_600_000;
+const BANK: &str = "/api/calendars/bank";
+
+fn on_business_days(name: &str, expression: &str, rule: Value, fields: Value) -> Value {
+    let rule = with(json!({ "calendar": "bank" }), rule);
+    noop(name, &with(json!({ "type": "cron", "expression": expression, "business_days": rule }), fields))
+}
+
+fn pass_days(api: &Client, days: i64) {
+    for _ in 0..days * 4 {
+        api.pass(6 * HOUR_MS);
+        api.succeed_running();
+    }
+}
+
+/// The date and the verdict of each of a task's occurrences in the first week.
+fn ledger(api: &Client, task: &str) -> String {
+    let entries = api.list(&format!("/api/ledger?task={task}&from=2026-03-01&to=2026-03-08"));
+    Vec::from_iter(entries.iter().map(|it| format!("{} {}", &text(it, "date")[8..], text(it, "verdict"))))
+        .join(", ")
+}
+
+#[test]
+fn the_ledger_the_proof_and_a_backfill_agree_after_an_edit_of_the_calendar() {
+    let api = Client::start();
+    api.put(BANK, &json!({ "days": ["Sat", "Sun"] }));
+    let closing =
+        api.create_id(&on_business_days("close", "0 18 6 * *", json!({ "roll": "previous" }), json!({})));
+    let nightly =
+        api.create_id(&on_business_days("load", "0 6 * * *", json!({}), json!({ "day_starts_at": "07:00" })));
+    pass_days(&api, 2);
+
+    api.put(BANK, &json!({ "days": ["Sat", "Sun", "2026-03-06"] }));
+    api.pass(0);
+    let next = &api.get(&format!("/api/scheduled-tasks/{closing}/explain"))["next"][0];
+    assert_eq!(
+        (&next["at"], &next["note"]),
+        (&json!("2026-03-05T18:00:00.000Z"), &json!("moved from Fri 6 Mar"))
+    );
+    pass_days(&api, 6);
+
+    assert_eq!(ledger(&api, &closing), "05 done");
+    assert_eq!(ledger(&api, &nightly), "02 done, 03 done, 04 done, 05 done");
+    let fires = api.list("/api/audit/fires?from=2026-03-01T12:00:00Z&to=2026-03-09T12:00:00Z");
+    assert!(fires.len() == 5 && fires.iter().all(|fire| fire["status"] == "on_time"), "{fires:?}");
+
+    let range = json!({ "from": "2026-03-01T00:00:00Z", "to": "2026-03-08T00:00:00Z" });
+    api.post(&format!("/api/scheduled-tasks/{closing}/backfill"), &range).expect(200);
+    api.succeed_running();
+    let times =
+        Vec::from_iter(executions(&api, &closing).iter().map(|it| text(it, "scheduled_at").to_owned()));
+    assert_eq!(times, ["2026-03-05T18:00:00.000Z"; 2]);
+}
+
+#[test]
+fn a_start_for_a_past_date_makes_up_for_its_occurrence_and_suppresses_none() {
+    let api = Client::start();
+    let task = api.create_id(&with(
+        noop("load", &json!({ "type": "cron", "expression": "0 18 * * *" })),
+        json!({ "misfire": "skip", "parameters": { "table": { "default": "all" } } }),
+    ));
+    let start = |body: Value| api.post(&format!("/api/scheduled-tasks/{task}/run"), &body);
+    api.pass(48 * HOUR_MS);
+
+    for body in [
+        json!({ "date": "2026-03-01" }),
+        json!({ "date": "2026-03-02", "parameters": { "table": "one" } }),
+        json!({ "date": "2026-03-03" }),
+    ] {
+        start(body).expect(202);
+        api.succeed_running();
+    }
+    assert!(ledger(&api, &task).starts_with("01 late, 02 missing, 03 pending"), "{}", ledger(&api, &task));
+    assert_eq!(start(json!({ "date": "2026-03-04" })).problem(422, "invalid"), ["/date"]);
+
+    api.pass(6 * HOUR_MS);
+    api.succeed_running();
+    assert!(ledger(&api, &task).contains("03 done"));
+}
+
+#[test]
+fn business_days_need_an_existing_calendar_of_whole_days() {
+    let api = Client::start();
+    let task = on_business_days("close", "0 18 L * *", json!({}), json!({}));
+    let pointer = ["/trigger/business_days/calendar"];
+    assert_eq!(api.post("/api/scheduled-tasks", &task).problem(422, "invalid"), pointer);
+
+    let windows = json!({ "windows": ["22:00-04:00"] });
+    api.put(BANK, &windows);
+    assert_eq!(api.post("/api/scheduled-tasks", &task).problem(422, "invalid"), pointer);
+
+    api.put(BANK, &json!({ "days": ["Sat/Sun"] }));
+    api.create(&task);
+    api.send("PUT", BANK, Some(&windows.to_string())).expect(422);
+    api.send("DELETE", BANK, None).expect(409);
+}

@@ -1,0 +1,56 @@
+//! Finds the scheduled time of a manual start for a business date.
+
+use escapement_domain::capability::Capability;
+use escapement_domain::ledger::Day;
+use escapement_domain::start::NewJob;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::ValidationError;
+
+use super::TaskService;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+impl TaskService<'_> {
+    /// `None` stands for now. A job that has the time of an occurrence makes up for it.
+    pub(super) async fn time_for_date(
+        self,
+        caller: &Caller,
+        task: &Task,
+        job: &NewJob,
+        date: Day,
+    ) -> Result<Option<Timestamp>, ServiceError> {
+        self.require(Capability::BusinessDays, "starts with `date`").await?;
+        let definition = task.definition.open_definition()?;
+        let clock = self
+            .deps
+            .machine
+            .read(|replica| replica.dating_definition(task.tenant, &definition).business_clock());
+        let now = self.now();
+        let today = clock.date(now);
+        if date > today {
+            let detail = format!("must not be after the task's current business date, which is {today}");
+            return Err(ServiceError::Invalid {
+                faults: vec![ValidationError { pointer: "/date".into(), detail }],
+            });
+        }
+
+        // With other values or fewer hosts, it does other work than the occurrence.
+        let has_values = job.parameters.as_ref().and_then(Sealed::text).is_some_and(|values| values != "{}");
+        if !has_values && job.hosts.is_none() {
+            self.await_history(caller.consistency).await?;
+            let days = self
+                .ledger_service()
+                .read(caller.tenant(), |ledger| ledger.days(task.id, date..=date, &|_, _| true))?;
+            if let Some(days) = days.flatten().filter(|days| days.counted.is_empty())
+                && let [only] = &days.entries[..]
+                && only.at <= now
+                && clock.date(only.at) == date
+            {
+                return Ok(Some(only.at));
+            }
+        }
+        Ok((date < today).then(|| clock.midday(date)))
+    }
+}
