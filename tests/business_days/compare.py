@@ -31,7 +31,8 @@ def main(binary, seed):
         reference = numpy.busdaycalendar([day not in weekend for day in WEEKDAYS], holidays)
         calendar = {"name": f"calendar-{number}", "days": weekend + holidays}
         if rng.random() < 0.3:
-            calendar |= {"mode": "only", "days": [str(day) for day in days if numpy.is_busday(day, busdaycal=reference)]}
+            listed = [str(day) for day in days if numpy.is_busday(day, busdaycal=reference)]
+            calendar |= {"mode": "only", "days": listed}
         calendars.append(calendar)
 
         for _ in range(TASKS_PER_CALENDAR):
@@ -58,7 +59,8 @@ def main(binary, seed):
 
     file = json.dumps({"calendars": calendars, "tasks": tasks})
     checked = subprocess.run([binary, "check", "-o", "json", "-"], input=file, capture_output=True, text=True)
-    found = {task["name"]: [time["local"][:16] for time in task["next"]] for task in json.loads(checked.stdout)["tasks"]}
+    shown = json.loads(checked.stdout)["tasks"]
+    found = {task["name"]: [time["local"][:16] for time in task["next"]] for task in shown}
 
     different = [task for task in tasks if found.get(task["name"]) != expected[task["name"]]]
     for task in different[:10]:

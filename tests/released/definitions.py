@@ -2,8 +2,8 @@
 """Compares how a release and this program compile task definitions: the manual's examples, and generated variants.
 
 The release stores every definition that it accepts. This program then opens the same data, and must find that
-neither the definition nor its printed form would change the stored task without a warning. For a definition that both reject, it must
-report the release's code and pointers. A file that passes the release's `check` must pass this one's.
+neither the definition nor its printed form would change the stored task without a warning. For a definition that both
+reject, it must report the release's code and pointers. A file that passes the release's `check` must pass this one's.
 """
 
 import argparse

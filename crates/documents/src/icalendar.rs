@@ -157,7 +157,7 @@ impl Event {
         let excluded = self.listed_days("EXDATE")?;
         let mut starts = self.listed_days("RDATE")?;
 
-        match self.value("RRULE") {
+        match self.value("RRULE").filter(|rule| !rule.trim().is_empty()) {
             Some(rule)
                 if is_yearly(rule, start)
                     && start <= today
@@ -235,6 +235,7 @@ mod tests {
                 "2027-03-26/2027-03-27 2028-04-14/2028-04-15",
             ),
             ("DTSTART:20261231\nDTEND:20261231\nRRULE:FREQ=YEARLY", "12-31"),
+            ("DTSTART:20281231\nRRULE:", "2028-12-31"),
             ("DTSTART:20281231\nRRULE:FREQ=YEARLY;COUNT=2", "2028-12-31 2029-12-31"),
             (
                 "DTSTART:19701126\nRRULE:FREQ=YEARLY;BYMONTH=11;BYDAY=4TH\nEXDATE:20271125",

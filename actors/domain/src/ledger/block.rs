@@ -19,9 +19,11 @@ pub(super) fn number_of(at: Timestamp) -> u32 {
     u32::try_from(at.0.max(0) / BLOCK_MILLIS).unwrap_or(u32::MAX)
 }
 
-/// The blocks that can have occurrences of these dates. Zones differ from UTC by less than a day, and a join can run on the next one.
-pub(super) fn numbers_of(days: &RangeInclusive<Day>) -> RangeInclusive<u32> {
-    number_of(Day(days.start().0 - 1).start())..=number_of(Day(days.end().0 + 3).start())
+/// The blocks that can have occurrences of these dates. A date can end two days after that of UTC, and `reach` is that of the task.
+pub(super) fn numbers_of(days: &RangeInclusive<Day>, reach: u16) -> RangeInclusive<u32> {
+    let reach = i32::from(reach);
+    number_of(Day(days.start().0 - reach.max(1)).start())
+        ..=number_of(Day(days.end().0 + 1 + reach.max(2)).start())
 }
 
 fn start_of(number: u32) -> Timestamp {

@@ -59,8 +59,11 @@ impl Fold<'_> {
             {
                 self.get(task, at)
             }
-            Occurrence::Scheduled(_) | Occurrence::Moved(_) => {
-                Some(self.get(task, at).unwrap_or_else(|| self.task(task).entry(at, Outcome::Awaited)))
+            Occurrence::Scheduled(original) | Occurrence::Moved(original) => {
+                self.get(task, at).or_else(|| {
+                    let row = self.task(task);
+                    Some(row.entry_on(row.day_of(original), at, Outcome::Awaited))
+                })
             }
             Occurrence::Backfill { .. } if self.has_task(task) => {
                 self.get(task, at).or_else(|| self.reader().unsettled_at(task, at))
@@ -97,6 +100,7 @@ impl Fold<'_> {
         at: Timestamp,
         is_retry: bool,
     ) {
+        self.note_backfill(task, occurrence, at);
         let Some(entry) = self.due_entry(task, occurrence, at, is_retry) else { return };
         let link = if matches!(occurrence, Occurrence::Scheduled(_)) {
             Link::Scheduled

@@ -119,8 +119,11 @@ impl Reader<'_> {
     }
 
     fn moved(&self, row: &TaskRow, range: &RangeInclusive<Timestamp>) -> Vec<Stretch> {
-        let times = row.moved.values().flatten().filter(|to| range.contains(to));
-        times.map(|to| (row.entry(*to, self.passed_unsettled(row, *to)), 1)).collect()
+        let times =
+            row.moved.iter().filter_map(|(from, to)| Some((*from, to.filter(|to| range.contains(to))?)));
+        times
+            .map(|(from, to)| (row.entry_on(row.day_of(from), to, self.passed_unsettled(row, to)), 1))
+            .collect()
     }
 
     fn passed_unsettled(&self, row: &TaskRow, at: Timestamp) -> Outcome {

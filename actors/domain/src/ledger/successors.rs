@@ -95,7 +95,7 @@ impl Reader<'_> {
 
     /// The listed entries of a date, and whether it also has counted ones.
     fn entries_on(&self, task: TaskId, day: Day) -> (Vec<Entry>, bool) {
-        let numbers = numbers_of(&(day..=day));
+        let numbers = numbers_of(&(day..=day), self.row(task).map_or(0, |row| row.reach));
         let blocks: Vec<_> = numbers.map(|number| self.rows.block(self.source, task, number)).collect();
         let entries = blocks.iter().flat_map(|block| &block.entries).filter(|entry| entry.day == day);
         (entries.cloned().collect(), blocks.iter().any(|block| block.counted.contains_key(&day)))
@@ -223,11 +223,28 @@ impl Fold<'_> {
         Some(entry)
     }
 
+    /// Remembers for the joins after a task whether its latest run belongs to a backfill.
+    pub(super) fn note_backfill(&mut self, task: TaskId, occurrence: Occurrence, at: Timestamp) {
+        if !self.has_task(task) || self.task(task).successors.is_empty() {
+            return;
+        }
+        let first = self.task(task).after.as_ref().and_then(|after| after.tasks.first().copied());
+        let day = match occurrence {
+            Occurrence::Backfill { .. } => Some(self.task(task).day_of(at)),
+            Occurrence::After { .. } => first.and_then(|first| self.task(first).backfilled_day),
+            _ => None,
+        };
+        self.task(task).backfilled_day = day;
+    }
+
     /// The date of the occurrence that began a successor's run.
     fn day_of_run(&mut self, task: TaskId, occurrence: Occurrence, at: Timestamp) -> Option<Day> {
         let predecessors = self.task(task).after.as_ref()?.tasks.clone();
         let Occurrence::After { run, round } = occurrence else {
-            let latest = |id| self.task(id).latest.as_ref().map(|latest| latest.day);
+            let latest = |id| {
+                let row = self.task(id);
+                row.backfilled_day.or(row.latest.as_ref().map(|latest| latest.day))
+            };
             return predecessors.into_iter().filter_map(latest).max();
         };
 

@@ -60,6 +60,11 @@ pub(super) struct TaskRow {
     /// Its latest backfills that were given values. They do other work than the occurrences.
     pub(super) backfills_with_values: Vec<CommandId>,
 
+    /// The date of its latest run, if that belongs to a backfill. A join after it works for that date.
+    pub(super) backfilled_day: Option<Day>,
+    /// The most days by which the time of an occurrence has been away from its date.
+    pub(super) reach: u16,
+
     /// The time and the date of its newest occurrence.
     pub(super) newest: Option<(Timestamp, Day)>,
     /// Its newest occurrence that is neither excused, pending nor a tolerated overlap.
@@ -182,6 +187,8 @@ impl TaskRow {
     /// Follows a new or changed entry.
     pub(super) fn note(&mut self, entry: &Entry) {
         self.newest = self.newest.max(Some((entry.at, entry.day)));
+        let distance = Day::in_utc(entry.at).0.abs_diff(entry.day.0);
+        self.reach = self.reach.max(u16::try_from(distance).unwrap_or(u16::MAX));
         self.late.take_if(|(succeeded_at, _)| entry.at.since(*succeeded_at) > RECENT);
 
         let is_decisive =

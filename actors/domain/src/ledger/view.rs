@@ -144,10 +144,16 @@ impl Reader<'_> {
         // Zones differ from UTC by less than a day, and a business date can end almost a day after midnight.
         let margin = i32::from(row.has_own_dates() || row.after.is_some());
         let range = Day(days.start().0 - margin).start()..=Day(days.end().0 + 1 + 2 * margin).start();
+
+        // A moved occurrence keeps its date, however far it has moved.
+        let origins = self.ancestors(task).into_iter().chain([task]).filter_map(|id| self.row(id));
+        let moved = origins.flat_map(|origin| Vec::from_iter(origin.moved.values().flatten().copied()));
+        let beyond = BTreeSet::from_iter(moved.filter(|to| !range.contains(to)));
+        let ranges = beyond.into_iter().map(|to| to..=to).chain([range]);
+
         let listed = found.entries.len();
-        for (entry, count) in
-            self.all_unsettled(task, &row, range).into_iter().filter(|(it, _)| days.contains(&it.day))
-        {
+        let unsettled = ranges.flat_map(|range| self.all_unsettled(task, &row, range));
+        for (entry, count) in unsettled.filter(|(it, _)| days.contains(&it.day)) {
             if count > 1 {
                 found.counted.entry(entry.day).or_default().add(&entry, count - 1);
             }
@@ -169,7 +175,7 @@ impl Reader<'_> {
     fn stored_days(&self, task: TaskId, row: &TaskRow, days: &RangeInclusive<Day>) -> TaskDays {
         let mut entries = Vec::new();
         let mut counted = BTreeMap::<Day, Counts>::new();
-        for number in numbers_of(days) {
+        for number in numbers_of(days, row.reach) {
             let block = self.rows.block(self.source, task, number).into_owned();
             entries.extend(block.entries.into_iter().filter(|entry| days.contains(&entry.day)));
             for (day, counts) in block.counted.iter().filter(|(day, _)| days.contains(day)) {

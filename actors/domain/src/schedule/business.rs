@@ -93,6 +93,11 @@ impl BusinessClock {
         self.instant(date.start().0 + DAY_MILLIS / 2).plus(Span(1))
     }
 
+    /// The last instant before a date.
+    pub(crate) fn before(self, date: Day) -> Timestamp {
+        Timestamp(self.instant(date.start().0).0 - 1)
+    }
+
     fn reading(self, at: Timestamp) -> i64 {
         self.clock.face(at).0 - self.start_millis
     }

@@ -10,6 +10,8 @@ pub mod action;
 pub mod claims;
 pub mod clock_skew;
 pub mod coming;
+#[doc(hidden)]
+pub mod date_changes;
 mod dates;
 pub mod decide;
 pub mod definition;

@@ -14,6 +14,7 @@ use super::rules::Timing;
 use super::state::{Phase, Task};
 use crate::codec::{CodecError, Since};
 use crate::command::{Due, Replanned, SkippedRange, SkippedRangeCause};
+use crate::day::Day;
 use crate::identifier::TaskId;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::{
@@ -197,11 +198,15 @@ impl Timetable {
         }
     }
 
+    pub(super) fn moved_from(&self, at: Timestamp) -> Option<Day> {
+        self.schedule.moved_from(at)
+    }
+
     /// Adds a note to each instant that business days have moved.
     #[doc(hidden)]
     pub fn note_moves(&self, instants: &mut [DisplayedInstant]) {
         for instant in instants {
-            if let Some(source) = self.schedule.moved_from(instant.at) {
+            if let Some(source) = self.moved_from(instant.at) {
                 let moved = format!("moved from {}", source.date().format("%a %-d %b"));
                 instant.note =
                     Some(instant.note.take().map_or(moved.clone(), |note| format!("{moved}; {note}")));

@@ -56,7 +56,7 @@ impl From<Rejection> for Problem {
                 let users =
                     if *tasks == 1 { "1 task references".into() } else { format!("{tasks} tasks reference") };
                 let detail = format!(
-                    "{users} the calendar `{name}`: remove it from their `calendars` first; GET \
+                    "{users} the calendar `{name}`: remove it from their `calendars` or `business_days` first; GET \
                      /api/scheduled-tasks/?calendar={name} lists them"
                 );
                 Self { detail, ..conflict("calendar_in_use", "Calendar in use") }

@@ -1,6 +1,5 @@
 //! Warns of calendars whose list of dates is about to run out.
 
-use chrono::Datelike as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::system;
@@ -21,19 +20,21 @@ pub(crate) async fn fetch_warnings(client: &Client) -> Result<Vec<String>, Failu
     }
 }
 
-/// A list of closed days counts as complete through the year of its last date. A single entry or a freeze is no yearly list.
+/// A list of closed days counts as complete through the year in which its last entry begins. A single closure or a freeze is no
+/// yearly list.
 fn warning(calendar: &Value, today: Day) -> Option<String> {
-    let days = calendar["days"]
-        .as_array()
-        .filter(|days| days.len() > 1 && calendar["tasks"] != 0 && calendar["enforce"] != true)?;
+    let lists_open_days = calendar["mode"] == "only";
+    let days = calendar["days"].as_array().filter(|days| {
+        (days.len() > 1 || lists_open_days) && calendar["tasks"] != 0 && calendar["enforce"] != true
+    })?;
     let ends = days.iter().filter_map(|days| match days.as_str()?.parse().ok()? {
-        Days::Dates { to, .. } => Some(to),
+        Days::Dates { from, to } => Some((from.0, to)),
         Days::Yearly { .. } => None,
     });
-    let (year, month, day) = ends.max()?;
+    let ends = Vec::from_iter(ends);
+    let (year, month, day) = ends.iter().map(|(_, to)| to).max()?;
     let last = Day::parse(&format!("{year}-{month}-{day}"))?;
-    let end =
-        if calendar["mode"] == "only" { last } else { Day::parse(&format!("{}-12-31", last.date().year()))? };
+    let end = if lists_open_days { last } else { Day::parse(&format!("{}-12-31", ends.iter().max()?.0))? };
 
     let name = visible(calendar["name"].as_str()?);
     (end.0 - today.0 <= NOTICE_DAYS)
@@ -56,6 +57,13 @@ mod tests {
                 && warns(&calendar, "2027-11-01")
                 && warns(&calendar, "2028-06-01")
         );
+
+        calendar["days"] = json!(["2027-03-26", "2027-12-31/2028-01-02"]);
+        assert!(warns(&calendar, "2027-11-01"), "a closure over the new year lists no holidays of that year");
+        assert!(warns(
+            &json!({ "name": "open", "tasks": 1, "mode": "only", "days": ["2027-01-04/2027-01-29"] }),
+            "2027-01-02"
+        ));
 
         calendar["tasks"] = 0.into();
         assert!(!warns(&calendar, "2027-11-01"));

@@ -15,6 +15,7 @@ pub mod overrides;
 mod ping_output;
 pub(crate) mod recent;
 pub(crate) mod restricted_output;
+mod retry_dates;
 mod search;
 pub mod service;
 pub mod start_lookup;

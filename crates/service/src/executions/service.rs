@@ -380,6 +380,7 @@ impl<'a> ExecutionService<'a> {
         is_forced: bool,
         as_of: u64,
     ) -> Result<Reopening, ServiceError> {
+        self.refuse_other_date(caller, row).await?;
         Ok(Reopening {
             cause: self.workflow_service().cause_of(row)?,
             run: self.workflow_service().recalled_run_of(caller, row, as_of).await?.map(Box::new),

@@ -134,7 +134,7 @@ impl<'a> ScheduleService<'a> {
         }
 
         let mut unscheduled = 0;
-        let mut overridden = 0;
+        let mut overridden = Vec::new();
         let mut borrowers = BTreeMap::new();
         self.deps.machine.read(|replica| {
             let tasks =
@@ -142,8 +142,12 @@ impl<'a> ScheduleService<'a> {
             let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
             for task in users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX)) {
                 unscheduled += usize::from(task.rules.timing == Timing::Unscheduled);
-                overridden +=
-                    usize::from(task.may_have_business_days() && !task.activity.overrides.is_empty());
+                if task.may_have_business_days()
+                    && !task.activity.overrides.is_empty()
+                    && caller.reaches(task)
+                {
+                    overridden.push(task.definition.clone());
+                }
                 if let Some((host, loan)) =
                     replica.loan_of(task).filter(|(_, loan)| loan.recalled_at.is_some())
                 {
@@ -157,9 +161,10 @@ impl<'a> ScheduleService<'a> {
         if unscheduled > 0 && !calendar.is_enforced() {
             warnings.push(format!("without `enforce: true`, it has no effect on tasks without a schedule ({unscheduled} of its tasks)"));
         }
-        if overridden > 0 {
+        for name in overridden.iter().filter_map(|definition| Some(definition.open_definition().ok()?.name)) {
             warnings.push(format!(
-                "a manual skip or move keeps its time when business days move the occurrence; check `task explain` for the tasks that have one ({overridden})"
+                "`{name}` has an occurrence that was skipped or moved by hand. If the calendar now moves it, it is also due at its new \
+                 time: check `task next`, and skip that time"
             ));
         }
 

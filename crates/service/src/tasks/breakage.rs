@@ -350,7 +350,10 @@ impl<'a> TaskService<'a> {
         // Most changes concern tasks without dependents, and need no other thread.
         let is_needed = |replica: &Replica, task: &Task| {
             replica.open_count(task) > 0
-                || replacements[&task.id].as_ref().is_some_and(|new| new.extension.offsets.is_some())
+                || replacements[&task.id]
+                    .as_ref()
+                    .is_some_and(|new| new.extension.offsets.is_some() || new.has_business_days())
+                || task.may_have_business_days()
                 || task.activity.extension.watermarks.is_some()
                 || replica.pending_timers(task.tenant, task.id).is_some()
                 || replica.calling_tasks(task.tenant, task.id).next().is_some()
@@ -381,7 +384,16 @@ impl<'a> TaskService<'a> {
                 };
                 let Ok(old) = dependents.task.definition.open_definition() else { continue };
                 let warnings = match &replacements[&id] {
-                    Some(new) => check.warnings(&dependents, &old, new),
+                    Some(new) => {
+                        let mut warnings = check.warnings(&dependents, &old, new);
+                        warnings.extend(service.task_service().crossed_dates(
+                            &own,
+                            &dependents.task,
+                            &old,
+                            new,
+                        ));
+                        warnings
+                    }
                     None => dependents.deletion_warnings(),
                 };
                 found.extend(warnings.iter().map(|it| (old.name.clone(), format!("{BREAKING_CHANGE}{it}"))));

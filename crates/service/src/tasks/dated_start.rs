@@ -3,9 +3,10 @@
 use escapement_domain::capability::Capability;
 use escapement_domain::ledger::Day;
 use escapement_domain::start::NewJob;
+use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::ValidationError;
 
 use super::TaskService;
@@ -51,6 +52,12 @@ impl TaskService<'_> {
                 return Ok(Some(only.at));
             }
         }
-        Ok((date < today).then(|| clock.midday(date)))
+
+        // Just after the date's only instant, a run has its values without being that occurrence.
+        let find = |name: &str| self.schedule_service().stored_calendar(caller, name);
+        let timetable = Timetable::with_calendars(&definition, task.id, task.created_at, &find).ok();
+        let only =
+            timetable.and_then(|timetable| timetable.only_instant_on(clock, date)).filter(|at| *at < now);
+        Ok(only.map(|at| at.plus(Span(1))).or((date < today).then(|| clock.midday(date))))
     }
 }

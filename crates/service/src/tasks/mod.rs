@@ -11,6 +11,7 @@ pub(crate) mod by_name;
 mod calls;
 mod checks;
 pub mod condition;
+mod crossed_dates;
 mod dated_start;
 pub mod holds;
 pub(crate) mod hosts;

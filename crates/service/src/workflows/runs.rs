@@ -142,6 +142,7 @@ impl<'a> WorkflowService<'a> {
                 return Err(ServiceError::Rejected(Rejection::NothingToRetry));
             }
         }
+        self.execution_service().refuse_other_date(caller, &rows.first).await?;
         let mut recalled = self.recalled(&rows, as_of)?;
         // A retried first step takes its inputs from its original trigger. The other steps take theirs from
         // the run.

@@ -25,7 +25,6 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json;
-use escapement_service::schedules::calendar_input::calendar;
 use escapement_service::schedules::describe_definition;
 use escapement_service::tasks::call_mismatches;
 use escapement_service::tasks::redaction::plaintext_warnings;
@@ -36,7 +35,7 @@ use super::apply_report::blind_approvals;
 use super::apply_settings::oversized_shares;
 use super::export_portability::fit_to_cluster;
 use super::loading::Loader;
-use super::setting::{Setting, SettingKind};
+use super::setting::Setting;
 use super::{Manifest, VariableOptions, removed_occurrences};
 
 /// How many of a schedule's next times are shown.
@@ -162,10 +161,8 @@ impl<'a> Valid<'a> {
     fn add_setting(&mut self, setting: &'a Setting, errors: &mut Vec<String>) {
         if let Err(found) = setting.normalized() {
             errors.extend(found.iter().map(|error| setting.error(&error.pointer, &error.detail)));
-        } else if setting.id.kind == SettingKind::Calendar
-            && let Ok(Ok(calendar)) = json::parse(setting.body.to_string().as_bytes()).map(calendar)
-        {
-            self.calendars.insert(&setting.id.name, Arc::new(calendar));
+        } else if let Some(calendar) = setting.calendar() {
+            self.calendars.insert(&setting.id.name, calendar);
         }
     }
 

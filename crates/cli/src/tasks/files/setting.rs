@@ -5,11 +5,13 @@
 //! before anything is changed.
 
 use std::fmt;
+use std::sync::Arc;
 
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Subcode;
 use escapement_domain::limits::CAPACITY_MAX;
+use escapement_domain::schedule::calendar::Calendar;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::access::grants::{grant_name, wanted_grant};
@@ -150,6 +152,12 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
+    /// The calendar, if it is a valid one.
+    pub(crate) fn calendar(&self) -> Option<Arc<Calendar>> {
+        let body = (self.id.kind == SettingKind::Calendar).then(|| self.body.to_string())?;
+        Some(Arc::new(calendar(json::parse(body.as_bytes()).ok()?).ok()?))
+    }
+
     /// Reads an item of a list.
     pub(crate) fn new(kind: SettingKind, origin: Origin, item: Value) -> Result<Self, Failure> {
         let noun = kind.noun();

@@ -20,6 +20,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note};
+use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::typed_value;
@@ -28,6 +29,7 @@ use escapement_domain::json::Json;
 use escapement_domain::ledger::Day;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters;
+use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::Workspace;
@@ -80,7 +82,7 @@ pub struct TryCommand {
     /// The run's scheduled time, past or future, in the task's time zone [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<String>,
-    /// The run's business date, such as 2027-01-29. Its scheduled time is the middle of that day
+    /// The run's business date, such as 2027-01-29. Its scheduled time is that of the date's only occurrence, or the middle of the day
     #[arg(long, value_name = "DATE", conflicts_with = "at", value_parser = parse_date)]
     date: Option<Day>,
     /// Run only this step of a workflow
@@ -95,6 +97,15 @@ pub struct TryCommand {
     /// Run as a node would: each step in an empty directory, without your PATH and your SSH agent
     #[arg(long)]
     isolated: bool,
+}
+
+/// The time of a date's only occurrence, or else its middle.
+fn time_for_date(definition: &Definition, file: &Definitions, date: Day) -> Timestamp {
+    let clock = definition.business_clock();
+    let find = |name: &str| file.settings.iter().filter(|it| it.id.name == name).find_map(|it| it.calendar());
+    let timetable =
+        Timetable::with_calendars(definition, assumed_id(&definition.name), system::now(), &find).ok();
+    timetable.and_then(|timetable| timetable.only_instant_on(clock, date)).unwrap_or(clock.midday(date))
 }
 
 fn parse_date(text: &str) -> Result<Day, &'static str> {
@@ -156,7 +167,7 @@ impl TryCommand {
         // A date must become the date of the run, which is that of the task's zone.
         let zone = task.definition.clock().name().parse().map_or(screen.zone, Zone);
         let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
-        let at = at.or(self.date.map(|date| task.definition.business_clock().midday(date)));
+        let at = at.or(self.date.map(|date| time_for_date(&task.definition, file, date)));
         let parameters = self.values(&task, recorded.as_ref(), at)?;
         if let Some(run) = recorded.as_ref().filter(|_| task.document["workspace"]["git"].is_string()) {
             take_commit(run, &mut task).await?;

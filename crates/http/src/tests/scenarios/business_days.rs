@@ -98,3 +98,71 @@ fn business_days_need_an_existing_calendar_of_whole_days() {
     api.send("PUT", BANK, Some(&windows.to_string())).expect(422);
     api.send("DELETE", BANK, None).expect(409);
 }
+
+#[test]
+fn an_occurrence_that_is_moved_far_keeps_its_date_in_the_ledger() {
+    let api = Client::start();
+    let task = api.create_id(&noop("close", &json!({ "type": "cron", "expression": "0 18 3 * *" })));
+    let next = api.create_id(&noop("send", &json!({ "type": "after", "tasks": [task] })));
+    let change = json!({ "at": "2026-03-03T18:00:00Z", "do": "move", "to": "2026-03-28T18:00:00Z" });
+    api.post(&format!("/api/scheduled-tasks/{task}/occurrences"), &change).expect(200);
+    assert_eq!([ledger(&api, &task), ledger(&api, &next)], ["03 pending"; 2]);
+
+    pass_days(&api, 28);
+    assert_eq!([ledger(&api, &task), ledger(&api, &next)], ["03 done"; 2]);
+}
+
+#[test]
+fn a_join_after_runs_for_a_date_is_listed_under_that_date() {
+    let api = Client::start();
+    let daily = |name| api.create_id(&noop(name, &json!({ "type": "cron", "expression": "0 18 * * *" })));
+    let tasks = [daily("prices"), daily("trades")];
+    let join = api.create_id(&noop("settle", &json!({ "type": "after", "tasks": tasks })));
+    pass_days(&api, 3);
+
+    for task in &tasks {
+        api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({ "date": "2026-03-01" })).expect(202);
+        api.succeed_running();
+    }
+    assert!(ledger(&api, &join).matches("01 done").count() == 2, "{}", ledger(&api, &join));
+}
+
+#[test]
+fn a_retry_is_refused_while_it_would_work_for_another_date() {
+    let api = Client::start();
+    let starting =
+        |at| noop("load", &json!({ "type": "cron", "expression": "0 18 * * *", "day_starts_at": at }));
+    let task = api.create_id(&starting("23:00"));
+    api.pass(7 * HOUR_MS);
+    let run = text(&executions(&api, &task)[0], "id");
+    api.fail(&run);
+    let retry = || api.post(&format!("/api/executions/{run}/retry"), &Value::Null);
+
+    replace(&api, &task, &starting("07:00"));
+    assert!(retry().text.contains("--date 2026-02-28"), "{}", retry().text);
+    replace(&api, &task, &starting("22:00"));
+    retry().expect(202);
+}
+
+#[test]
+fn another_calendar_warns_of_the_occurrence_that_it_repeats_or_loses() {
+    for (roll, days, expected) in
+        [("previous", 2, "task skip --at 2026-03-03T18"), ("next", 3, "--date 2026-03-03")]
+    {
+        let api = Client::start();
+        api.put(BANK, &json!({ "days": ["2026-03-03"] }));
+        api.put("/api/calendars/other", &json!({ "days": ["12-25"] }));
+        let on = |name| {
+            on_business_days("close", "0 18 3 * *", json!({ "calendar": name, "roll": roll }), json!({}))
+        };
+        api.create(&on("bank"));
+        let warnings = || {
+            api.post("/api/scheduled-tasks/by-name/close/plan", &on("other")).expect(200)["warnings"]
+                .to_string()
+        };
+        assert!(!warnings().contains("occurrence"), "{}", warnings());
+
+        pass_days(&api, days);
+        assert!(warnings().contains(expected), "{}", warnings());
+    }
+}
