@@ -60,7 +60,9 @@ pub struct CheckCommand {
     file: Vec<PathBuf>,
     #[command(flatten)]
     variables: VariableOptions,
-    /// Exit with 1 if there is a warning; the newer kinds count only with --strict=all
+    /// Exit with 1 if there is a warning
+    ///
+    /// --strict without a value counts the basic kinds, and --strict=all counts every kind.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, require_equals = true, default_missing_value = "basic")]
     strict: Option<Strictness>,
 }
