@@ -38,6 +38,10 @@ WORK_FIELDS = {"action", "script", "shell", "steps", "call"}
 FILE_FIELDS = {"vars", "notifications", "alerts", "hooks", "grants", "apiVersion"}
 # Patterns for the JSON of each field.
 NEW_SPELLINGS = {"retry": r'1|"\d+"', "memory": r'"\d+[kMGT]B"', "call": r'".*"', "required": "true|false"}
+NEW_FIELDS = re.compile(
+    r"`(business_days|day_starts_at)` is not a field of a trigger of type (cron|rrule)"
+    r"|`timezone` is not a field of a trigger of type after"
+)
 # A definition may change only with this warning: the release took `{{run.date}}` in a default for text.
 ACTIVATION = "is text in the stored version"
 ODD_VALUES: list[Json] = [None, True, -1, 1, "3", "", "x", "2GB", [], {}, ["x"], "{{run.id}}", "{{ nothing }}"]
@@ -175,6 +179,11 @@ def is_new_spelling(task: Json, pointer: str) -> bool:
     return pattern is not None and re.fullmatch(pattern, json.dumps(value)) is not None
 
 
+def is_new_field(error: Json) -> bool:
+    """Whether the release rejects a field only because it was added later."""
+    return NEW_FIELDS.match(error["detail"]) is not None
+
+
 def compare_stored(node: Node, task: Json, stored: Json) -> Iterator[str]:
     printed = node.request("GET", TASKS + stored["id"])[1]
     for form, document in (("the definition", task), ("its printed form", printed)):
@@ -185,7 +194,8 @@ def compare_stored(node: Node, task: Json, stored: Json) -> Iterator[str]:
 
 def compare_rejected(node: Node, task: Json, released: Json) -> Iterator[str]:
     status, problem = node.request("POST", f"{TASKS}by-name/{task['name']}/plan", task)
-    expected = {pointer for pointer in pointers(released) if not is_new_spelling(task, pointer)}
+    known = {error["pointer"] for error in released.get("errors", []) if not is_new_field(error)}
+    expected = {pointer for pointer in known if not is_new_spelling(task, pointer)}
     is_accepted = status < 400 and pointers(released) and not expected
     if not is_accepted and (problem.get("code") != released["code"] or not expected <= pointers(problem)):
         yield f"the release reports {json.dumps(released)}\n  this program reports {json.dumps(problem)}"
