@@ -357,7 +357,9 @@ fn steps_in_the_users_directory_get_a_note_and_the_ssh_agent_but_no_terminal() {
 
     let isolated = Project::new("name: a\nscript: echo \"path=$PATH.\"\n").run("--isolated").expect(0);
     assert_has(&isolated.out, &["path=/usr/local/bin:/usr/bin:/bin."]);
-    // A terminal belongs to a session.
-    let own = rustix::process::getsid(None).expect("a session").as_raw_nonzero();
+    // A terminal belongs to a session. In a container, ours can be 0, which `getsid` of rustix cannot return.
+    let stat = std::fs::read_to_string("/proc/self/stat").expect("the status of this process");
+    let (_, fields) = stat.rsplit_once(") ").expect("the fields after the name");
+    let own = fields.split(' ').nth(3).expect("a session");
     assert!(!output.out.contains(&format!("session={own}.")), "{}", output.out);
 }
