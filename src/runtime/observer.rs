@@ -104,7 +104,7 @@ pub(super) async fn count_outcomes(machine: Arc<Machine>, metrics: Metrics) {
             if let Some(ended) = ended(event).filter(|ended| ended.token != 0) {
                 metrics.attempt_ended(ended.finished_at.since(ended.started_at).into(), ended.usage);
             }
-            if matches!(event, Event::TaskRetry { .. }) {
+            if matches!(event, Event::TaskRetry { .. }) && !event.is_try() {
                 metrics.retries.inc();
             }
         }

@@ -40,7 +40,7 @@ FILE_FIELDS = {"vars", "notifications", "alerts", "hooks", "grants", "apiVersion
 NEW_SPELLINGS = {"retry": r'1|"\d+"', "memory": r'"\d+[kMGT]B"', "call": r'".*"', "required": "true|false"}
 NEW_FIELDS = re.compile(
     r"`(business_days|day_starts_at)` is not a field of a trigger of type (cron|rrule)"
-    r"|`timezone` is not a field of a trigger of type after"
+    r"|`(timezone|by)` is not a field of a trigger of type after"
 )
 # A definition may change only with this warning: the release took `{{run.date}}` in a default for text.
 ACTIVATION = "is text in the stored version"

@@ -26,6 +26,18 @@ pull: always
 mounts: [{source: /srv, target: /data, read_only: true}]
 kubernetes: {namespace: jobs}
 
+# valid: waits and a poll, after a join by date
+name: a
+trigger: {type: after, tasks: [0190a1b2-0000-7000-8000-000000000001], by: date}
+steps:
+- {name: b, wait: 10m}
+- {name: c, wait: "06:00"}
+- {name: d, wait: {event: paid, filter: event.payload.ok, within: 1h}}
+- {name: e, script: make, poll: {every: 1m, within: 1h, until: result.ready}}
+
+# invalid: a poll without an end
+{name: a, steps: [{name: b, script: make, poll: {every: 1m}}]}
+
 # valid: an empty workspace
 {name: a, workspace: true, script: make, directory: src}
 

@@ -158,7 +158,7 @@ def inbox(terminal: Terminal) -> None:
 
 def prices(terminal: Terminal) -> None:
     with web_server(404, 404) as (url, requests):
-        apply(terminal, "prices", url=url, folder=terminal.directory, pause="100ms")
+        apply(terminal, "prices", url=url, folder=terminal.directory, pause="1s")
         terminal.check("escapement task run prices --wait")
     assert len(requests) == 3, requests
     assert re.fullmatch(r"/\d{4}-\d\d-\d\d\.csv", (terminal.directory / "prices.csv").read_text())

@@ -205,6 +205,9 @@ capabilities! {
     /// Business days and dates, weekdays in calendars, and the zone of an `after` trigger.
     #[doc(hidden)]
     BusinessDays = 25,
+    /// Joins by date, `wait` and `poll` steps, reruns, and deadlines that reach back.
+    #[doc(hidden)]
+    DateDependencies = 25,
     /// A task can be given to another owner.
     #[doc(hidden)]
     OwnerChanges = 25,

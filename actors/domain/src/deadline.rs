@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::by_date::DateEvent;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Status;
@@ -286,8 +287,13 @@ impl DeadlineEvent {
     /// See [`Event::overdue`].
     #[must_use]
     pub fn overdue(&self) -> Option<(String, bool)> {
-        let Self::Overdue { due, progress, prediction, .. } = self else { return None };
-        let state = progress.explanation();
+        let Self::Overdue { task, execution, scheduled_at, due, progress, prediction, .. } = self else {
+            return None;
+        };
+        let state = match *execution == crate::by_date::unstarted_join(*task, *scheduled_at) {
+            true => "its predecessors have not all succeeded for its date",
+            false => progress.explanation(),
+        };
         let reason = match prediction {
             None => format!("no success by the deadline {due}: {state}"),
             Some(Prediction { usual, .. }) => {
@@ -304,8 +310,13 @@ impl Event {
     /// For `TaskOverdue`: a readable reason, and whether it is a prediction made before the deadline.
     #[must_use]
     pub fn overdue(&self) -> Option<(String, bool)> {
-        let Self::Deadline(event) = self else { return None };
-        event.overdue()
+        match self {
+            Self::Deadline(event) => event.overdue(),
+            _ if let Some(DateEvent::AtRisk(risk)) = self.date_event() => {
+                Some((risk.explanation.to_string(), true))
+            }
+            _ => None,
+        }
     }
 }
 

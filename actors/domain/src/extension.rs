@@ -51,6 +51,9 @@ pub enum RequestExtension {
     /// Gives a task to this owner, if it still has this version.
     #[doc(hidden)]
     ChangeOwner(crate::identifier::TaskId, Arc<str>, u32, Since<25>),
+    /// A request about dates.
+    #[doc(hidden)]
+    Date(Box<crate::by_date::DateRequest>, Since<25>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -75,6 +78,9 @@ pub enum EventExtension {
     /// A task went from the first owner to the second.
     #[doc(hidden)]
     OwnerChanged(crate::identifier::TaskId, Arc<str>, Arc<str>, Since<25>),
+    /// An event about dates.
+    #[doc(hidden)]
+    Date(Box<crate::by_date::DateEvent>, Since<25>),
 }
 
 impl EventExtension {
@@ -84,6 +90,7 @@ impl EventExtension {
             Self::Start(event, _) => event.name(),
             Self::Bulk(event, _) => event.name(),
             Self::Lease(event, ..) => event.name(),
+            Self::Date(event, _) => event.name(),
             Self::Exemption(change, ..) => change.name(),
             Self::DrainTerms(..) => "AgentDrainTermsSet",
             Self::Resolved(..) => "OccurrenceResolved",
@@ -107,6 +114,10 @@ pub enum RejectionExtension {
     /// The tenant has no such bulk operation.
     #[error("there is no such bulk operation; only the latest ones are kept")]
     NoSuchBulkOperation(Since<24>),
+    /// A rerun was rejected.
+    #[doc(hidden)]
+    #[error("{0}")]
+    Rerun(crate::by_date::RerunRejection, Since<25>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -241,6 +252,14 @@ pub struct StepExtension {
     pub workspace: WorkspaceUse,
     /// The number of [shards](crate::workflow::split) of each combination.
     pub split: Option<u32>,
+    /// What it waits for. Its `work` is then [`Wait::WORK`](crate::workflow::Wait::WORK).
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub wait: Option<Box<crate::workflow::Wait>>,
+    /// How its action is repeated.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub poll: Option<Box<crate::workflow::Poll>>,
     /// Only in a plan: see [`BindingExtension::is_whole_task`].
     #[serde(skip)]
     pub is_whole_task: bool,
@@ -291,6 +310,8 @@ sparse! {
         exclude: Vec::new(),
         workspace: WorkspaceUse::Shared,
         split: None,
+        wait: None,
+        poll: None,
         reads_commit: false,
         rollout: None,
         is_whole_task: false,

@@ -37,6 +37,8 @@ pub mod approval;
 #[doc(hidden)]
 pub mod braces;
 pub mod bulk_operation;
+#[doc(hidden)]
+pub mod by_date;
 pub mod capability;
 pub mod change;
 mod chunked_list;

@@ -206,6 +206,18 @@ pub enum Defect {
     /// The ledger excuses every skipped occurrence.
     #[doc(hidden)]
     ExcusedSkip,
+    /// A join or a wait takes the latest success, whatever its date is.
+    #[doc(hidden)]
+    StaleOutcome,
+    /// Each further success of a predecessor runs a join again.
+    #[doc(hidden)]
+    RepeatedDate,
+    /// A rerun starts all of its tasks at once.
+    #[doc(hidden)]
+    UnorderedRerun,
+    /// Any event with its name ends a wait.
+    #[doc(hidden)]
+    UnfilteredWait,
 }
 
 impl Defect {

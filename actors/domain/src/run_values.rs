@@ -60,7 +60,7 @@ const LENT_DAYS_REACH: i32 = 40;
 /// The business date of a run, and the business day before it if its calendar has one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BusinessDates {
-    date: Day,
+    pub(crate) date: Day,
     previous: Option<Day>,
 }
 
@@ -139,12 +139,14 @@ impl RunValues {
         values.shard = open.options().shard.as_deref().copied();
 
         // A called task without a zone works on the same day as its caller.
-        if !definition.has_zone() {
+        if definition.joins_by_date() {
+            values.clock = replica.clock_of(run.tenant, &definition);
+        } else if !definition.has_zone() {
             let callers =
                 std::iter::successors(Some(run), |it| Some(&**replica.execution(it.caller()?.run)?));
             let mut definitions = callers.skip(1).filter_map(|it| it.definition.open_definition().ok());
-            if let Some(calling) = definitions.find(Definition::has_zone) {
-                values.clock = calling.clock();
+            if let Some(calling) = definitions.find(|it| it.has_zone() || it.joins_by_date()) {
+                values.clock = replica.clock_of(run.tenant, &calling);
             }
         }
         Some(values)

@@ -129,6 +129,20 @@ pub struct AttemptRow {
 }
 
 impl AttemptRow {
+    /// Whether it is a try of a `poll` that had to be repeated. That is no failure, and a row keeps only the latest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_try(&self) -> bool {
+        self.outcome == Some(Outcome::Failed) && self.failure.is_none()
+    }
+
+    /// Its outcome as the API names it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outcome_name(&self) -> Option<&'static str> {
+        self.outcome.map(|outcome| if self.is_try() { "not_yet" } else { outcome.name() })
+    }
+
     /// The node that stores its artifacts, if any does.
     #[must_use]
     pub fn artifact_node(&self) -> Option<NodeId> {
@@ -217,7 +231,8 @@ impl ExecutionRow {
             .fired_at
             .filter(|_| !matches!(self.occurrence, Occurrence::Backfill { .. } | Occurrence::Step { .. }));
         // A call or a step of a chain has its run's scheduled time, but is due only when it is fired.
-        let is_inherited = matches!(self.occurrence, Occurrence::After { .. } | Occurrence::Called { .. });
+        let is_inherited = matches!(self.occurrence, Occurrence::After { .. } | Occurrence::Called { .. })
+            || self.occurrence.date().is_some();
         in_time.map(|fired| if is_inherited { 0 } else { fired.since(self.scheduled_at).0 })
     }
 
@@ -443,7 +458,10 @@ impl ExecutionRow {
                 self.progress = Some(Progress { percent, message });
             }
             Event::TaskRetry { ended, .. } => {
-                self.end_attempt(ended, outcome_of(ended));
+                self.end_attempt(
+                    ended,
+                    if record.event.is_try() { Outcome::Failed } else { outcome_of(ended) },
+                );
                 self.status = Status::Retrying;
             }
             Event::TaskRequeued { cause, .. } => {
@@ -579,6 +597,9 @@ impl ExecutionRow {
 
     fn end_attempt(&mut self, ended: &AttemptEnded, outcome: Outcome) {
         let is_workflow = self.workflow.is_some();
+        if self.running().is_some() {
+            self.attempts.retain(|attempt| !attempt.is_try());
+        }
         if let Some(attempt) = self.running() {
             // The end of a workflow has the time at which it was queued instead.
             if !is_workflow {

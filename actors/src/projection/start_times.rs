@@ -9,7 +9,7 @@ use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 
-use super::execution::{AttemptRow, ExecutionRow, Outcome};
+use super::execution::{ATTEMPTS_KEPT, AttemptRow, ExecutionRow, Outcome};
 
 /// What a record of a step or of a called task says about the start of its workflow.
 #[derive(Clone, Copy, Debug)]
@@ -73,10 +73,15 @@ impl ExecutionRow {
         self.started_at.is_none_or(|at| attempt.started_at < at)
     }
 
-    /// The attempts after the first one, without those that [were returned](Self::was_returned).
+    /// The attempts after the first one, without those that [were returned](Self::was_returned) and the tries of a `poll`.
     #[must_use]
     pub fn retries(&self) -> u32 {
         let mut counted = self.attempt;
+        // Below the limit, a step lacks no attempts but its earlier tries.
+        if self.id.is_step() && self.attempts.len() < ATTEMPTS_KEPT {
+            let kept = self.attempts.iter().filter(|attempt| !attempt.is_try()).count();
+            counted = counted.min(u32::try_from(kept).unwrap_or(u32::MAX));
+        }
         for (position, attempt) in self.attempts.iter().enumerate().filter(|(_, it)| self.was_returned(it)) {
             // The attempts that the row no longer keeps were before the start as well.
             let includes_earlier = position == 0 && self.precedes_start(attempt);

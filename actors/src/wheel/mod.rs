@@ -15,6 +15,7 @@
 mod actor;
 mod breakers;
 mod business_days;
+mod by_date;
 mod calendars;
 mod counters;
 mod expiries;

@@ -1,5 +1,5 @@
 //! The leader's maintenance proposals: leftover work, expired responses, uncommitted bulks, expired breakers,
-//! enforced calendars, business days, deadlines, queues without a worker, and the reasons of waits.
+//! enforced calendars, business days and dates, deadlines, queues without a worker, and the reasons of waits.
 //!
 //! Does not contain: when to check, which the caller decides.
 
@@ -23,6 +23,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::breakers::Breakers;
 use super::business_days::BusinessDayChecks;
+use super::by_date::DateChecks;
 use super::calendars::CalendarChecks;
 use super::expiries::Expiries;
 use super::incidents::IncidentTimers;
@@ -42,6 +43,7 @@ pub(super) struct Upkeep {
     breakers: Breakers,
     business_days: BusinessDayChecks,
     calendars: CalendarChecks,
+    dates: DateChecks,
     incidents: IncidentTimers,
     /// No drain of an agent ends before this time.
     drain_end: Option<Timestamp>,
@@ -63,6 +65,7 @@ impl Upkeep {
             breakers,
             business_days: BusinessDayChecks::of(replica),
             calendars: CalendarChecks::of(replica),
+            dates: DateChecks::default(),
             incidents,
             drain_end: replica.agents().next_drain_end(),
             pauses,
@@ -94,6 +97,7 @@ impl Upkeep {
                 self.drain_end = Some(self.drain_end.unwrap_or(until).min(until));
             }
         }
+        self.dates.on_entry();
         for slot in records.iter().filter_map(|record| slot_of(&record.event)) {
             timers.arm_slot(slot, replica);
             if let Some(task) = replica.tasks().get(slot) {
@@ -168,6 +172,9 @@ impl Upkeep {
         if !checks.is_empty() {
             return Some(Request::CheckDeadlines { checks, since: Since });
         }
+        if let Some(request) = self.dates.due(replica, now) {
+            return Some(request);
+        }
         if let Some((bulk, _)) = replica.staged().find(|(_, staged_at)| staged_at.plus(STAGE_LIFETIME) <= now)
         {
             return Some(Request::AbandonStaged { bulk });
@@ -199,6 +206,7 @@ impl Upkeep {
             .chain([
                 self.calendars.next(),
                 self.business_days.next(),
+                self.dates.next(replica),
                 self.drain_end,
                 attendance,
                 minute,

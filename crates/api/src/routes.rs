@@ -27,7 +27,7 @@ use crate::handlers::limits::{breakers, gates, quotas};
 use crate::handlers::monitors::{self, ping_keys, pings};
 use crate::handlers::reports::{self, statistics};
 use crate::handlers::schedules::{self, calendars, occurrences};
-use crate::handlers::tasks::{self, apply, batch, bulk, by_name, owners, versions};
+use crate::handlers::tasks::{self, apply, batch, bulk, by_name, owners, reruns, versions};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{
@@ -115,6 +115,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(ledger::get, token(Read, Tasks)),
     operation!(ledger::health, token(Read, Tasks)),
     operation!(ledger::resolve, token(OperateTasks, Task)),
+    operation!(reruns::rerun, token(OperateTasks, Task)),
     // Timers
     operation!(timers::list_by_name, token(Read, Tasks)),
     operation!(timers::set_many_by_name, token(OperateTasks, Tasks), batch::BODY_BYTES_MAX),

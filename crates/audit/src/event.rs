@@ -86,6 +86,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
         Event::Extension(EventExtension::Bulk(event, _)) => super::bulk_operation::bulk_data(event),
         Event::Extension(EventExtension::Exemption(it, task, _)) => super::change::exemption_data(*task, it),
+        Event::Extension(EventExtension::Date(event, _)) => super::by_date::date_data(event),
         Event::Extension(EventExtension::Resolved(task, at, reason, _)) => {
             json!({ "task_id": task.to_string(), "scheduled_at": at.to_string(), "reason": reason })
         }
@@ -470,6 +471,9 @@ fn made_by(occurrence: Occurrence) -> Value {
             json!({ "run_id": run.to_string(), "round": round, "position": step, "item": item })
         }
         Occurrence::Called { step, .. } => json!({ "step_execution_id": step.to_string() }),
+        Occurrence::Joined { .. } if let Some(date) = occurrence.date() => {
+            json!({ "business_date": date.to_string() })
+        }
         Occurrence::Joined { end } => json!({ "last_end_seq": end }),
         Occurrence::Monitor { sequence, .. } | Occurrence::Timer { sequence, .. } => {
             json!({ "seq": sequence })

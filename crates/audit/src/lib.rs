@@ -19,6 +19,7 @@ pub mod backtest;
 pub mod backup;
 mod blocks;
 pub mod bulk_operation;
+mod by_date;
 mod change;
 mod checkpoint;
 mod deadline;

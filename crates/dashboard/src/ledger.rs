@@ -28,9 +28,10 @@ use crate::tasks::shortened;
 /// The days of the default range, which ends today.
 pub(crate) const DEFAULT_DAYS: i32 = 31;
 /// The lists of occurrences: title, the parameter with the position, and verdicts.
-const LISTS: [(&str, &str, &[Verdict]); 2] = [
+const LISTS: [(&str, &str, &[Verdict]); 3] = [
     ("Not done", "not_done", &[Verdict::Failed, Verdict::Missing]),
     ("Exceptions", "exceptions", &[Verdict::Late, Verdict::Excused, Verdict::Resolved]),
+    ("Expected ends", "expected", &[Verdict::Pending]),
 ];
 
 #[derive(Template)]
@@ -225,15 +226,32 @@ impl OccurrenceList {
         start: usize,
     ) -> Result<Self, PageError> {
         let all = view.tasks.iter().flat_map(|task| task.entries.iter().map(move |entry| (task, entry)));
-        let mut found: Vec<_> = all.filter(|(_, entry)| verdicts.contains(&entry.verdict())).collect();
+        let end_of = |task: &TaskDays, entry: &Entry| view.expected_ends.get(&(task.task, entry.at)).copied();
+        let is_listed =
+            |task, entry: &Entry| entry.verdict() != Verdict::Pending || end_of(task, entry).is_some();
+        let mut found: Vec<_> = all
+            .filter(|(task, entry)| verdicts.contains(&entry.verdict()) && is_listed(task, entry))
+            .collect();
         found.sort_by_key(|(_, entry)| Reverse(entry.at));
 
         let mut rows = Vec::new();
         for (task, entry) in found.iter().skip(start).take(ROWS_MAX) {
-            rows.push(OccurrenceRow::of(visitor, task, entry).await?);
+            let mut row = OccurrenceRow::of(visitor, task, entry).await?;
+            if let Some(end) = end_of(task, entry) {
+                let deadline = entry.deadline().map(|due| {
+                    format!(", {} its deadline {due}", if end > due { "after" } else { "before" })
+                });
+                row.reason = visitor
+                    .zone
+                    .localize(&format!("Expected to end at {end}{}", deadline.unwrap_or_default()));
+            }
+            rows.push(row);
         }
         let totals = view.totals();
-        let count = grouped(verdicts.iter().map(|verdict| totals.of(*verdict)).sum::<u64>());
+        let count = match verdicts {
+            [Verdict::Pending] => grouped(found.len() as u64),
+            _ => grouped(verdicts.iter().map(|verdict| totals.of(*verdict)).sum::<u64>()),
+        };
         Ok(Self { title, count, rows, older: None, parameter, start, listed: found.len() })
     }
 

@@ -302,12 +302,14 @@ impl Scope<'_> {
     /// Replaces the action or the trigger, and keeps the fields that both kinds have.
     fn change_kind(&self, section: &Section, target: &mut Value) {
         if section.selector == "action" {
-            ["action", "steps", "approval", "call"].into_iter().for_each(|key| set(target, key, Value::Null));
+            ["action", "steps", "approval", "call", "wait"]
+                .into_iter()
+                .for_each(|key| set(target, key, Value::Null));
         }
         let kind = self.kind(section);
         match kind {
             "workflow" => set(target, "steps", json!({})),
-            "approval" | "call" => set(target, kind, json!({})),
+            "approval" | "call" | "wait" => set(target, kind, json!({})),
             "shell" | "script" => set(target, "action", json!({ "type": "process", kind: "" })),
             _ => set(target, section.selector, json!({ "type": kind })),
         }
@@ -325,6 +327,7 @@ fn kind_of<'a>(document: &'a Value, selector: &str) -> &'a str {
         ("action", _) if document["steps"].is_object() => "workflow",
         ("action", _) if document["approval"].is_object() => "approval",
         ("action", _) if document["call"].is_object() => "call",
+        ("action", _) if document["wait"].is_object() => "wait",
         ("action", "process") if !document["action"]["script"].is_null() => "script",
         ("action", "process") if document["action"]["program"].is_null() => "shell",
         ("trigger", _) if document["trigger"].is_null() => "manual",
@@ -351,7 +354,8 @@ fn set(target: &mut Value, path: &str, value: Value) {
         *child = value;
     } else {
         // These have a meaning even without fields.
-        let may_vanish = value.is_null() && !["hosts", "workspace", "approval", "call"].contains(&key);
+        let may_vanish =
+            value.is_null() && !["hosts", "workspace", "approval", "call", "wait"].contains(&key);
         set(child, rest, value);
         let is_unset = |value: &Value| value.is_null() || *value == false || *value == json!([]);
         is_emptied = may_vanish && child.as_object().is_some_and(|child| child.values().all(is_unset));

@@ -1,5 +1,7 @@
 //! The graph of a workflow's steps on its task's page.
 
+use escapement_domain::deadline::Deadline;
+use escapement_domain::workflow::Wait;
 use escapement_domain::workflow::{Plan, PlannedStep, StepWork};
 use escapement_service::TaskView;
 
@@ -43,6 +45,13 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
     let text = match &step.work {
         _ if step.is_finally => "finally".into(),
         _ if step.extension.allows_failure => "may fail".into(),
+        _ if let Some(wait) = step.wait() => match wait {
+            Wait::Duration(span) => format!("waits {span}"),
+            Wait::TimeOfDay(second) => format!("waits until {}", Deadline::TimeOfDay(*second)),
+            Wait::Event(event, _) => format!("waits for {}", event.name),
+            Wait::Task(task, _) => format!("waits for {}", task_name(visitor, *task)),
+        },
+        _ if let Some(poll) = step.poll() => format!("polls every {}", poll.every),
         StepWork::Approval(_) if has_condition => "approval on a condition".into(),
         StepWork::Approval(approval) => {
             approval.role.as_ref().map_or("approval".into(), |role| format!("approval: {role}"))

@@ -205,10 +205,10 @@ impl TaskPage {
     fn written(&self, visitor: &Visitor) -> String {
         let mut fields = self.definition.as_object().cloned().unwrap_or_default();
         let steps = fields.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
-        for called in steps.filter_map(|(_, step)| step.pointer_mut("/call/task")) {
-            if let Some(Ok(id)) = called.as_str().map(str::parse) {
-                *called = task_name(visitor, id).into();
-            }
+        for (_, step) in steps {
+            escapement_documents::tasks::written::rename_task_of_step(step, &|id| {
+                Some(task_name(visitor, id.parse().ok()?))
+            });
         }
         let order = minimal_steps(&self.definition);
         lift_finally(&mut fields);

@@ -475,6 +475,7 @@ impl Core {
         tokio::task::spawn_local(step_down_with_a_bad_clock(group.clone(), clocks.clone()));
         tokio::task::spawn_local(timekeeper.run());
         tokio::task::spawn_local(TestResultService::record_history(service.clone()));
+        tokio::task::spawn_local(escapement_service::dates::recall_while_leading(service.clone()));
         Notifier::start(service.clone(), leadership.clone());
         tokio::task::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
         tokio::task::spawn_local(advance_while_leading(service.clone(), leadership.clone()));

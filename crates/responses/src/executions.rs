@@ -151,7 +151,7 @@ pub struct Attempt {
     /// The end time.
     #[schema(required = true)]
     pub finished_at: Option<String>,
-    /// The outcome; null while the attempt runs.
+    /// The outcome; null while the attempt runs. A try of a `poll` that is repeated has `not_yet`.
     #[schema(required = true)]
     pub outcome: Option<String>,
     /// The failure class; null if the attempt did not fail.
@@ -451,7 +451,7 @@ impl From<&AttemptRow> for Attempt {
                 && matches!(attempt.worker, AttemptWorker::Agent { is_unreachable: true, .. }),
             started_at: attempt.started_at.to_string(),
             finished_at: attempt.finished_at.map(|instant| instant.to_string()),
-            outcome: attempt.outcome.map(|outcome| outcome.name().into()),
+            outcome: attempt.outcome_name().map(Into::into),
             failure: attempt.failure.map(|class| Failure { class: class.name().into(), code: class.code() }),
             error: attempt.error.as_ref().map(ToString::to_string),
             cpu_seconds: attempt.usage.map(|usage| Duration::from_millis(usage.cpu_ms).as_secs_f64()),

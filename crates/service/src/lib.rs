@@ -15,6 +15,7 @@
 //! | `starts` | who may start a task in each way, and the checks before an attempt |
 //! | `executions` | executions, attempts, output, artifacts, dead letters |
 //! | `ledger` | the verdicts of due occurrences, and the health that follows from them |
+//! | `dates` | joins and waits by date, and reruns |
 //! | `delays` | where the time of an execution went |
 //! | `changes` | who changed tasks and settings, and undoing it |
 //! | `test_results` | the cases of JUnit reports, merged from artifacts |
@@ -44,6 +45,8 @@ pub mod caller;
 pub mod changes;
 pub mod cluster;
 mod consistency;
+#[doc(hidden)]
+pub mod dates;
 pub mod delays;
 pub mod error;
 pub mod executions;

@@ -18,6 +18,7 @@ use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::worker::clocks::ClockWatch;
+use escapement_domain::by_date::DateRequest;
 use escapement_domain::codec;
 use escapement_domain::command::{
     AttemptOutcome, AttemptResult, Command, Due, Origin, Programs, Report, Request, WorkerCapabilities,
@@ -485,6 +486,10 @@ impl TestNode {
         }
 
         for _ in 0..ROUNDS {
+            while self.machine.read(Replica::has_date_questions) {
+                self.scheduler(DateRequest::Plan(self.machine.read(Replica::date_plans)).into());
+            }
+
             let mut due = Vec::new();
             let mut moved = Vec::new();
             let mut corrections = Vec::new();

@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 59] = [
+const DESCRIPTIONS: [(&str, &str); 68] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
@@ -79,6 +79,24 @@ const DESCRIPTIONS: [(&str, &str); 59] = [
     ("TenantTakenOver", "The target of a move decides for the tenant from here on."),
     ("OccurrenceResolved", "The actor closed a failed or missing occurrence, with a reason."),
     ("TaskOwnerChanged", "A task was given to another owner."),
+    ("AwaitedEventReceived", "A published event is the first that matches a `wait` of a run."),
+    (
+        "BusinessDatePlanned",
+        "The leader worked out the business date of a success, a join or a run with waits.",
+    ),
+    ("DateContinued", "The actor released the joins and waits for a date on which a task has not succeeded."),
+    ("EventOfferedToWaits", "A published event was matched against the steps that wait for its name."),
+    ("RerunStarted", "The actor started a rerun of a date. The event lists its tasks."),
+    ("StepPolled", "A try of a `poll` ended, and another follows. This is not a failure."),
+    (
+        "SuccessesRecalled",
+        "The earlier successes of a task were read, because another now depends on its dates.",
+    ),
+    (
+        "TaskOverdue",
+        "An occurrence has not succeeded by its deadline or, with `predicted`, is not expected to.",
+    ),
+    ("TaskRetry", "An attempt failed and will be retried."),
     ("TestQuarantined", "A test case was quarantined, or the end or reason of its quarantine changed."),
     ("TestQuarantineEnded", "The actor ended the quarantine of a test case."),
     ("TestRunExcluded", "A run was excluded from flakiness."),

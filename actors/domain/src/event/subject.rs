@@ -25,6 +25,7 @@ impl Event {
             Self::TaskMissed { .. } => "TaskMissed",
             Self::TaskStarted { .. } => "TaskStarted",
             Self::TaskProgress { .. } => "TaskProgress",
+            Self::TaskRetry { .. } if self.is_try() => "StepPolled",
             Self::TaskRetry { .. } => "TaskRetry",
             Self::TaskRequeued { .. } => "TaskRequeued",
             Self::TaskReleased { .. } => "TaskReleased",
@@ -124,6 +125,7 @@ impl Event {
                 | EventExtension::Resolved(task, ..)
                 | EventExtension::OwnerChanged(task, ..),
             ) => Some(*task),
+            Self::Extension(EventExtension::Date(event, _)) => event.task(),
             Self::Extension(_) if let Some((_, task, _)) = self.lease_event() => Some(task),
             Self::Extension(_) => Some(self.start_event()?.subject()?.0),
             Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),
@@ -207,6 +209,7 @@ impl Event {
     #[must_use]
     pub fn has_test_results(&self) -> bool {
         match self {
+            _ if self.is_try() => false,
             Self::TaskRetry { ended, .. }
             | Self::TaskCompleted { ended, .. }
             | Self::TaskFailed { ended, .. }

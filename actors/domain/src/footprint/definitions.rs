@@ -83,7 +83,7 @@ footprint! {
         heap: subject, roles, groups;
     }
     StepExtension, 120 {
-        heap: description, expression, exclude, rollout;
+        heap: description, expression, exclude, rollout, wait, poll;
         flat: is_join, allows_failure, workspace, split, is_whole_task, reads_commit;
     }
     ActionExtension, 304 {

@@ -342,6 +342,7 @@ footprint! {
     ExecutionId: 16,
     CommandId: 16,
     Timestamp: 8,
+    crate::day::Day: 4,
     Span: 8,
     Hash: 32,
     Occurrence: 32,

@@ -236,6 +236,7 @@ impl Fold<'_> {
         for predecessor in rules.after.iter().flat_map(|after| &after.tasks) {
             self.task(*predecessor).successors.insert(task);
         }
+        self.pass_on_zone(task);
         true
     }
 
@@ -334,6 +335,12 @@ impl Fold<'_> {
                         .and_modify(|run| run.has_started = open.attempts > 0);
                 }
             }
+        }
+
+        // A join may have come before its predecessors.
+        for task in replica.tasks().iter().filter(|task| task.tenant == tenant && task.rules.after.is_some())
+        {
+            self.pass_on_zone(task.id);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The occurrences of tasks that run after others.
 //!
 //! A successor is due whenever its predecessor is, with the same time and date. A task that joins several schedules is
-//! due whenever it runs, and once on a date on which a predecessor has not succeeded.
+//! due whenever it runs, and once on a date on which a predecessor has not succeeded. A join by date is due on
+//! the dates on which all of those schedules are, at the latest of their times.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -69,6 +70,20 @@ impl Reader<'_> {
             .collect()
     }
 
+    /// Whether a task is a join by date, or follows one.
+    fn is_dated(&self, task: TaskId) -> bool {
+        self.ancestors(task)
+            .into_iter()
+            .chain([task])
+            .any(|id| self.row(id).is_some_and(|row| row.is_by_date))
+    }
+
+    /// The time at which such a task is due for a date, if it is.
+    fn due_time(&self, task: TaskId, day: Day) -> Option<Timestamp> {
+        let time = |root| Some(self.days(root, day..=day, &|_, _| true)?.entries.first()?.at);
+        self.roots(task).into_iter().map(time).collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
     pub(super) fn successors(&self, task: TaskId, reach: Reach) -> Vec<Successor> {
         let mut all = vec![Successor { task, is_by_day: self.roots(task).len() > 1 }];
         let mut seen = BTreeSet::new();
@@ -126,7 +141,8 @@ impl Reader<'_> {
                 found.insert(entry.at, (inherited(row, *id, &entry), count));
             }
         }
-        if ancestors.iter().filter(|(_, ancestor)| ancestor.after.is_none()).count() == 1 {
+        let is_dated = self.is_dated(task);
+        if !is_dated && ancestors.iter().filter(|(_, ancestor)| ancestor.after.is_none()).count() == 1 {
             return found.into_values().collect();
         }
 
@@ -137,7 +153,11 @@ impl Reader<'_> {
             }
         }
         by_day.retain(|day, _| self.entries_on(task, *day) == (Vec::new(), false));
-        by_day.into_values().map(|entry| (entry, 1)).collect()
+        let when_due = |entry: Entry| match is_dated {
+            true => Some(inherited(row, task, &Entry { at: self.due_time(task, entry.day)?, ..entry })),
+            false => Some(entry),
+        };
+        by_day.into_values().filter_map(when_due).map(|entry| (entry, 1)).collect()
     }
 }
 
@@ -148,21 +168,38 @@ impl Fold<'_> {
             return;
         }
         for successor in self.reader().successors(task, reach) {
+            let is_dated = self.reader().is_dated(successor.task);
             for (from, count) in stretches {
+                let at =
+                    if is_dated { self.reader().due_time(successor.task, from.day) } else { Some(from.at) };
+                let Some(at) = at else { continue };
                 let row = self.task(successor.task);
-                let entry = inherited(row, task, from);
+                let entry = inherited(row, task, &Entry { at, ..from.clone() });
                 let is_newest = row.newest.is_none_or(|(newest, _)| newest < entry.at);
                 if entry.at < row.after_since {
                     continue;
                 }
 
-                if successor.is_by_day {
+                if successor.is_by_day || is_dated {
                     if self.reader().entries_on(successor.task, entry.day) == (Vec::new(), false) {
                         self.put(successor.task, entry);
                     }
                 } else if is_newest || !self.is_counted(successor.task, &entry) {
                     self.put_stretch(successor.task, &(entry, *count));
                 }
+            }
+        }
+    }
+
+    /// Gives a task, and the tasks after it, the zone of their schedules if they take it.
+    pub(super) fn pass_on_zone(&mut self, task: TaskId) {
+        let followers = self.reader().successors(task, Reach::Unstarted).into_iter().map(|it| it.task);
+        for id in followers.chain([task]) {
+            if self.task(id).inherits_zone
+                && let Some(root) = self.reader().roots(id).first()
+            {
+                let zone = self.task(*root).clock().name();
+                self.task(id).inherit_zone(zone);
             }
         }
     }
@@ -194,6 +231,7 @@ impl Fold<'_> {
         let known = self.get(task, at);
         let day = match &known {
             Some(known) => known.day,
+            None if let Some(date) = occurrence.date() => self.reader().due_time(task, date).map(|_| date)?,
             None => self.day_of_run(task, occurrence, at)?,
         };
 
@@ -203,6 +241,7 @@ impl Fold<'_> {
         let is_first_round = !matches!(occurrence, Occurrence::After { round: 1.., .. });
         if let Some(Deadline::After(span)) = row.deadline.as_ref().map(|rule| rule.deadline)
             && is_first_round
+            && occurrence.date().is_none()
             && entry.outcome == Outcome::Awaited
         {
             // It cannot start before its predecessors have ended.
@@ -213,7 +252,9 @@ impl Fold<'_> {
         let is_stand_in =
             |other: &Entry| other.link == Link::None && other.predecessor().is_some() && other.at != at;
         let stand_in = self.reader().entries_on(task, day).0.into_iter().find(is_stand_in);
-        if let Some(stand_in) = stand_in.filter(|_| self.reader().roots(task).len() > 1) {
+        if let Some(stand_in) =
+            stand_in.filter(|_| self.reader().roots(task).len() > 1 || self.reader().is_dated(task))
+        {
             self.rows
                 .block_mut(self.source, task, stand_in.at)
                 .entries

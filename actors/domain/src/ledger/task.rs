@@ -38,6 +38,9 @@ pub(super) struct TaskRow {
     pub(super) calendars: Vec<Arc<str>>,
     pub(super) deadline: Option<DeadlineRule>,
     pub(super) after: Option<After>,
+    /// Whether it joins them by date, and whether it then takes their zone.
+    pub(super) is_by_date: bool,
+    pub(super) inherits_zone: bool,
     /// Since when it has had these predecessors.
     pub(super) after_since: Timestamp,
     pub(super) successors: BTreeSet<TaskId>,
@@ -125,7 +128,14 @@ impl TaskRow {
         self.calendars = definition.calendars.iter().map(|name| name.as_str().into()).collect();
         self.deadline = rules.deadline.as_deref().cloned();
         self.after = after;
+        self.is_by_date = definition.joins_by_date();
+        self.inherits_zone = self.is_by_date && !definition.has_zone();
         self.deleted_at = None;
+    }
+
+    pub(super) fn inherit_zone(&mut self, zone: &str) {
+        self.zone = (zone != "UTC").then(|| zone.into());
+        self.deadline.iter_mut().for_each(|rule| rule.zone = zone.into());
     }
 
     /// Whether its dates differ from those of UTC.

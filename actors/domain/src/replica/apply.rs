@@ -503,6 +503,7 @@ impl<'a> ApplyContext<'a> {
             RequestExtension::ChangeOwner(task, owner, version, _) => {
                 self.change_owner(*task, owner, *version)
             }
+            RequestExtension::Date(request, _) => self.date_request(request),
             RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
         }
     }

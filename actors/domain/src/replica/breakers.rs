@@ -33,6 +33,7 @@ impl ApplyContext<'_> {
     /// Records the end of an attempt and its effect on the target's breaker.
     pub(super) fn conclude(&mut self, open: &Execution, event: Event) {
         let tenant = open.tenant;
+        let event = if open.id.is_step() { self.judge_try(open, event) } else { event };
         let succeeded = target_succeeded(&event);
         let event = self.replica.shard_mismatch(open, &event).unwrap_or(event);
         let guard = open.rules.claims.as_ref().and_then(|claims| claims.guard.as_ref());

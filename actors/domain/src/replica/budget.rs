@@ -51,6 +51,10 @@ pub(super) enum Work {
     Events,
     /// Steps of chains.
     Chains,
+    /// Waits that a success ends, and the starts of reruns.
+    Dates,
+    /// Matching events against waits.
+    Offers,
     /// Instants of backfills.
     Backfills,
     /// Planning the runs of workflows.
@@ -75,6 +79,7 @@ impl Work {
             Self::SmallStarts | Self::ChainRetries | Self::Grants | Self::HostGrants | Self::Leases => {
                 Capability::BoundedDecisions
             }
+            Self::Dates | Self::Offers => Capability::DateDependencies,
             Self::Starts | Self::Events | Self::Chains | Self::Backfills | Self::Runs | Self::Steps => {
                 Capability::Metering
             }

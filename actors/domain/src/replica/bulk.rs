@@ -206,7 +206,11 @@ impl ApplyContext<'_> {
                 break;
             }
             // Linked temporarily so that later checks see it. The permanent link is made on creation.
-            self.replica.chains.link(tenant, task.task, task.rules.after.as_ref());
+            self.replica.chains.link(
+                tenant,
+                task.task,
+                task.rules.after.as_ref().map(|it| (it, task.definition.joins_by_date())),
+            );
             linked.push(task.task);
         }
         linked.iter().for_each(|task| self.replica.chains.link(tenant, *task, None));

@@ -9,6 +9,7 @@ use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::TenantId;
 use crate::limits::CHAIN_TASKS_MAX;
 use crate::run_values::BusinessDates;
+use crate::schedule::LocalClock;
 use crate::schedule::calendar::Calendar;
 use crate::task::definition::Definition;
 use crate::task::trigger::Trigger;
@@ -34,6 +35,16 @@ impl Replica {
         found
     }
 
+    /// The clock of a task's other dates and of its deadline. A join by date takes that of its predecessors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clock_of(&self, tenant: TenantId, definition: &Definition) -> LocalClock {
+        match definition.joins_by_date() && !definition.has_zone() {
+            true => self.dating_definition(tenant, definition).clock(),
+            false => definition.clock(),
+        }
+    }
+
     /// The calendar whose closed days `previous_business_date` skips.
     #[doc(hidden)]
     #[must_use]
@@ -55,7 +66,11 @@ impl Replica {
             (dating.business_clock().date(at), self.business_calendar(run.tenant, &dating))
         };
 
-        // A join runs at a time of its own, and works for the latest date among its predecessors.
+        if let Some(date) = self.origin_of_run(run).and_then(|origin| origin.occurrence.date()) {
+            return BusinessDates::new(date, dated(definition, run.scheduled_at).1);
+        }
+
+        // Any other join runs at a time of its own, and works for the latest date among its predecessors.
         let causes = self.chains.run(run.run()).into_iter().flat_map(|chain| chain.causes());
         let joined = causes.filter_map(|(task, end)| {
             Some(dated(

@@ -5,6 +5,8 @@
 //!
 //! Invariants: only a task with a deadline has an entry; every watch has exactly one timer.
 
+mod reaching_back;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -63,6 +65,15 @@ pub(super) struct WatchedTask {
     /// Its open runs of a workflow.
     #[serde(with = "Since::<25>")]
     runs: BTreeMap<ExecutionId, BusyTime>,
+    /// The scheduled time of the latest occurrence that was warned of before it started.
+    #[serde(with = "Since::<25>")]
+    warned: Option<Timestamp>,
+}
+
+/// The usual duration after one more success.
+pub(super) fn moving_average(usual: Option<Span>, took: Span) -> Span {
+    let sum = |usual: Span| usual.0.saturating_mul(USUAL_DURATION_PARTS - 1).saturating_add(took.0);
+    usual.map_or(took, |usual| Span(sum(usual) / USUAL_DURATION_PARTS))
 }
 
 /// The time in which a run has had a running step. Waits for hosts, slots and approvals say nothing about the next run.
@@ -92,7 +103,7 @@ footprint! {
 footprint! {
     WatchedTask, 72 {
         heap: rule, runs;
-        flat: usual;
+        flat: usual, warned;
         estimated: watches = watches.heap() + watches.len() * TIMER_BYTES;
     }
 }
@@ -190,7 +201,13 @@ impl Deadlines {
         } else {
             self.tasks.insert(
                 key,
-                Arc::new(WatchedTask { rule, usual: None, watches: BTreeMap::new(), runs: BTreeMap::new() }),
+                Arc::new(WatchedTask {
+                    rule,
+                    usual: None,
+                    watches: BTreeMap::new(),
+                    runs: BTreeMap::new(),
+                    warned: None,
+                }),
             );
         }
     }
@@ -217,8 +234,8 @@ impl Deadlines {
         // A time of day is planned from the watch, and must follow a job's delay.
         let counted_from =
             if due.is_none() && matches!(occurrence, Occurrence::Manual(_)) { start } else { scheduled_at };
-        let watch =
-            Watch { scheduled_at: counted_from, is_from_schedule, due, progress, usual: watched.usual };
+        let usual = watched.usual.filter(|_| watched.warned != Some(scheduled_at));
+        let watch = Watch { scheduled_at: counted_from, is_from_schedule, due, progress, usual };
         if watched.watches.len() >= WATCHES_PER_TASK_MAX {
             // The newest failure matters least: a success that satisfies it satisfies the older ones too.
             let ended = watched.watches.iter().filter(|(_, watch)| !watch.progress.is_open());
@@ -231,13 +248,7 @@ impl Deadlines {
     /// Ends the watches that a success satisfies, and updates the usual duration.
     fn succeed(&mut self, key: TaskKey, execution: ExecutionId, scheduled_at: Timestamp, took: Span) {
         let Some(watched) = self.tasks.get_mut(&key).map(Arc::make_mut) else { return };
-        let average = |usual: Span| {
-            Span(
-                usual.0.saturating_mul(USUAL_DURATION_PARTS - 1).saturating_add(took.0)
-                    / USUAL_DURATION_PARTS,
-            )
-        };
-        watched.usual = Some(watched.usual.map_or(took, average));
+        watched.usual = Some(moving_average(watched.usual, took));
         let satisfied = watched.watches.iter().filter(|(other, watch)| {
             **other == execution || (!watch.progress.is_open() && watch.scheduled_at <= scheduled_at)
         });
@@ -311,8 +322,20 @@ impl Replica {
                 self.deadlines.put(key, *execution, watch);
             }
             Event::TaskScheduled { occurrence: Occurrence::Backfill { .. }, .. } => {}
+            Event::TaskScheduled { occurrence, execution, .. }
+            | Event::TaskSkipped { occurrence, execution, .. }
+                if let Some(date) = occurrence.date() =>
+            {
+                let Some(expected_at) = self.by_date.expected_at(key, date) else { return };
+                let progress = match &record.event {
+                    Event::TaskSkipped { reason, .. } if is_intended(*occurrence, reason) => None,
+                    Event::TaskSkipped { .. } => Some(Progress::Ended(Status::Skipped)),
+                    _ => Some(Progress::Queued),
+                };
+                self.deadlines.start_join(key, expected_at, *execution, progress);
+            }
             Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. }
-                if self.chains.is_backfill_step(*occurrence) => {}
+                if self.is_unwatched_step(tenant, *occurrence) => {}
             Event::TaskScheduled { binding: Some(binding), .. } if self.is_called_by_backfill(binding) => {}
             Event::TaskScheduled { occurrence, scheduled_at, binding, .. } => {
                 let delay = BindingExtension::of(binding.as_deref()).delay.unwrap_or(Span::ZERO);
@@ -387,8 +410,24 @@ impl Replica {
         self.has_start_rules()
             && self.callers_from(binding.caller.as_deref()).any(|run| {
                 matches!(run.occurrence, Occurrence::Backfill { .. })
-                    || self.chains.is_backfill_step(run.occurrence)
+                    || self.makes_up_for_date((run.tenant, run.task), run.occurrence)
+                    || self.is_unwatched_step(run.tenant, run.occurrence)
             })
+    }
+
+    /// Whether it is the run of a join for a backfill or a rerun.
+    pub(super) fn makes_up_for_date(&self, key: TaskKey, occurrence: Occurrence) -> bool {
+        occurrence.date().is_some_and(|date| {
+            occurrence != Occurrence::for_date(date, 0) || self.by_date.expected_at(key, date).is_none()
+        })
+    }
+
+    /// Whether it is a step of a chain whose scheduled time may be long past.
+    fn is_unwatched_step(&self, tenant: TenantId, occurrence: Occurrence) -> bool {
+        let origin = self.chains.origin_of(occurrence);
+        let first = self.chains.first_task_of(occurrence).map(|task| (tenant, task));
+        self.chains.is_backfill_step(occurrence)
+            || origin.zip(first).is_some_and(|(origin, key)| self.makes_up_for_date(key, origin.occurrence))
     }
 
     /// Whether an occurrence that is settled now was due during a pause.

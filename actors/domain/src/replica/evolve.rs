@@ -39,6 +39,7 @@ impl Replica {
         }
         self.logged = self.logged.max(header.at);
         self.follow_deadlines(record);
+        self.follow_dates(record);
         self.evolve_test_history(record);
         self.evolve_monitors(record);
         self.evolve_workflows(record);
@@ -133,6 +134,7 @@ impl Replica {
             EventExtension::Bulk(event, _) => self.evolve_bulk_operation(header, event),
             EventExtension::Exemption(it, id, _) => self.evolve_exemption(record, *id, it),
             EventExtension::OwnerChanged(task, _, owner, _) => self.set_owner(header.tenant, *task, owner),
+            EventExtension::Date(event, _) => self.evolve_dates(record, event),
             // Only the ledger and notifications read it.
             EventExtension::Resolved(..) => {}
             EventExtension::DrainTerms(name, terms, _) => {
@@ -196,7 +198,11 @@ impl Replica {
                 self.revisions += 1;
                 let revision = self.revisions;
                 let rules = self.register_rules(tenant, rules);
-                self.chains.link(tenant, *task, rules.after.as_ref());
+                self.chains.link(
+                    tenant,
+                    *task,
+                    rules.after.as_ref().map(|it| (it, definition.joins_by_date())),
+                );
                 if !rules.calls.is_empty() {
                     self.note_call_author(*slot, definition, &record.header.actor);
                 }
@@ -256,7 +262,7 @@ impl Replica {
     }
 
     pub(super) fn insert_unsearchable_task(&mut self, task: Task) {
-        self.chains.link(task.tenant, task.id, task.rules.after.as_ref());
+        self.chains.link(task.tenant, task.id, task.predecessors());
         self.index_offline((task.tenant, task.id), &task.rules, true);
         self.callers.add((task.tenant, task.id), &task.rules);
         self.listeners.add(&task);

@@ -124,9 +124,10 @@ impl ApplyContext<'_> {
         for (execution, wait) in waits {
             let Some(open) = self.replica.executions.get(execution).cloned() else { continue };
             let Some(event) = execution_rules::timer_expired(&open, *wait, self.at) else { continue };
-            if open.is_delayed() {
+            if open.is_delayed() && !open.id.is_step() {
                 self.end_delay(&open);
             } else if matches!(wait, Wait::Retry { .. }) || !self.replica.are_timeouts_suspended(&open) {
+                let event = self.replica.as_end_of_wait(&open, event, self.at);
                 self.record(open.tenant, self.as_missed_ping(open.tenant, event));
                 self.continue_after(&open);
             }

@@ -203,6 +203,9 @@ impl Replica {
                     | StartRequest::CatchUp { .. }
                     | StartRequest::Backfill { .. }
             ),
+            Request::Extension(RequestExtension::Date(request, _)) => {
+                matches!(**request, crate::by_date::DateRequest::Rerun(_))
+            }
             Request::Extension(RequestExtension::Exemption(change, ..)) => {
                 is_overdrawn && change.exemption().is_some()
             }

@@ -22,6 +22,7 @@
 //! | `starts/` | whether an execution opens, waits, is skipped or is refused, for every way to start it |
 //! | `changing` | atomic changes of several tasks |
 //! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
+//! | `by_date/`, `business_dates` | joins, waits and reruns by date, and the date of a run |
 //! | `calendars`, `backfills`, `backlog`, `bulk_operations`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
 //! | `shards/` | where each tenant lives; the `source` and `target` of a move; `transfer`, which copies one tenant between replicas and must cover all of its state |
 //! | `snapshot`, `restoring`, `fencing`, `tenants` | snapshots, settling a state that was restored from a backup, its fencing tokens, and deleting a tenant |
@@ -38,6 +39,7 @@ pub mod budget;
 mod bulk;
 mod bulk_operations;
 mod business_dates;
+mod by_date;
 pub mod calendars;
 mod calls;
 pub mod causes;
@@ -183,6 +185,7 @@ pub struct Replica {
     publications: Publications,
     calendars: Calendars,
     chains: Chains,
+    by_date: by_date::ByDate,
     workflows: Workflows,
     /// The version of the zone data by which every task is planned; empty if none was adopted.
     zone_data: Arc<str>,
@@ -256,6 +259,7 @@ impl Default for Replica {
             publications: Publications::default(),
             calendars: Calendars::default(),
             chains: Chains::default(),
+            by_date: by_date::ByDate::default(),
             workflows: Workflows::default(),
             zone_data: Arc::default(),
             // Every release replays a log starting from this version.
@@ -471,6 +475,7 @@ impl Replica {
     pub fn left_over(&self) -> bool {
         self.bulks.values().any(Bulk::committed)
             || self.chains.left_over()
+            || self.by_date.left_over()
             || self.holds.has_reviews()
             || self.ready_backfills().next().is_some()
             || self.has_due_runs()

@@ -46,7 +46,8 @@ impl<'a> From<&'a Execution> for RunIdentity<'a> {
 
 /// The zone of a definition, if the state can know it.
 fn offsets_of(definition: &Definition) -> Option<ZoneOffsets> {
-    definition.extension.offsets.clone().or(definition.is_in_utc().then(ZoneOffsets::default))
+    let offsets = definition.extension.offsets.clone().or(definition.is_in_utc().then(ZoneOffsets::default));
+    offsets.filter(|_| definition.has_zone() || !definition.joins_by_date())
 }
 
 impl Replica {
@@ -63,9 +64,10 @@ impl Replica {
 
         // A called task without a zone works on the same day as its caller.
         let caller = binding.and_then(|it| it.caller.as_deref());
-        for run in self.callers_from(caller.filter(|_| !definition.has_zone())) {
+        let is_zoned = |definition: &Definition| definition.has_zone() || definition.joins_by_date();
+        for run in self.callers_from(caller.filter(|_| !is_zoned(definition))) {
             *work += run.definition.size();
-            if let Some(calling) = run.definition.open_definition().ok().filter(Definition::has_zone) {
+            if let Some(calling) = run.definition.open_definition().ok().filter(is_zoned) {
                 offsets = offsets_of(&calling);
                 break;
             }

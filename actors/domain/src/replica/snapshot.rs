@@ -20,6 +20,7 @@ use super::bloom_index::BloomIndex;
 use super::budget::Budget;
 use super::bulk::Bulk;
 use super::bulk_operations::BulkOperations;
+use super::by_date::ByDate;
 use super::calendars::{Calendars, CalendarsSnapshot};
 use super::calls::CallAuthors;
 use super::chains::{self, Chains, WorkflowRun, Workflows};
@@ -79,6 +80,7 @@ pub struct Snapshot {
     publications: Vec<(CommandId, Arc<Publication>)>,
     calendars: Calendars,
     chains: chains::ChainsSnapshot,
+    by_date: ByDate,
     workflows: Vec<(ExecutionId, Arc<WorkflowRun>)>,
     queue: placement::QueueSnapshot,
     zone_data: Arc<str>,
@@ -172,6 +174,8 @@ struct Header {
     catch_ups: CatchUps,
     #[serde(with = "Since::<24>")]
     bulk_operations: BulkOperations,
+    #[serde(with = "Since::<25>")]
+    by_date: ByDate,
 }
 
 /// Why a snapshot cannot be restored.
@@ -207,6 +211,7 @@ impl Replica {
             publications: self.publications.kept().collect(),
             calendars: self.calendars.clone(),
             chains: self.chains.to_snapshot(),
+            by_date: self.by_date.clone(),
             workflows: self.workflows.to_snapshot(),
             queue: self.queue.keep(),
             zone_data: self.zone_data.clone(),
@@ -325,6 +330,7 @@ impl Replica {
             catch_ups: header.catch_ups,
             bulk_operations: header.bulk_operations.into(),
             call_authors: header.call_authors,
+            by_date: header.by_date,
             deadlines: Deadlines::restore(header.deadlines),
             shards: if header.has_shards { Shards::restore(reader)? } else { Shards::default() },
             tasks,
@@ -418,6 +424,7 @@ impl Snapshot {
             holds: self.holds.clone(),
             catch_ups: self.catch_ups.clone(),
             bulk_operations: self.bulk_operations.clone(),
+            by_date: self.by_date.clone(),
             call_authors: self.call_authors.clone(),
             deletions: self.deletions.clone(),
         };

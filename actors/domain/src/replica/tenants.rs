@@ -90,6 +90,7 @@ impl Replica {
         }
         self.forget_backfills(tenant, task);
         self.chains.link(tenant, task, None);
+        self.forget_dates_of((tenant, task));
         self.deadlines.forget((tenant, task));
         self.timers.forget((tenant, task));
         self.holds.forget_task((tenant, task));
@@ -133,6 +134,7 @@ impl Replica {
         self.calendars.forget(tenant);
         self.holds.forget(tenant);
         self.chains.forget(tenant);
+        self.by_date.forget(tenant);
         self.workflows.forget_tenant(tenant);
         self.security.forget(tenant);
         self.notifications.forget(tenant);

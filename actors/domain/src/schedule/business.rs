@@ -35,11 +35,13 @@ pub struct DateRules {
     pub business_days: Option<BusinessDays>,
     /// The zone of an `after` trigger.
     pub timezone: Option<String>,
+    /// Whether an `after` trigger has `by: date`.
+    pub is_by_date: bool,
 }
 
 impl DateRules {
     /// Those of a trigger without such fields.
-    pub const NONE: Self = Self { day_starts_at: 0, business_days: None, timezone: None };
+    pub const NONE: Self = Self { day_starts_at: 0, business_days: None, timezone: None, is_by_date: false };
 }
 
 /// The rule for the occurrences of a schedule.
@@ -93,9 +95,20 @@ impl BusinessClock {
         self.instant(date.start().0 + DAY_MILLIS / 2).plus(Span(1))
     }
 
+    /// The instant at which a date begins.
+    #[must_use]
+    pub fn first_instant(self, date: Day) -> Timestamp {
+        self.instant(date.start().0)
+    }
+
     /// The last instant before a date.
     pub(crate) fn before(self, date: Day) -> Timestamp {
-        Timestamp(self.instant(date.start().0).0 - 1)
+        Timestamp(self.first_instant(date).0 - 1)
+    }
+
+    /// The instant of a date at which the local clock shows this second of the day.
+    pub(crate) fn time_on(self, date: Day, second: u32) -> Timestamp {
+        self.instant(date.start().0 + (i64::from(second) * 1_000 - self.start_millis).rem_euclid(DAY_MILLIS))
     }
 
     fn reading(self, at: Timestamp) -> i64 {

@@ -6,6 +6,7 @@ use super::sealed::Sealed;
 use super::state::Task;
 use super::trigger::Trigger;
 use crate::capability::Capability;
+use crate::identifier::TaskId;
 use crate::schedule::{BusinessClock, DateRules, LocalClock};
 
 impl Definition {
@@ -51,6 +52,23 @@ impl Definition {
     #[must_use]
     pub fn day_starts_at(&self) -> u32 {
         self.each_date_rules().map(|rules| rules.day_starts_at).max().unwrap_or(0)
+    }
+
+    /// Whether its trigger is `after` with `by: date`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn joins_by_date(&self) -> bool {
+        self.each_date_rules().any(|rules| rules.is_by_date)
+    }
+
+    /// The tasks that it joins by date or waits for.
+    #[doc(hidden)]
+    pub fn tasks_by_date(&self) -> impl Iterator<Item = TaskId> {
+        let joined = match &self.trigger {
+            Trigger::After { tasks, .. } if self.joins_by_date() => &tasks[..],
+            _ => &[],
+        };
+        joined.iter().copied().chain(self.awaited_tasks())
     }
 
     fn zone_of_successor(&self) -> Option<&str> {
@@ -103,7 +121,20 @@ impl Rules {
     }
 }
 
+impl Sealed {
+    /// As [`Definition::joins_by_date`]. Most definitions need no decoding.
+    pub(crate) fn joins_by_date(&self) -> bool {
+        self.may_use(Capability::DateDependencies)
+            && self.open_definition().is_ok_and(|it| it.joins_by_date())
+    }
+}
+
 impl Task {
+    /// Its predecessors, and whether it joins them by date.
+    pub(crate) fn predecessors(&self) -> Option<(&std::sync::Arc<super::rules::After>, bool)> {
+        Some((self.rules.after.as_ref()?, self.definition.joins_by_date()))
+    }
+
     /// As [`Rules::may_have_business_days`].
     #[doc(hidden)]
     #[must_use]

@@ -259,12 +259,17 @@ impl Step {
                 exclude,
                 workspace: _,
                 split: _,
+                wait,
+                poll: _,
                 is_whole_task: _,
                 reads_commit: _,
                 rollout: _,
             } = extension;
             for (index, values) in exclude.iter_mut().enumerate() {
                 fields.entries(&format!("exclude/{index}"), CONSTANT, values);
+            }
+            if let Some(crate::workflow::Wait::Event(event, _)) = wait.as_deref_mut() {
+                fields.entries("wait/filter", CONSTANT, &mut event.filter);
             }
         });
 

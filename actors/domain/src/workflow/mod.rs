@@ -11,6 +11,7 @@ mod messages;
 mod plan;
 mod rollout;
 pub mod split;
+mod waiting;
 mod workspace;
 
 pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
@@ -22,6 +23,8 @@ pub use messages::{
 };
 pub use plan::{Plan, PlannedStep};
 pub use rollout::{HostOrder, KeptRollout};
+#[doc(hidden)]
+pub use waiting::{AwaitedEvent, Poll, Wait};
 pub(crate) use workspace::add_set_up;
 pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};
 

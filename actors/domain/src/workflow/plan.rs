@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Axis, KeptStep, Step, StepWork, When, WorkspaceUse};
+use super::{Axis, KeptStep, Step, StepWork, Wait, When, WorkspaceUse};
 use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
 use crate::execution::state::Status;
@@ -299,6 +299,7 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
     };
     let (retry, retry_on, max_losses) = match step.retry {
         Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
+        None if let Some(poll) = step.poll() => (poll.retry(), None, workflow.max_losses),
         // A program may fail after it has requested the reboot, so only the step can ask for retries.
         None if action.extension().reboots => (crate::task::definition::Retry::NONE, None, None),
         None => (workflow.retry, workflow.retry_on.clone(), workflow.max_losses),
@@ -322,7 +323,8 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         retry,
         retry_on,
         max_losses,
-        circuit_breaker: workflow.circuit_breaker,
+        circuit_breaker: workflow.circuit_breaker.filter(|_| step.poll().is_none()),
+        execution_timeout: step.poll().map(|poll| poll.within).or(step.wait().and_then(Wait::within)),
         delivery: workflow.delivery,
         priority: workflow.priority,
         resources: step.resources.clone(),
@@ -347,7 +349,7 @@ fn step_rules(definition: &Definition, step: &Step) -> Rules {
             claims: None,
             ..rules
         },
-        None if step.call().is_some() => Rules {
+        None if step.call().is_some() || step.wait().is_some() => Rules {
             requirement: Requirement::Workflow { since: Since },
             queue_timeout: None,
             claims: None,

@@ -42,6 +42,8 @@ request_body! {
         /// Why it needs no further action.
         #[schema(max_length = 1024)]
         reason: String = required(read::line(REASON_BYTES_MAX)),
+        /// Whether the joins by date and the waits for its date go on without it. Default: false.
+        release: bool = optional(Field::boolean) or false,
     }
 }
 
@@ -200,7 +202,7 @@ pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
     Ok(HttpResponse::Ok().json(health))
 }
 
-/// Closes a failed or missing occurrence with a reason. It starts nothing. The task may have been deleted.
+/// Closes a failed or missing occurrence with a reason. It starts nothing, except with `release`. The task may have been deleted.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/resolve", operation_id = "resolve_occurrence", tag = "tasks",
     params(TaskInPath, IdempotencyKey),
@@ -216,7 +218,7 @@ pub(crate) async fn resolve(call: Call, body: Content) -> Result<HttpResponse, P
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let task = call.task()?;
-    let OccurrenceResolution { scheduled_at, reason } =
+    let OccurrenceResolution { scheduled_at, reason, release } =
         read::document(node, OccurrenceResolution::read).map_err(Problem::invalid)?;
 
     let ledger = call.service.ledger_service();
@@ -230,7 +232,12 @@ pub(crate) async fn resolve(call: Call, body: Content) -> Result<HttpResponse, P
         found => found.ok().and_then(|mut view| view.tasks.pop()),
     };
 
-    let entry = ledger.resolve(&caller, task, scheduled_at, &reason).await?;
+    let entry = match release {
+        true => {
+            call.service.date_service().resolve_and_continue(&caller, task, scheduled_at, &reason).await?
+        }
+        false => ledger.resolve(&caller, task, scheduled_at, &reason).await?,
+    };
     let mut resolved = item(&call, &caller, task, &entry);
     if let Some(listed) = listed {
         resolved.task_name = listed.name.to_string();

@@ -130,6 +130,9 @@ impl Problem {
         match rejection {
             RejectionExtension::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
             RejectionExtension::NoSuchBulkOperation(_) => Self::not_found(detail),
+            RejectionExtension::Rerun(..) => {
+                Self::new(StatusCode::CONFLICT, "rerun_refused", "Rerun refused", detail)
+            }
             RejectionExtension::Start(rejection, _) => Self::of_start(rejection, detail),
             _ => unprocessable("rejected", "Request rejected"),
         }

@@ -1,6 +1,7 @@
 //! Arguments that commands of many features share.
 
 pub(crate) mod completion;
+pub(crate) mod confirmation;
 pub(crate) mod document;
 pub(crate) mod listing;
 pub(crate) mod script;

@@ -1,7 +1,5 @@
 //! `execution cancel`.
 
-use std::io::{self, IsTerminal as _, Write as _};
-
 use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
@@ -12,6 +10,7 @@ use escapement_responses::bulk_operations::BulkOperation;
 use super::bulk::{self, BULK_OPTIONS, BulkOptions, executions};
 use super::execution_ref::ExecutionRef;
 use crate::arguments::completion::task_names;
+use crate::arguments::confirmation::confirm;
 
 pub(super) const CANCEL_EXAMPLES: &str = "Examples:
   escapement execution cancel ID
@@ -58,7 +57,8 @@ impl CancelOptions {
             if self.bulk.dry_run || count == 0 {
                 return bulk::show_count(Cancel, count, screen);
             }
-            confirm(count)?;
+            let all = executions(count);
+            confirm(&format!("Cancel {all}?"), &format!("cancelling {all}"), "nothing was cancelled")?;
         }
 
         let started = self.bulk.start(client, Cancel, status).await.map_err(bulk::explain_older_node)?;
@@ -78,20 +78,5 @@ impl CancelOptions {
             .advise(format!("`escapement execution bulk show {} --refused` lists them", operation.id)));
         }
         Ok(())
-    }
-}
-
-fn confirm(count: u64) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() {
-        return Err(Failure::stopped(format!("cancelling {} needs a confirmation", executions(count)))
-            .advise("add --yes if you are sure"));
-    }
-
-    write!(io::stderr(), "Cancel {}? [y/N] ", executions(count))?;
-    let mut reply = String::new();
-    io::stdin().read_line(&mut reply)?;
-    match reply.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::stopped("nothing was cancelled")),
     }
 }

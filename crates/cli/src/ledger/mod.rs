@@ -21,7 +21,7 @@ use escapement_domain::ledger::{Day, Entry, Verdict};
 use escapement_domain::schedule::local_time;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::ledger::export::{Evidence, scope};
-use escapement_responses::ledger::{LedgerPage, PAGE_MAX, Selection, dates, is_exception};
+use escapement_responses::ledger::{LedgerPage, PAGE_MAX, Selection, dates};
 use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
 
 use self::offline::Recomputed;
@@ -87,7 +87,7 @@ fn local_date(at: Timestamp) -> Day {
 }
 
 /// Parses a date, or any time for its date. As in the API, a timestamp has the date that it is written with.
-fn parse_date(text: &str) -> Result<Day, String> {
+pub(crate) fn parse_date(text: &str) -> Result<Day, String> {
     let written = text.get(..10).filter(|_| Timestamp::parse(text).is_ok()).unwrap_or(text);
     Day::parse(written).map_or_else(|| parse_instant(text).map(local_date), Ok)
 }
@@ -126,7 +126,7 @@ pub(crate) async fn fetch(
 
 /// The verdicts whose occurrences are printed one by one.
 fn listed_verdicts(output: Output) -> Vec<Verdict> {
-    Verdict::ALL.into_iter().filter(|verdict| output == Output::Json || is_exception(*verdict)).collect()
+    Verdict::ALL.into_iter().filter(|verdict| output == Output::Json || *verdict != Verdict::Done).collect()
 }
 
 fn show(page: &LedgerPage, query: &LedgerQuery, screen: &mut Screen<'_>) -> Result<(), Failure> {

@@ -134,7 +134,7 @@ impl Recomputed {
         }
         tasks.iter_mut().filter(|it| it.name.is_empty()).for_each(|it| it.name = it.task.to_string().into());
         tasks.sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
-        Ok(LedgerView { as_of: self.as_of, tasks })
+        Ok(LedgerView { as_of: self.as_of, tasks, ..LedgerView::default() })
     }
 
     /// Explains a verdict. Like a node, it names no predecessor that was deleted.

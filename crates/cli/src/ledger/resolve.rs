@@ -19,8 +19,9 @@ use crate::tasks::task_ref::TaskRef;
 const EXAMPLES: &str = "Examples:
   escapement resolve backup --at 2026-03-02 --reason 'the next backup covers it'
   escapement resolve backup --at 2026-03-02T02:00:00Z --reason 'restored manually, see INC-17'
+  escapement resolve prices --at 2026-03-02 --reason 'the exchange was closed' --continue
 
-The occurrence becomes `resolved`, and its incident is closed. Nothing is started: to do the work, retry its execution or backfill it.";
+The occurrence becomes `resolved`, and its incident is closed. Its own work is not started: to do that, retry its execution or backfill it.";
 
 /// Close a failed or missing occurrence with a reason
 #[derive(Debug, Args)]
@@ -35,6 +36,9 @@ pub struct ResolveCommand {
     /// Why it needs no further action
     #[arg(long, value_name = "TEXT")]
     reason: String,
+    /// Let the joins by date and the waits for its date go on without it
+    #[arg(long = "continue")]
+    continues: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -82,19 +86,25 @@ impl ResolveCommand {
             }
         };
 
-        let request = Request::post(["api", "scheduled-tasks", &task, "resolve"])
-            .with_fresh_key()?
-            .json(&json!({ "scheduled_at": at, "reason": self.reason }))?;
+        let mut body = json!({ "scheduled_at": at, "reason": self.reason });
+        if self.continues {
+            body["release"] = true.into();
+        }
+        let request =
+            Request::post(["api", "scheduled-tasks", &task, "resolve"]).with_fresh_key()?.json(&body)?;
         screen.response(&client.execute(&request).await?, |item: &LedgerItem, _| {
             let reason = item.reason.as_deref().unwrap_or_default();
             visible(&format!("{} at {} is {}: {reason}", item.task_name, item.scheduled_at, item.verdict))
-                + "\n"
+                + if self.continues { "\nthe joins and waits for its date continue\n" } else { "\n" }
         })
     }
 
     /// The occurrences that may be meant. The ledger is asked first, because only it knows deleted tasks by name.
     async fn candidates(&self, client: &Client) -> Result<Vec<LedgerItem>, Failure> {
         let (days, verdicts) = match self.at {
+            When::Date(day) if self.continues => {
+                (day..=day, &[Verdict::Failed, Verdict::Missing, Verdict::Resolved][..])
+            }
             When::Date(day) => (day..=day, &[Verdict::Failed, Verdict::Missing][..]),
             When::Instant(at) => (dates_around(at, at), &Verdict::ALL[..]),
         };

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use escapement_client::screen::{or_dash, or_empty};
 use escapement_client::table::{Narrow, Table, shortened};
 use escapement_domain::ledger::{Day, Verdict};
+use escapement_domain::timestamp::Timestamp;
 use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, LedgerTask, legend, mark};
 
 /// Rows of each section of `status`.
@@ -28,8 +29,11 @@ pub(super) fn tables(page: &LedgerPage, days: &RangeInclusive<Day>) -> String {
     }
     let mut parts = vec![format!("{grid}{}  . nothing due\n", legend())];
 
-    parts.extend((!page.items.is_empty()).then(|| occurrences(&page.items)));
-    let unlisted = (totals.due - totals.done).saturating_sub(page.items.len() as u64);
+    let (pending, exceptions): (Vec<_>, Vec<_>) =
+        page.items.iter().partition(|it| it.verdict == Verdict::Pending.name());
+    parts.extend((!exceptions.is_empty()).then(|| occurrences(exceptions.iter().copied())));
+    parts.extend(expected_ends(&pending));
+    let unlisted = (totals.due - totals.done).saturating_sub(exceptions.len() as u64);
     if unlisted > 0 {
         parts.push(format!("{unlisted} more exceptions of frequent tasks are only counted\n"));
     }
@@ -47,7 +51,24 @@ fn marks(task: &LedgerTask, dates: &[String]) -> String {
     dates.iter().map(of_date).collect()
 }
 
-fn occurrences(items: &[LedgerItem]) -> String {
+fn expected_ends(pending: &[&LedgerItem]) -> Option<String> {
+    pending.iter().find(|item| item.expected_end.is_some())?;
+    let mut table = Table::new(["PENDING", "DATE", "EXPECTED END", "DEADLINE"]);
+    for item in pending.iter().filter(|item| item.expected_end.is_some()) {
+        let [end, due] = [&item.expected_end, &item.deadline]
+            .map(|at| at.as_deref().and_then(|at| Timestamp::parse(at).ok()));
+        let mark = if due.is_some() && end > due { " (at risk)" } else { "" };
+        table.row([
+            shortened(&item.task_name),
+            item.date.clone(),
+            or_dash(&item.expected_end),
+            or_dash(&item.deadline) + mark,
+        ]);
+    }
+    Some(table.to_string())
+}
+
+fn occurrences<'a>(items: impl IntoIterator<Item = &'a LedgerItem>) -> String {
     let mut table = Table::new(["TASK", "SCHEDULED AT", "VERDICT", "EXECUTION", "REASON"])
         .narrowing(&[Narrow::Below("REASON"), Narrow::Hide("EXECUTION")]);
     for item in items {

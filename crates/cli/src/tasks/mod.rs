@@ -11,6 +11,7 @@ mod several_schedules;
 pub(crate) mod task;
 pub(crate) mod task_creation;
 pub(crate) mod task_ref;
+mod task_rerun;
 pub(crate) mod task_run;
 pub(crate) mod task_selection;
 pub(crate) mod task_view;

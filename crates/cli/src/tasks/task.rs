@@ -26,6 +26,7 @@ use super::editing::edit;
 use super::pause::PauseOptions;
 use super::task_creation::CreateOptions;
 use super::task_ref::TaskRef;
+use super::task_rerun::RerunOptions;
 use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::{
@@ -139,6 +140,9 @@ pub(crate) enum TaskCommand {
     /// Run a task now
     #[command(after_long_help = RUN_EXAMPLES)]
     Run(RunOptions),
+    /// Run a task again for a business date, with what has used its result
+    #[command(after_long_help = super::task_rerun::EXAMPLES)]
+    Rerun(RerunOptions),
     Pause(PauseOptions),
     /// Resume a paused task; its misfire policy decides about missed fires
     Resume(TaskSelection),
@@ -297,6 +301,7 @@ impl TaskCommand {
             Self::Ping(task) => ping::run(task.find(client).await?, client, screen).await,
             Self::Version(command) => command.run(client, screen).await,
             Self::Occurrence(command) => command.run(client, screen).await,
+            Self::Rerun(options) => options.run(client, screen).await,
             Self::Backfill(command) => command.run(client, screen).await,
         }
     }

@@ -8,6 +8,7 @@ use escapement_client::screen::{exact_time, json_text, or_dash, or_empty, pairs,
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::minimal_fields;
+use escapement_documents::tasks::written;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
 use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_responses::OpenEnum;
@@ -38,7 +39,7 @@ impl Names {
         let mut names: BTreeMap<String, String> = tasks.iter().map(entry).collect();
         let predecessors = tasks.iter().flat_map(|task| &task.definition.trigger.tasks).map(String::as_str);
         let steps = tasks.iter().flat_map(|task| steps_of(&task.definition.action));
-        let called = steps.filter_map(|(_, step)| step["call"]["task"].as_str());
+        let called = steps.filter_map(|(_, step)| written::task_of_step(step));
         let missing: BTreeSet<&str> =
             predecessors.chain(called).filter(|id| !names.contains_key(*id)).collect();
         for id in missing.into_iter().take(LOOKUPS_MAX) {
@@ -219,9 +220,7 @@ fn add_action(sheet: &mut Sheet, action: &Value, names: &Names) {
     }
 
     for (name, mut step) in steps {
-        if let Some(called) = step["call"]["task"].as_str().and_then(|id| names.0.get(id)) {
-            step["call"]["task"] = called.as_str().into();
-        }
+        written::rename_task_of_step(&mut step, &|id| names.0.get(id).cloned());
         let description = take_text(&mut step, "description");
         let script = take_text(&mut step, "script");
         sheet.line("step", format!("{name} {}", json_text(&step)).trim_end());

@@ -6,19 +6,23 @@ use escapement_domain::record::Record;
 use serde_json::Value;
 
 /// Types that carry a person's name, but only accompany another event or request.
-const BOOKKEEPING: [&str; 8] = [
+const BOOKKEEPING: [&str; 11] = [
     "ApiKeyUsed",
+    "AwaitedEventReceived",
     "BackfillEnded",
     "CommandAnswered",
+    "EventOfferedToWaits",
     "HoldsApplied",
     "PreviousValueKept",
+    "SuccessesRecalled",
     "TenantAdded",
     "TestResultsRecorded",
     "WindowAdvanced",
 ];
 /// The fields that a sentence ends with, each after its introduction.
-const DETAILS: [(&str, &str); 6] = [
+const DETAILS: [(&str, &str); 7] = [
     ("subject", ""),
+    ("business_date", "for "),
     ("at", "at "),
     ("from", "from "),
     ("to", "to "),
@@ -83,6 +87,8 @@ pub(super) fn sentence(record: &Record, data: &Value) -> Option<Sentence> {
     let action = match kind {
         _ if record.event.execution().is_some() => execution_phrase(record, data)?.to_owned(),
         "OccurrenceResolved" => "resolved an occurrence of".to_owned(),
+        "DateContinued" => "released the joins and waits after".to_owned(),
+        "RerunStarted" => "started a rerun of".to_owned(),
         "TaskOwnerChanged" => "changed the owner of".to_owned(),
         "TaskOccurrenceChanged" if data["do"] == "skip" => "skipped an occurrence of".to_owned(),
         "TaskOccurrenceChanged" => format!("{}d an occurrence of", data["do"].as_str().unwrap_or("change")),

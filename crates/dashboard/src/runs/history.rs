@@ -181,9 +181,9 @@ fn add_attempts(row: &ExecutionRow, add: &mut impl FnMut(Timestamp, String, Stri
             worker => format!(" started on {worker}"),
         };
         add(attempt.started_at, format!("Attempt {}", attempt.number), started);
-        if let (Some(at), Some(outcome)) = (attempt.finished_at, attempt.outcome) {
+        if let (Some(at), Some(outcome)) = (attempt.finished_at, attempt.outcome_name()) {
             let error = attempt.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-            add(at, format!("Attempt {} {}", attempt.number, outcome.name().replace('_', " ")), error);
+            add(at, format!("Attempt {} {}", attempt.number, outcome.replace('_', " ")), error);
         }
     }
 }

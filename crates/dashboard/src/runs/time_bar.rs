@@ -91,11 +91,12 @@ impl TimeBar {
             idle_since = attempt.finished_at.unwrap_or(reached);
             let class = match attempt.outcome {
                 None => "m-go",
+                _ if attempt.is_try() => "m-off",
                 Some(Outcome::Succeeded) => "m-ok",
                 Some(Outcome::Cancelled | Outcome::HandedBack) => "m-off",
                 Some(Outcome::Failed | Outcome::TimedOut | Outcome::Lost) => "m-no",
             };
-            let outcome = attempt.outcome.map_or("running", Outcome::name).replace('_', " ");
+            let outcome = attempt.outcome_name().unwrap_or("running").replace('_', " ");
             let what = format!("attempt {} {outcome}", attempt.number);
             add(class, attempt.started_at, idle_since, &what);
             let x = percent(attempt.started_at);

@@ -72,7 +72,7 @@ const fn folded(folded_title: &'static str, folded: &'static [&'static [Field]])
     Section { title: "", selector: "", kinds: &[], main: &[], folded_title, folded }
 }
 
-/// The kinds of actions: those of a task end before the last two, and those of a step begin after the first.
+/// The kinds of actions: those of a task end before the last three, and those of a step begin after the first.
 const ACTIONS: &[(&str, &str)] = &[
     ("workflow", "runs a workflow"),
     ("script", "runs a script"),
@@ -84,6 +84,7 @@ const ACTIONS: &[(&str, &str)] = &[
     ("builtin", "built-in operation"),
     ("approval", "waits for approval"),
     ("call", "calls a task"),
+    ("wait", "waits"),
 ];
 
 const TRIGGERS: &[(&str, &str)] = &[
@@ -100,7 +101,7 @@ const TRIGGERS: &[(&str, &str)] = &[
 const ACTION_SECTION: Section = Section {
     title: "Action",
     selector: "action",
-    kinds: ACTIONS.split_at(ACTIONS.len() - 2).0,
+    kinds: ACTIONS.split_at(ACTIONS.len() - 3).0,
     main: ACTION,
     ..folded("More action options", &[ACTION_OPTIONS])
 };
@@ -176,6 +177,20 @@ const ACTION: &[Field] = &[
     field("call.task", Text, "Called task", "Its name or id").of("call"),
     field("call.parameters", Yaml, "Its parameters", "YAML, such as `commit: \"{{parameters.commit}}\"`")
         .of("call"),
+    field("wait.duration", Text, "For a duration", "Such as `10m`").of("wait"),
+    field("wait.until", Text, "Or until a time of day", "Such as `06:00`, on the run's business date")
+        .of("wait"),
+    field("wait.task", Text, "Or for a task", "Its success for the run's business date").of("wait"),
+    field("wait.event", Text, "Or for an event", "Its name").of("wait"),
+    field(
+        "wait.expression",
+        Text,
+        "Condition on the event",
+        "Such as `event.payload.day == run.business_date`",
+    )
+    .of("wait"),
+    field("wait.filter", Yaml, "Values that the event must have", "YAML, such as `/branch: main`").of("wait"),
+    field("wait.within", Text, "Fails after", "Required with a task or an event").of("wait"),
     field("approval.role", Text, "Approver's role", "Default: anyone who may operate the task")
         .of("approval"),
     field("approval.expires", Text, "Expires after", "Default: never").of("approval"),
@@ -240,6 +255,7 @@ const TRIGGER: &[Field] = &[
     field("trigger.expression", Script, "Filter expression", "Such as `event.payload.ref.startsWith('v')`")
         .of("event"),
     field("trigger.tasks", Lines, "Preceding tasks", "One name or id per line").of("after"),
+    field("trigger.by", Text, "Join by", "`date` runs it once for each business date").of("after"),
     field("trigger.condition", Choice("all_succeeded all_done any_failed"), "Required outcome", "")
         .of("after"),
     field("calendars", Words, "Calendars", "Separated by commas"),
@@ -385,6 +401,10 @@ const STEP_OPTIONS: &[Field] = &[
         "Values that must match",
         "In place of a condition. YAML, such as `/parameters/target: production`",
     ),
+    field("poll.every", Text, "Poll every", "Repeats the action until it succeeds"),
+    field("poll.within", Text, "Stop polling after", "The step then fails"),
+    field("poll.until", Text, "Poll until", "Such as `result.body.status == 'done'`"),
+    field("poll.fail_if", Text, "Stop polling if", "The step then fails"),
     field("allow_failure", Flag, "Its failure does not fail the run", ""),
     field("reboots", Flag, "Reboots its host, and succeeds when that is back", ""),
     field("workspace", Choice("shared own none"), "Directory in a task with a workspace", ""),

@@ -84,6 +84,7 @@ impl TimeAxis {
             );
             let class = match attempt.outcome {
                 None => "m-go",
+                _ if attempt.is_try() => "m-off",
                 Some(Outcome::Succeeded) => "m-ok",
                 Some(Outcome::Cancelled | Outcome::HandedBack) => "m-off",
                 Some(Outcome::Failed | Outcome::TimedOut | Outcome::Lost) => "m-no",

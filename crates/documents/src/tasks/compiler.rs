@@ -19,7 +19,8 @@ use super::action::is_placeholder;
 use super::{
     Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
     http_call, inputs, no_occurrence_error, offline, parameters, predecessors, rates, references,
-    step_references, task_env, trigger_settings, trigger_values, watermarks, workspace, written_pointer,
+    step_references, task_env, trigger_settings, trigger_values, waiting, watermarks, workspace,
+    written_pointer,
 };
 
 /// The result of all passes.
@@ -171,6 +172,7 @@ fn resolve(
         parameters::resolve_sources(definition, task, names, errors);
         dates::check(definition, task, errors);
     }
+    waiting::check(definition, task, !unread.lacks("parameters"), errors);
     references::check(definition, task, unread, errors);
 }
 

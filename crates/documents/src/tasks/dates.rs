@@ -1,13 +1,17 @@
-//! The fields of a trigger that are about dates: `business_days`, `day_starts_at`, and the `timezone` of `after`.
+//! The fields of a trigger that are about dates: `business_days`, `day_starts_at`, and the `timezone` and `by` of `after`.
 
 use escapement_domain::deadline::Deadline;
 use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::run_values::TASK_NAME;
 use escapement_domain::schedule::{self as domain, DateRules, FindCalendar, LocalClock, Schedule};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
+use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger};
 use escapement_domain::timestamp::Timestamp;
-use escapement_formats::json::{Field, Node, Shape, ValidationError, ValidationErrors, request_body, shown};
+use escapement_formats::json::{
+    Field, Node, Shape, ValidationError, ValidationErrors, request_body, shown, string_enum,
+};
+use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::enums::Roll;
@@ -33,11 +37,19 @@ request_body! {
     }
 }
 
+string_enum! {
+    /// What the outcomes of a join must have in common.
+    #[derive(Debug, Serialize, ToSchema)]
+    pub(crate) enum JoinKey {
+        Date = "date",
+    }
+}
+
 /// The fields of a trigger of this type that [`read`] reads.
 pub(super) fn fields_of(kind: &str) -> &'static [&'static str] {
     match kind {
         "cron" | "rrule" => &[BUSINESS_DAYS, DAY_STARTS_AT],
-        "after" => &["timezone"],
+        "after" => &["timezone", "by"],
         _ => &[],
     }
 }
@@ -62,7 +74,7 @@ fn offset(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<i8> {
     offset
 }
 
-fn time_of_day(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u32> {
+pub(super) fn time_of_day(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u32> {
     let Some(Deadline::TimeOfDay(second)) =
         Deadline::parse_time_of_day(&field.node.string().unwrap_or_default())
     else {
@@ -98,6 +110,7 @@ fn read_part(part: &Field<'_>, errors: &mut ValidationErrors) -> DateRules {
             .and_then(|field| BusinessDays::read(&field, errors))
             .map(Into::into),
         timezone: field("timezone").and_then(|field| zone(&field, errors)),
+        is_by_date: field("by").and_then(|field| field.word::<JoinKey>(errors)).is_some(),
     }
 }
 
@@ -164,6 +177,28 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
         );
         errors.add(task.pointer_to("trigger"), detail);
     }
+
+    if !definition.joins_by_date() {
+        return;
+    }
+    let place = |name: &str| format!("{}/{name}", task.pointer_to("trigger"));
+    if !matches!(definition.trigger, Trigger::After { condition: AfterCondition::AllSucceeded, .. }) {
+        errors.add(
+            place("condition"),
+            "a join by date runs when all of its tasks have succeeded; leave out `condition`",
+        );
+    }
+    let is_zoned = |name: &str| {
+        !["id", "number", "scheduled_at", TASK_NAME].contains(&name) && !name.ends_with("business_date")
+    };
+    if let Some(reference) =
+        references::first_recorded(definition, is_zoned).filter(|_| !definition.has_zone())
+    {
+        let detail = format!(
+            "`{reference}` in a default, a title or a call needs the zone of this trigger; add `timezone`"
+        );
+        errors.add(place("by"), detail);
+    }
 }
 
 /// The pointer to the name of the calendar in a trigger's `business_days`.
@@ -193,7 +228,7 @@ pub fn zone_warning(definition: &Definition, find: &dyn Fn(TaskId) -> Option<Def
     let Trigger::After { tasks, .. } = &definition.trigger else { return None };
     let predecessor = tasks
         .iter()
-        .filter(|_| !definition.has_zone())
+        .filter(|_| !definition.has_zone() && !definition.joins_by_date())
         .find_map(|task| find(*task).filter(|it| !it.is_in_utc()))?;
     let zone = predecessor.clock().name();
     Some(format!(

@@ -299,7 +299,8 @@ pub(super) fn order_warning(definition: &Definition) -> Option<String> {
         return Some(format!("/hosts: {detail}"));
     }
 
-    let steps = definition.action.steps().iter().filter(|step| step.approval().is_none());
+    let steps =
+        definition.action.steps().iter().filter(|step| step.approval().is_none() && step.wait().is_none());
     let batched =
         steps.filter(|step| step.hosts.iter().chain(&definition.hosts).any(|hosts| is_batched(hosts)));
     (definition.extension.host_order.is_none() && batched.count() > 1).then(|| {

@@ -29,6 +29,7 @@ lints! {
     Hosts = "hosts", true;
     IgnoredFailure = "ignored-failure", true;
     Interpreter = "interpreter", true;
+    Join = "join", false;
     LiteralDollar = "literal-dollar", true;
     MissingNotification = "missing-notification", true;
     MissingSecret = "missing-secret", true;

@@ -124,6 +124,12 @@ fn shorten_step(step: &mut Value) {
     if let Some(call) = fields.get_mut("call").and_then(Value::as_object_mut) {
         call.retain(|_, value| *value != json!({}));
     }
+    if let Some(wait) =
+        fields.get_mut("wait").and_then(Value::as_object_mut).filter(|it| !it.contains_key("filter"))
+        && let Some(expression) = wait.remove("expression")
+    {
+        wait.insert("filter".into(), expression);
+    }
     if let Some(approval) = fields.get_mut("approval").and_then(Value::as_object_mut) {
         approval.retain(|_, value| !value.is_null() && *value != false);
     }

@@ -19,6 +19,7 @@ mod expression;
 mod hosts;
 mod http_call;
 mod inputs;
+mod joins;
 mod kubernetes;
 mod lints;
 mod manual_start;
@@ -51,6 +52,7 @@ mod trigger;
 mod trigger_settings;
 mod trigger_values;
 mod unreachable_steps;
+mod waiting;
 mod warnings;
 mod watermarks;
 mod without_cluster;
@@ -102,6 +104,7 @@ pub use self::without_cluster::{validate_without_cluster, warnings_without_clust
 pub use self::{
     compiler::Compiled,
     dates::{business_calendar_pointer, unfit_calendars, zone_warning},
+    joins::{date_errors, date_warnings},
     lints::{Lint, Warning, silenced_in},
     references::activation_warning,
     warnings::{named_warnings, warnings_of_document},

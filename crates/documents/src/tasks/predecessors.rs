@@ -20,10 +20,14 @@ pub fn written_name(task: Node<'_>) -> Option<String> {
     task.field("name")?.string()
 }
 
-/// The names of tasks in the trigger, the inputs and the calls of a document that has not been validated yet.
+/// The names of tasks in the trigger, the inputs, the calls and the waits of a document that has not been validated yet.
 pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     // Few tasks have predecessors, so skip parsing the others. A key may be written with escapes.
-    if !task.text().contains("tasks") && !task.text().contains("\"call\"") && !task.text().contains("\\u") {
+    if !task.text().contains("tasks")
+        && !task.text().contains("\"call\"")
+        && !task.text().contains("\"wait\"")
+        && !task.text().contains("\\u")
+    {
         return Vec::new();
     }
     let [trigger, inputs, steps, finally, action] =
@@ -41,7 +45,9 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
         let mapped = steps.entries().into_iter().flatten().map(|(_, step)| step);
         mapped.chain(steps.elements().into_iter().flatten())
     });
-    let calls = steps.take(WORKFLOW_STEPS_MAX).filter_map(|step| step.field("call"));
+    let calls = steps
+        .take(WORKFLOW_STEPS_MAX)
+        .filter_map(|step| step.field("call").or_else(|| step.field("wait")?.field("task")));
     let called = calls.filter_map(|call| call.field("task").unwrap_or(call).string());
     texts.chain(sources).chain(called).filter(|text| text.parse::<TaskId>().is_err()).collect()
 }

@@ -27,11 +27,12 @@ use super::call::{self, StepCall};
 use super::enums::StepWorkspace;
 use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
+use super::waiting::{self, StepPoll, StepWait};
 use super::{TaskNames, ValidationContext, expression, inputs, matrix, names, step_lists, step_order};
 
 /// Maximum length of the name of a step or of an axis, in bytes.
 const STEP_NAME_BYTES_MAX: usize = 64;
-/// One step of a workflow. It has one of `action`, `approval` and `call`. A request may have `script` instead, as for a task.
+/// One step of a workflow. It has one of `action`, `approval`, `call` and `wait`. A request may have `script` instead, as for a task.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct WorkflowStep {
     /// A human-readable description.
@@ -94,6 +95,12 @@ pub(crate) struct WorkflowStep {
     /// Makes it start another task, wait for it and take its result.
     #[serde(skip_serializing_if = "Option::is_none")]
     call: Option<StepCall>,
+    /// Makes it wait for a time, an event or another task, without a worker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait: Option<StepWait>,
+    /// Repeats its action until that succeeds and a condition holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    poll: Option<StepPoll>,
     /// Whether it runs last, after every outcome. Its `when` then refers to the run, and is `always` by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     finally: bool,
@@ -143,6 +150,7 @@ impl From<domain::Step> for WorkflowStep {
     fn from(step: domain::Step) -> Self {
         let reboots = step.action().is_some_and(|action| action.extension().reboots);
         let (action, approval, call) = match step.work {
+            _ if step.extension.wait.is_some() => (None, None, None),
             StepWork::Action(action) => (Some(action.into()), None, None),
             StepWork::Approval(approval) => (None, Some(approval.into()), None),
             StepWork::Call(call, _) => (None, None, Some(call.into())),
@@ -187,6 +195,8 @@ impl From<domain::Step> for WorkflowStep {
             action,
             approval,
             call,
+            wait: step.extension.wait.as_deref().map(Into::into),
+            poll: step.extension.poll.as_deref().map(Into::into),
             finally: step.is_finally,
         }
     }
@@ -233,7 +243,7 @@ pub(super) fn placed_steps<'a>(
 /// The actions that workers run, each with its JSON Pointer in the task's document as responses have it.
 pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &DomainAction)> {
     let own = Some(action).filter(|own| !matches!(own, DomainAction::Workflow { .. }));
-    let steps = action.steps().iter();
+    let steps = action.steps().iter().filter(|step| step.wait().is_none());
     let steps =
         steps.filter_map(|step| Some((format!("/action/steps/{}/action", step.name), step.action()?)));
     own.map(|own| ("/action".to_owned(), own)).into_iter().chain(steps)
@@ -371,7 +381,14 @@ fn step(
     let exclude = fields.take("exclude").filter(|_| has_no_matrix || !matrix.is_empty());
     extension.exclude =
         exclude.and_then(|field| matrix::exclusions(&field, &matrix, errors)).unwrap_or_default();
-    let mut work = work(&mut fields, &hosts::context_of(field, context), names, errors);
+    extension.poll = fields.read("poll", errors, waiting::read_poll);
+    let mut work = match fields.take("wait") {
+        Some(wait) => waiting::read_wait(&wait, &mut fields, names, errors).map(|wait| {
+            extension.wait = Some(wait);
+            domain::Wait::WORK
+        }),
+        None => work(&mut fields, &hosts::context_of(field, context), names, errors),
+    };
     if fields.read("reboots", errors, Field::boolean) == Some(true) {
         match &mut work {
             Some(StepWork::Action(action @ DomainAction::Process(_))) => {
@@ -403,6 +420,7 @@ fn step(
         extension: extension.into(),
     };
     check_fields_of_actions(&step, field, errors);
+    waiting::check_step(&step, field, errors);
     Some(step)
 }
 
@@ -428,7 +446,7 @@ fn read_condition(
 }
 
 /// Sorts the keys, so that a definition does not depend on the client that sent it.
-fn canonical(text: String) -> String {
+pub(super) fn canonical(text: String) -> String {
     escapement_formats::json::parse(text.as_bytes()).map(Node::canonical).unwrap_or(text)
 }
 
@@ -505,9 +523,11 @@ fn work(
             errors.add(&approval.pointer, detail);
             None
         }
-        (None, None, None) => {
-            action::missing_work(fields, "a step requires `script`, `action`, `approval` or `call`", errors)
-        }
+        (None, None, None) => action::missing_work(
+            fields,
+            "a step requires `script`, `action`, `approval`, `call` or `wait`",
+            errors,
+        ),
     }
 }
 

@@ -12,6 +12,7 @@ mod rates;
 mod scripts;
 mod step_order;
 mod trigger_values;
+mod waiting;
 mod workflows;
 mod workspaces;
 

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::dates::BusinessDays;
+use super::dates::{BusinessDays, JoinKey};
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::expression::FILTER_KEY;
 use super::{Purpose, TaskNames, ValidationContext, dates, inputs, predecessors, trigger_values};
@@ -107,7 +107,11 @@ pub(crate) enum Trigger {
         /// The required outcome of those tasks. Default: `all_succeeded`.
         #[serde(default)]
         condition: AfterCondition,
-        /// The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC.
+        /// With `date`, it runs once for each business date, when all of those tasks have succeeded for it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        by: Option<JoinKey>,
+        /// The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC, or
+        /// with `by` the zone of those tasks.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(example = "Europe/Berlin")]
         timezone: Option<String>,
@@ -205,6 +209,7 @@ impl From<domain::Trigger> for Trigger {
             domain::Trigger::After { tasks, condition } => Self::After {
                 tasks: tasks.iter().map(ToString::to_string).collect(),
                 condition: AfterCondition(condition),
+                by: dates.is_by_date.then_some(JoinKey::Date),
                 timezone: dates.timezone,
             },
             domain::Trigger::Manual => Self::Manual,

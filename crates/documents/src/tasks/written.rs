@@ -38,6 +38,26 @@ pub fn change_steps(task: &mut Value, change: &dyn Fn(&mut Value)) {
     }
 }
 
+/// The JSON Pointers, within a step, of the tasks that it calls or waits for.
+pub const TASK_POINTERS: [&str; 2] = ["/call/task", "/wait/task"];
+
+/// The task that a step calls or waits for.
+#[must_use]
+pub fn task_of_step(step: &Value) -> Option<&str> {
+    TASK_POINTERS.into_iter().find_map(|pointer| step.pointer(pointer)?.as_str())
+}
+
+/// Replaces that task, if `rename` has a result for it.
+pub fn rename_task_of_step(step: &mut Value, rename: &dyn Fn(&str) -> Option<String>) {
+    for pointer in TASK_POINTERS {
+        if let Some(task) = step.pointer_mut(pointer)
+            && let Some(renamed) = task.as_str().and_then(rename)
+        {
+            *task = renamed.into();
+        }
+    }
+}
+
 /// Writes out each `call: NAME`.
 pub fn expand_calls(task: &mut Value) {
     change_steps(task, &|step| {
@@ -67,6 +87,15 @@ pub fn expand(document: &mut Value) {
     expand_calls(document);
     for_task_and_steps(document, |fields| {
         move_text(fields, "if", "expression");
+        match fields.get_mut("wait") {
+            Some(Value::Object(wait)) => move_text(wait, "filter", "expression"),
+            Some(wait) if wait.is_string() => {
+                let kind =
+                    if wait.as_str().is_some_and(|text| text.contains(':')) { "until" } else { "duration" };
+                *wait = json!({ kind: wait.take() });
+            }
+            _ => {}
+        }
         if let Some(attempts) =
             fields.get("retry").and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()))
         {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::deadline::Deadline;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::Day;
 use escapement_domain::rate::Rate;
 use escapement_domain::schedule::calendar::{Days, Window};
 use escapement_domain::task::definition::Kind;
@@ -211,7 +212,7 @@ macro_rules! encode_with_display {
     )+};
 }
 
-encode_with_display!(Arc<str>, Days, Deadline, Numbers, Rate, Span, TaskId, Timestamp, u64, Window);
+encode_with_display!(Arc<str>, Day, Days, Deadline, Numbers, Rate, Span, TaskId, Timestamp, u64, Window);
 
 impl Encode<Kind> for String {
     fn encode(kind: &Kind) -> impl Serialize {

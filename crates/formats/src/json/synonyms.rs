@@ -70,7 +70,7 @@ const NESTED: [(&str, &[&str]); 5] = [
     ("retry", &["max_attempts", "initial_delay", "max_delay", "multiplier", "retry_on", "max_losses"]),
     ("hosts", &["match", "names", "order", "batch", "stop_after_failures", "if_offline"]),
     ("trigger", &["timezone", "every", "expression", "filter"]),
-    ("steps", &["needs", "if", "when", "matrix", "approval", "call", "allow_failure"]),
+    ("steps", &["needs", "if", "when", "matrix", "approval", "call", "wait", "poll", "allow_failure"]),
 ];
 
 /// Returns the allowed field whose object has a field named `found`.

@@ -69,7 +69,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Bearer, "hooks.manage", NoReach, "put_hook delete_hook rotate_hook_url"),
     (Bearer, "tasks.read", AnyLabel, "list_monitors"),
     (Bearer, "tasks.read", AnyLabel, "get_ledger get_ledger_health"),
-    (Bearer, OPERATE, LabelOfTask, "resolve_occurrence"),
+    (Bearer, OPERATE, LabelOfTask, "resolve_occurrence rerun_task"),
     (Bearer, "tasks.read", LabelOfTask, "get_monitor"),
     (Bearer, OPERATE, LabelOfTask, "rotate_ping_address"),
     (Bearer, "tokens.manage", NoLimits, "get_ping_key rotate_ping_key"),

@@ -49,6 +49,8 @@ impl Selection<'_> {
                     is_problem: false,
                     reason: None,
                     execution_id: None,
+                    expected_end: None,
+                    deadline: None,
                 };
                 rows.push((item, count));
             }

@@ -1,6 +1,7 @@
 //! The ledger: the verdicts of due occurrences. A node and an offline audit both build their results here.
 
 pub mod export;
+pub mod rerun;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -61,6 +62,13 @@ pub struct LedgerItem {
     /// The execution that succeeded, or else the latest one. It may have been pruned.
     #[schema(required = true)]
     pub execution_id: Option<String>,
+    /// When it will have succeeded if everything takes its usual time. Only a pending occurrence of the next 24 hours has it, and
+    /// only if its task has a deadline, a successor or a dependency by date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_end: Option<String>,
+    /// Its deadline, if it has `expected_end`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<String>,
 }
 
 /// The number of occurrences with each verdict.
@@ -148,6 +156,8 @@ impl LedgerItem {
             is_problem: entry.is_problem(),
             reason,
             execution_id: entry.execution(task).map(|id| id.to_string()),
+            expected_end: None,
+            deadline: None,
         }
     }
 }
@@ -217,7 +227,12 @@ pub struct Selection<'a> {
 
 impl Selection<'_> {
     fn item(&self, task: &TaskDays, entry: &Entry) -> LedgerItem {
-        LedgerItem::of(task.task, &task.name, entry, (self.reason)(entry))
+        let end = self.view.expected_ends.get(&(task.task, entry.at));
+        LedgerItem {
+            expected_end: end.map(ToString::to_string),
+            deadline: end.and(entry.deadline()).map(|at| at.to_string()),
+            ..LedgerItem::of(task.task, &task.name, entry, (self.reason)(entry))
+        }
     }
 
     /// A page of the occurrences with some verdicts, without its cursor, and its last position if more follow.

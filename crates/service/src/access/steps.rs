@@ -31,7 +31,7 @@ fn placements(definition: &Definition) -> Vec<(String, Option<&Hosts>)> {
     if steps.is_empty() {
         return vec![("/hosts".into(), definition.hosts.as_deref())];
     }
-    let placed = steps.iter().filter(|step| step.approval().is_none()).map(|step| {
+    let placed = steps.iter().filter(|step| step.approval().is_none() && step.wait().is_none()).map(|step| {
         let hosts = definition.hosts_of(step);
         let is_inherited = step.hosts.is_none() && hosts.is_some();
         (if is_inherited { "/hosts".into() } else { format!("/action/steps/{}/hosts", step.name) }, hosts)

@@ -200,6 +200,7 @@ impl<'a> ChangeService<'a> {
                 self.task_change(caller, (tenant, id), reversal, &place, &names).await?,
             ));
         }
+        self.date_service().check_changes(caller, &items)?;
         let items = self.deps.machine.read(|replica| ordered(items, replica, caller));
         Ok(TaskChangeRequests {
             items: items.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?,

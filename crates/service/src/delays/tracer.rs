@@ -281,6 +281,9 @@ impl<'a> Tracer<'a> {
         let (rules, mut periods) = (self.rules_of(row), Vec::new());
         let is_approval =
             rules.as_ref().is_some_and(|it| matches!(it.requirement, Requirement::Approval { .. }));
+        // Only a wait is a step that neither a worker, a person nor a called task ends.
+        let is_wait =
+            row.id.is_step() && row.callee().is_none() && rules.as_ref().is_some_and(|it| it.is_workflow());
         let waits_for_key = BindingExtension::of(row.binding.as_deref()).key.is_some()
             && rules.as_ref().is_some_and(|it| it.overlap == Overlap::Allow);
 
@@ -291,6 +294,7 @@ impl<'a> Tracer<'a> {
             let period = |reason, detail: &str| vec![Period::new(reason, detail, from, to)];
             periods.extend(match phase {
                 _ if is_approval => period("approval", "waited for an approval"),
+                _ if is_wait => period("wait", "waited as its `wait` says"),
                 Phase::Held(earlier) => {
                     self.with_holds(row, rules.as_deref(), from..to, &|tracer, from, to| {
                         let period = if waits_for_key {

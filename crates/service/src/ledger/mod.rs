@@ -3,13 +3,14 @@
 mod health;
 mod resolving;
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::ledger::{Counts, Day, Entry, Reader, TaskDays};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
@@ -26,6 +27,10 @@ pub const TASKS_MAX: usize = 100_000;
 pub const ENTRIES_MAX: usize = 2_000_000;
 /// Tasks that are read between two yields.
 const TASKS_PER_TURN: usize = 16;
+/// How far ahead ends are estimated, and for how many occurrences.
+const TONIGHT: Span = Span::hours(24);
+const ESTIMATES_PER_TASK_MAX: usize = 2;
+const ESTIMATES_MAX: usize = 500;
 
 feature_service! {
     /// The verdicts of due occurrences.
@@ -65,6 +70,8 @@ pub struct LedgerView {
     pub as_of: Timestamp,
     /// The tasks that have any, by name.
     pub tasks: Vec<TaskDays>,
+    /// When pending occurrences of tonight are expected to have succeeded, by task and scheduled time.
+    pub expected_ends: BTreeMap<(TaskId, Timestamp), Timestamp>,
 }
 
 impl LedgerView {
@@ -97,7 +104,7 @@ impl<'a> LedgerService<'a> {
         }
         self.await_history(caller.consistency).await?;
 
-        let mut view = LedgerView { as_of: self.now(), tasks: Vec::new() };
+        let mut view = LedgerView { as_of: self.now(), ..LedgerView::default() };
         let mut is_known = false;
         let mut listed = 0;
         for (tenant, batch) in self.candidates(caller, query)? {
@@ -136,7 +143,29 @@ impl<'a> LedgerService<'a> {
                 .into();
         }
         view.tasks.sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
+        view.expected_ends = self.expected_ends(caller, &view);
         Ok(view)
+    }
+
+    /// Estimates the first pending occurrences of each task that are due within a day.
+    fn expected_ends(self, caller: &Caller, view: &LedgerView) -> BTreeMap<(TaskId, Timestamp), Timestamp> {
+        let is_tonight =
+            |entry: &&Entry| entry.verdict() == Verdict::Pending && entry.at.since(view.as_of) < TONIGHT;
+        let pending = view.tasks.iter().flat_map(|days| {
+            days.entries
+                .iter()
+                .filter(is_tonight)
+                .take(ESTIMATES_PER_TASK_MAX)
+                .map(|entry| (days.task, entry))
+        });
+        let estimate = |(id, entry): (TaskId, &Entry)| {
+            let end = self.deps.machine.read(|replica| {
+                let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
+                replica.expected_end(task, entry.day, entry.at, view.as_of)
+            });
+            Some(((id, entry.at), end?))
+        };
+        pending.filter_map(estimate).take(ESTIMATES_MAX).collect()
     }
 
     /// The tasks that the caller may read and the query may select, in batches.

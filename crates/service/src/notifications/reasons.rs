@@ -48,9 +48,7 @@ pub(super) fn reason(record: &Record) -> String {
         Event::Placement(PlacementEvent::BreakerOpened { failures, .. }) => {
             format!("{failures} attempts failed in a row")
         }
-        Event::Deadline(event) => {
-            event.overdue().map(|(reason, _)| with_rounded_durations(&reason)).unwrap_or_default()
-        }
+        event if let Some((reason, _)) = event.overdue() => with_rounded_durations(&reason),
         Event::Workflow(WorkflowEvent::ApprovalRequested { name, .. }, _) => format!("step {name}"),
         Event::Workflow(WorkflowEvent::ApprovalDecided { name, comment, .. }, _) => {
             let comment = comment.as_ref().map(|comment| format!(" ({comment})")).unwrap_or_default();

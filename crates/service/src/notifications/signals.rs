@@ -204,6 +204,9 @@ impl<'a> Translator<'a> {
                 return true;
             }
             Event::Deadline(_) if is_selected => Kind::Overdue,
+            Event::Extension(EventExtension::Date(..)) if is_selected && record.event.overdue().is_some() => {
+                Kind::Overdue
+            }
             Event::TaskCompleted { .. } => {
                 self.read_success(record, task).await;
                 return false;

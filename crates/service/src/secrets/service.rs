@@ -181,12 +181,23 @@ impl<'a> SecretService<'a> {
     /// Returns warnings about a definition.
     #[must_use]
     pub fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
+        self.warnings_among(caller, definition, &crate::dates::PlannedTasks::new())
+    }
+
+    /// The same, for one of the definitions that a request writes together.
+    pub(crate) fn warnings_among(
+        self,
+        caller: &Caller,
+        definition: &Definition,
+        planned: &crate::dates::PlannedTasks<'_>,
+    ) -> Vec<String> {
         let tasks = self.task_service();
         let mut found = named_warnings(definition, Some((caller.tenant(), &self.process_rules.get())));
         found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
         found.extend(Lint::Calendar.each(tasks.calendar_warnings(caller, definition)));
         found.extend(Lint::Call.each(tasks.call_warnings(caller, definition)));
         found.extend(Lint::TimeZone.each(tasks.zone_warning(caller, definition)));
+        found.extend(Lint::Join.each(self.date_service().warnings(caller, definition, planned)));
         found.extend(Lint::Requester.each(tasks.requester_warning(caller, definition)));
         found.extend(
             Lint::Hosts

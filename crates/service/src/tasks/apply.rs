@@ -117,8 +117,9 @@ impl<'a> TaskService<'a> {
             Err(refused) => return Err(refused),
         };
         let mut warnings = Vec::new();
+        let planned = crate::dates::planned_tasks(&changes.items);
         for definition in changes.items.iter().filter_map(|(_, change)| change.definition()) {
-            let found = self.secret_service().warnings(caller, definition).into_iter();
+            let found = self.secret_service().warnings_among(caller, definition, &planned).into_iter();
             warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
         }
         for (_, change) in &changes.items {
@@ -174,6 +175,7 @@ impl<'a> TaskService<'a> {
             caller.may_change_task(&task).map_err(|error| about(pointer.clone(), error))?;
             items.push((pointer.clone(), TaskChangeRequest::Delete { task: *id, version: task.version }));
         }
+        self.date_service().check_changes(caller, &items)?;
         parts::fit_into_one(&items).map_err(ServiceError::from)?;
         let ordered = self.deps.machine.read(|replica| super::apply_order::ordered(items, replica, caller));
         let items = ordered.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?;
@@ -226,7 +228,7 @@ impl<'a> TaskService<'a> {
             }
         };
         if id == fresh {
-            let checked = self.validate_new(caller, *node, pointer, names).await;
+            let checked = self.validate_new_among_changes(caller, *node, pointer, names).await;
             let checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
             let paused = checked.state == Some(RequestedState::Paused);
             return Ok(Some(TaskChangeRequest::Create(Box::new(Draft {

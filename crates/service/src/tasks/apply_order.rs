@@ -2,7 +2,7 @@
 //! not have.
 //!
 //! A task is written after all its transitive predecessors, including those reached through unchanged tasks.
-//! The tasks that it calls count as predecessors. Deletions come last, and a task is deleted before its predecessors.
+//! The tasks that it calls or waits for count as predecessors. Deletions come last, and a task is deleted before its predecessors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,8 +39,10 @@ pub(crate) fn ordered(
     predecessors_first(&tasks, |task| planned.calls(task))
         .map_err(|cycle| planned.call_cycle_error(&cycle))?;
     // A task may run after one that calls it, if both exist already.
-    let order = predecessors_first(&tasks, |task| [planned.after(task), planned.calls(task)].concat())
-        .unwrap_or(by_trigger);
+    let order = predecessors_first(&tasks, |task| {
+        [planned.after(task), planned.calls(task), planned.waits(task)].concat()
+    })
+    .unwrap_or(by_trigger);
     let items = order.iter().filter_map(|task| planned.changes.remove(task));
     let (mut written, deleted): (Vec<Item>, Vec<Item>) =
         items.partition(|(_, change)| change.definition().is_some());
@@ -69,6 +71,13 @@ impl PlannedState<'_> {
         match self.changes.get(&task).and_then(|(_, change)| change.definition()) {
             Some(definition) => placed_calls(definition).map(|(_, call)| call.task).collect(),
             None => self.present(task).iter().flat_map(|task| &task.rules.calls).copied().collect(),
+        }
+    }
+
+    fn waits(&self, task: TaskId) -> Vec<TaskId> {
+        match self.changes.get(&task).and_then(|(_, change)| change.definition()) {
+            Some(definition) => definition.awaited_tasks().collect(),
+            None => self.present(task).iter().flat_map(|task| self.replica.awaited_by_date(task)).collect(),
         }
     }
 

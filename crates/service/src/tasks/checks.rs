@@ -51,7 +51,8 @@ impl<'a> TaskService<'a> {
         names: &TaskNames,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let checked = self.validator(caller, creation(caller), pointer, names)(node)?;
-        self.authorize_creation(caller, checked, node, pointer, names)
+        let checked = self.authorize_creation(caller, checked, node, pointer, names)?;
+        self.check_dates(caller, None, checked, node, pointer)
     }
 
     /// Like [`TaskService::check_new_among`], on another thread if it can take long.
@@ -66,8 +67,35 @@ impl<'a> TaskService<'a> {
         pointer: &str,
         names: &TaskNames,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let checked = self.validate_new_among_changes(caller, node, pointer, names).await?;
+        self.check_dates(caller, None, checked, node, pointer)
+    }
+
+    /// Leaves out the checks against other tasks' dates, which need all changes of the request.
+    pub(super) async fn validate_new_among_changes(
+        self,
+        caller: &Caller,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let checked = self.read_definition(caller, node, pointer, creation(caller), names).await?;
         self.authorize_creation(caller, checked, node, pointer, names)
+    }
+
+    /// Checks a task that is saved by itself against those that share dates with it.
+    fn check_dates(
+        self,
+        caller: &Caller,
+        id: Option<TaskId>,
+        checked: ValidatedTask,
+        node: Node<'_>,
+        pointer: &str,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect();
+        let mut errors = self.date_service().errors(caller, id, &checked.definition, &planned, pointer);
+        point_into(node, pointer, &mut errors);
+        if errors.is_empty() { Ok(checked) } else { Err(errors) }
     }
 
     fn authorize_creation(
@@ -186,7 +214,9 @@ impl<'a> TaskService<'a> {
         let task = self.require_task(caller, id).await?;
         caller.may_change_task(&task)?;
         let names = self.names_in(caller, &[node]).await?;
-        self.check_replacement_among(caller, &task, node, "", &names).await
+        let checked = self.check_replacement_among(caller, &task, node, "", &names).await?;
+        self.check_dates(caller, Some(id), checked, node, "")
+            .map_err(|faults| ServiceError::Invalid { faults })
     }
 
     /// Like [`TaskService::check_replacement`], for an authorized caller and with task names already resolved.

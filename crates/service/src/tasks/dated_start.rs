@@ -14,14 +14,14 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 
 impl TaskService<'_> {
-    /// `None` stands for now. A job that has the time of an occurrence makes up for it.
-    pub(super) async fn time_for_date(
+    /// A job that has the time of an occurrence makes up for it.
+    pub(crate) async fn time_for_date(
         self,
         caller: &Caller,
         task: &Task,
         job: &NewJob,
         date: Day,
-    ) -> Result<Option<Timestamp>, ServiceError> {
+    ) -> Result<Timestamp, ServiceError> {
         self.require(Capability::BusinessDays, "starts with `date`").await?;
         let definition = task.definition.open_definition()?;
         let clock = self
@@ -49,7 +49,7 @@ impl TaskService<'_> {
                 && only.at <= now
                 && clock.date(only.at) == date
             {
-                return Ok(Some(only.at));
+                return Ok(only.at);
             }
         }
 
@@ -58,6 +58,6 @@ impl TaskService<'_> {
         let timetable = Timetable::with_calendars(&definition, task.id, task.created_at, &find).ok();
         let only =
             timetable.and_then(|timetable| timetable.only_instant_on(clock, date)).filter(|at| *at < now);
-        Ok(only.map(|at| at.plus(Span(1))).or((date < today).then(|| clock.midday(date))))
+        Ok(only.map(|at| at.plus(Span(1))).unwrap_or(if date < today { clock.midday(date) } else { now }))
     }
 }

@@ -141,7 +141,14 @@ impl<'a> TaskService<'a> {
         let start = authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)?;
         let mut start = self.narrow(caller, &task, start, Way::Manual).await?;
         if let Some((date, job)) = start.date.zip(start.jobs.first_mut()) {
-            job.scheduled_at = self.time_for_date(caller, &task, job, date).await?;
+            if task.definition.open_definition()?.joins_by_date() {
+                let detail = "a join by date runs when its tasks have succeeded for the date; `task rerun` repeats it, and \
+                              `resolve --continue` lets it run without one of them";
+                return Err(ServiceError::Invalid {
+                    faults: vec![ValidationError { pointer: "/date".into(), detail: detail.into() }],
+                });
+            }
+            job.scheduled_at = Some(self.time_for_date(caller, &task, job, date).await?);
         }
         Ok(start)
     }

@@ -41,7 +41,7 @@ impl Wait {
 
 /// Lists what a task and its open executions are waiting for; `next` is its next fire time.
 pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now: Timestamp) -> Vec<Wait> {
-    let mut waits = vec![of_phase(task, next, now)];
+    let mut waits = vec![of_incomplete_date(task, replica).unwrap_or_else(|| of_phase(task, next, now))];
     if let Some((name, until)) = replica.closed_calendar(task) {
         let detail = format!("{}: manual starts are refused, and other work waits", frozen(name, until));
         waits.insert(0, Wait::of_task("calendar", detail));
@@ -73,6 +73,16 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
         waits.extend(missing_offer(task, replica));
     }
     waits
+}
+
+/// The predecessors that a join by date lacks.
+fn of_incomplete_date(task: &Task, replica: &Replica) -> Option<Wait> {
+    let (date, lacking) =
+        replica.incomplete_date(task.tenant, task.id).filter(|_| task.phase() == Phase::Active)?;
+    let names = Vec::from_iter(lacking.into_iter().map(|id| replica.name_of(task.tenant, id)));
+    (!names.is_empty()).then(|| {
+        Wait::of_task("after", format!("waiting for `{}` to succeed for {date}", names.join("` and `")))
+    })
 }
 
 fn of_timers(task: &Task, replica: &Replica) -> Option<Wait> {
@@ -247,6 +257,26 @@ pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<
 fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
     let options = open.options();
     match open.stage {
+        _ if let Some(awaited) = replica.awaited_by(open) => {
+            let limit = open
+                .rules
+                .execution_timeout
+                .map(|within| format!(", until {} at most", open.fired_at.plus(within)));
+            Some(("wait", format!("waiting {awaited}{}", limit.unwrap_or_default())))
+        }
+        Stage::Retrying { until }
+            if let Some(poll) = replica.step_of(open).and_then(|(.., it)| it.step.poll()) =>
+        {
+            let end = open.fired_at.plus(poll.within);
+            Some((
+                "poll",
+                format!(
+                    "polling every {} until {end} at most; try {} is at {until}",
+                    poll.every,
+                    open.attempts + 1
+                ),
+            ))
+        }
         _ if let Some(wait) = parked(open, replica) => Some(wait),
         Stage::RunningSteps { .. } => {
             let callee = open.callee()?;

@@ -237,6 +237,9 @@ impl<'a> WorkflowService<'a> {
     /// Reconstructs the predecessor results of an execution that joins several chains: each predecessor's
     /// last result before it.
     pub(crate) fn joined_ends(self, row: &ExecutionRow) -> Result<Option<String>, ServiceError> {
+        if let Some(date) = row.occurrence.date() {
+            return self.date_service().outcomes_for_retry(row, date);
+        }
         let after = |replica: &Replica| replica.chains().graph().after(row.tenant, row.task).cloned();
         let Some(after) = self.deps.machine.read(after) else { return Ok(None) };
         let only_failures = after.condition == AfterCondition::AnyFailed;

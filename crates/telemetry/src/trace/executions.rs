@@ -170,6 +170,9 @@ impl ExecutionTracker {
                     open.lent_token = holder.lent().map(|lent| lent.token);
                 }
             }
+            Event::TaskRetry { task, execution, .. } if record.event.is_try() => {
+                return [self.attempt_ended(*execution, *task, "not_yet", None), None];
+            }
             Event::TaskRetry { task, execution, ended, .. } => {
                 return [self.attempt_ended(*execution, *task, "failed", error_of(Some(ended))), None];
             }

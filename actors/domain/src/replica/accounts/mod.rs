@@ -101,7 +101,7 @@ kinds! {
         memory, shards;
     executions = executions, accounts, queue, backlogs;
     timers = timers;
-    runs = workflows, chains, publications, backfills, bulk_operations;
+    runs = workflows, chains, by_date, publications, backfills, bulk_operations;
     requests = window, reopened;
     @flat logged, format, corrections, node_lease, turns, revisions;
     @free

@@ -32,11 +32,13 @@ struct Link {
     after: Arc<After>,
     /// The task whose runs it belongs to; itself if its dependencies have different roots.
     root: TaskId,
+    /// Whether it joins them by date, and so is its own root.
+    is_by_date: bool,
 }
 
 footprint! {
     Link, 32 {
-        flat: root;
+        flat: root, is_by_date;
         free: after = "it is shared with the task's rules";
     }
 }
@@ -70,6 +72,10 @@ impl Graph {
         self.links.get(&(tenant, task)).is_some_and(|link| link.root == task)
     }
 
+    pub(super) fn joins_by_date(&self, tenant: TenantId, task: TaskId) -> bool {
+        self.links.get(&(tenant, task)).is_some_and(|link| link.is_by_date)
+    }
+
     /// The tasks of a run that began with `begun_by`: that task, and every task whose dependencies are all
     /// members.
     #[must_use]
@@ -79,7 +85,10 @@ impl Graph {
         while let Some(task) = found.pop() {
             for next in self.successors(tenant, task) {
                 let whole = |after: &Arc<After>| after.tasks.iter().all(|task| members.contains(task));
-                if !members.contains(&next) && self.after(tenant, next).is_some_and(whole) {
+                if !members.contains(&next)
+                    && self.after(tenant, next).is_some_and(whole)
+                    && !self.joins_by_date(tenant, next)
+                {
                     members.insert(next);
                     found.push(next);
                 }
@@ -97,7 +106,7 @@ impl Graph {
     }
 
     /// The direct and transitive dependents of the given tasks.
-    pub(super) fn followers(
+    pub(in crate::replica) fn followers(
         &self,
         tenant: TenantId,
         of: impl IntoIterator<Item = TaskId>,
@@ -199,7 +208,7 @@ impl Graph {
     }
 
     /// Replaces or removes a task's dependencies.
-    pub(super) fn link(&mut self, tenant: TenantId, task: TaskId, after: Option<&Arc<After>>) {
+    pub(super) fn link(&mut self, tenant: TenantId, task: TaskId, after: Option<(&Arc<After>, bool)>) {
         let former = self.links.remove(&(tenant, task));
         for awaited in former.iter().flat_map(|former| &former.after.tasks) {
             let key = (tenant, *awaited);
@@ -209,8 +218,8 @@ impl Graph {
                 self.successors.remove(&key);
             }
         }
-        if let Some(after) = after {
-            self.links.insert((tenant, task), Link { after: after.clone(), root: task });
+        if let Some((after, is_by_date)) = after {
+            self.links.insert((tenant, task), Link { after: after.clone(), root: task, is_by_date });
             for awaited in &after.tasks {
                 self.successors.entry((tenant, *awaited)).or_default().insert(task);
             }
@@ -231,7 +240,8 @@ impl Graph {
                 let roots = link.after.tasks.iter().map(|awaited| self.root(tenant, *awaited));
                 roots.collect::<BTreeSet<_>>()
             };
-            let roots = self.links.get(&(tenant, at)).map(roots).unwrap_or_default();
+            let roots =
+                self.links.get(&(tenant, at)).filter(|link| !link.is_by_date).map(roots).unwrap_or_default();
             let root = if roots.len() == 1 { roots.first().copied().unwrap_or(at) } else { at };
             let changed = match self.links.get_mut(&(tenant, at)) {
                 Some(link) => std::mem::replace(&mut link.root, root) != root,

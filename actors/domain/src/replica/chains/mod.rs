@@ -15,7 +15,7 @@ mod runs;
 mod steps;
 mod workflows;
 
-pub(super) use workflows::ended_without_worker;
+pub(super) use workflows::{ended_without_worker, position};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -110,6 +110,22 @@ impl Chains {
         self.origin_of(occurrence).is_some_and(|origin| origin.backfill().is_some())
     }
 
+    /// The task that began the run of a step.
+    pub(super) fn first_task_of(&self, occurrence: Occurrence) -> Option<TaskId> {
+        let Occurrence::After { run, .. } = occurrence else { return None };
+        Some(self.runs.get(&run)?.begun_by)
+    }
+
+    /// Whether an occurrence is the run of a join by date, or a step of such a run.
+    pub(super) fn is_dated(&self, occurrence: Occurrence) -> bool {
+        self.origin_of(occurrence).map_or(occurrence, |origin| origin.occurrence).date().is_some()
+    }
+
+    /// Whether a task is about to be started or skipped.
+    pub(super) fn is_due(&self, tenant: TenantId, task: TaskId) -> bool {
+        self.due.iter().any(|((_, id), step)| (step.tenant, *id) == (tenant, task))
+    }
+
     /// Whether due steps are left over from an earlier command.
     pub(super) fn left_over(&self) -> bool {
         !self.due.is_empty()
@@ -143,7 +159,7 @@ impl Chains {
     pub(super) fn restore<'a>(snapshot: ChainsSnapshot, tasks: impl Iterator<Item = &'a Task>) -> Self {
         let mut graph = Graph::default();
         for task in tasks.filter(|task| task.rules.after.is_some()) {
-            graph.link(task.tenant, task.id, task.rules.after.as_ref());
+            graph.link(task.tenant, task.id, task.predecessors());
         }
         let backfilled =
             snapshot.runs.iter().filter_map(|(id, run)| Some((run.origin?.backfill()?, *id))).collect();
@@ -212,7 +228,10 @@ impl Replica {
     /// The tasks that wait for a task or call it, including those of a bulk that is not created in full.
     pub(super) fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {
         let existing = self.chains.graph.successors(tenant, task).chain(self.callers.of_task(tenant, task));
-        existing.chain(self.pending_successors(tenant, task)).collect()
+        let mut all = Vec::from_iter(existing.chain(self.pending_successors(tenant, task)));
+        let waiting = Vec::from_iter(self.by_date.dependents((tenant, task)).filter(|it| !all.contains(it)));
+        all.extend(waiting);
+        all
     }
 
     /// The chains.

@@ -191,15 +191,20 @@ impl StepOutcome {
 
 impl Chains {
     /// Replaces a task's dependencies. Outcomes and due steps that it no longer waits for are dropped.
-    pub(in crate::replica) fn link(&mut self, tenant: TenantId, task: TaskId, after: Option<&Arc<After>>) {
+    pub(in crate::replica) fn link(
+        &mut self,
+        tenant: TenantId,
+        task: TaskId,
+        after: Option<(&Arc<After>, bool)>,
+    ) {
         if after.is_none() && self.graph.after(tenant, task).is_none() {
             return;
         }
         self.graph.link(tenant, task, after);
         match after {
-            Some(after) => {
+            Some((after, is_by_date)) => {
                 if let Some(uncounted) = self.uncounted.get_mut(&(tenant, task)) {
-                    uncounted.retain(|awaited, _| after.tasks.contains(awaited));
+                    uncounted.retain(|awaited, _| after.tasks.contains(awaited) && !is_by_date);
                 }
             }
             None => {
@@ -302,7 +307,9 @@ impl Chains {
             correlation_id: &correlation_id,
             requesters: &requesters,
         };
-        let followers: Vec<TaskId> = self.graph.successors(tenant, task).collect();
+        let followers = Vec::from_iter(
+            self.graph.successors(tenant, task).filter(|it| !self.graph.joins_by_date(tenant, *it)),
+        );
         for follower in followers {
             if self.graph.joins(tenant, follower) {
                 self.count(follower, &report);
@@ -360,6 +367,20 @@ impl Chains {
         requesters.extend(report.requesters.iter().cloned());
         let due = DueStep { tenant: report.tenant, unmet: None, correlation_id, causes, requesters };
         self.due.insert((Occurrence::Joined { end: report.sequence }, task), due);
+    }
+
+    /// Makes a join due for a date.
+    pub(in crate::replica) fn make_due(
+        &mut self,
+        (tenant, task): (TenantId, TaskId),
+        occurrence: Occurrence,
+        causes: BTreeMap<TaskId, StepOutcome>,
+        requesters: BTreeSet<Arc<str>>,
+    ) {
+        let latest = causes.values().map(|cause| cause.execution).max();
+        let correlation_id = latest.map(|id| id.to_string().into()).unwrap_or_default();
+        self.due
+            .insert((occurrence, task), DueStep { tenant, unmet: None, correlation_id, causes, requesters });
     }
 
     /// Applies a manual action on a run. `open` is the run's first execution, if it is open.

@@ -45,6 +45,7 @@ impl ApplyContext<'_> {
 
     /// Starts or skips the steps that are due, up to the bound.
     pub(in crate::replica) fn follow(&mut self) {
+        self.follow_dates();
         self.follow_workflows();
         self.follow_chains();
         self.continue_backfills();

@@ -108,6 +108,7 @@ impl Replica {
             publications,
             calendars,
             chains,
+            by_date,
             workflows,
             security,
             notifications,
@@ -177,6 +178,7 @@ impl Replica {
         self.publications.transfer(publications, transfer);
         self.calendars.transfer(calendars, transfer);
         self.chains.transfer(chains, transfer);
+        self.by_date.transfer(by_date, transfer);
         self.workflows.transfer(workflows, transfer);
         self.security.transfer(security, transfer);
         let cluster_head = self.head(TenantId::CLUSTER).sequence;

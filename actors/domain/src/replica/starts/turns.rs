@@ -77,7 +77,8 @@ impl ApplyContext<'_> {
         let chains = &self.replica.chains;
         match start.way.effect(Rule::Overlap) {
             Effect::Open => return Ok(options.is_exclusive),
-            Effect::Policy if !chains.is_backfill_step(start.occurrence) => {}
+            Effect::Policy
+                if !chains.is_backfill_step(start.occurrence) && !chains.is_dated(start.occurrence) => {}
             _ => return Ok(!Defect::OverlappingCall.is_planted()),
         }
 

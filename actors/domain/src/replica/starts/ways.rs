@@ -100,7 +100,11 @@ impl ApplyContext<'_> {
     ) -> Vec<Event> {
         // A clock correction may have left the run's time in the future.
         let origin = self.replica.chains.origin_of(occurrence);
-        let scheduled_at = origin.map_or(self.at, |origin| origin.scheduled_at.min(self.at));
+        let of_date = occurrence
+            .date()
+            .and_then(|date| self.replica.by_date.scheduled_at((task.tenant, task.id), date));
+        let scheduled_at =
+            origin.map(|origin| origin.scheduled_at).or(of_date).map_or(self.at, |at| at.min(self.at));
 
         let start = Start::new(Way::Chain, task, occurrence, scheduled_at);
         match unmet {
@@ -134,6 +138,23 @@ impl ApplyContext<'_> {
             start.binding_mut().extension.change(|options| options.is_exclusive = true);
         }
         self.decide_start(task, start).into_events()
+    }
+
+    /// Decides the start of a task in a rerun. The request has passed the rules of a manual start.
+    pub(in crate::replica) fn decide_rerun(
+        &self,
+        task: &Task,
+        backfill: CommandId,
+        instant: Timestamp,
+        parameters: Option<crate::task::sealed::Sealed>,
+        by: &Arc<str>,
+    ) -> Vec<Event> {
+        let mut start = Start::new(Way::CatchUp, task, Occurrence::Backfill { backfill, instant }, instant);
+        let binding = start.binding_mut();
+        binding.parameters = parameters;
+        binding.requesters.insert(by.clone());
+        binding.extension.change(|options| options.is_catch_up = true);
+        self.place(task, start).into_events()
     }
 
     /// The scheduled time of the executions that a run calls.

@@ -8,6 +8,7 @@ mod backlog;
 mod bounds;
 mod breakers;
 mod bulk_operations;
+mod by_date;
 mod calendars;
 mod catch_ups;
 mod chain_backfills;

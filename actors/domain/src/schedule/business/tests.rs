@@ -33,7 +33,7 @@ fn schedule(expression: &str, roll: Roll, offset: i8, day_starts_at: u32, calend
         syntax: Syntax::Crontab,
     };
     let business_days = Some(BusinessDays { calendar: "bank".into(), roll, offset });
-    let rules = [DateRules { day_starts_at, business_days, timezone: None }];
+    let rules = [DateRules { day_starts_at, business_days, ..DateRules::NONE }];
     Schedule::compile_with_dates(&trigger, &rules, TaskId(1), Timestamp(0), &|_| {
         Some(Arc::new(calendar.clone()))
     })

@@ -5,6 +5,7 @@ pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod by_name;
 pub(crate) mod owners;
+pub(crate) mod reruns;
 pub(crate) mod versions;
 
 use actix_web::HttpResponse;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
+use escapement_documents::tasks::written::TASK_POINTERS;
 use escapement_formats::json::{escaped, nearest};
 use serde_json::Value;
 
@@ -47,7 +48,9 @@ pub(super) fn step_pointers(task: &Value) -> Vec<String> {
 fn pointer_to_task(task: &Value, other: &str) -> String {
     let count = task["trigger"]["tasks"].as_array().map_or(0, Vec::len);
     let awaited = (0..count).map(|index| format!("/trigger/tasks/{index}"));
-    let called = step_pointers(task).into_iter().map(|step| step + "/call/task");
+    let called = step_pointers(task)
+        .into_iter()
+        .flat_map(|step| TASK_POINTERS.map(|pointer| format!("{step}{pointer}")));
     awaited
         .chain(called)
         .find(|pointer| task.pointer(pointer).is_some_and(|name| name == other))
@@ -57,7 +60,11 @@ fn pointer_to_task(task: &Value, other: &str) -> String {
 /// The error for a predecessor or a called task that does not exist.
 pub(super) fn missing_task(manifest: &Manifest, other: &str, names: &BTreeSet<String>) -> String {
     let pointer = pointer_to_task(&manifest.task, other);
-    let verb = if pointer.starts_with("/trigger") { "runs after" } else { "calls" };
+    let verb = match &pointer {
+        _ if pointer.starts_with("/trigger") => "runs after",
+        _ if pointer.ends_with("/wait/task") => "waits for",
+        _ => "calls",
+    };
     let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| *name != manifest.name).collect();
     let advice = nearest(other, &names).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
     let text = format!(

@@ -14,8 +14,8 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    Lint, TaskNames, Warning, compile_without_cluster, named_warnings, no_occurrence_error,
-    predecessor_names, unfit_calendars, zone_warning,
+    Lint, TaskNames, Warning, compile_without_cluster, date_errors, date_warnings, named_warnings,
+    no_occurrence_error, predecessor_names, unfit_calendars, zone_warning,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Hash;
@@ -79,6 +79,8 @@ enum Strictness {
 #[derive(Default)]
 struct Valid<'a> {
     tasks: Vec<(&'a Manifest, Definition)>,
+    /// The position of each task, by the id that stands in for it.
+    positions: BTreeMap<TaskId, usize>,
     /// The name behind each id that stands in for a task of the cluster.
     names: BTreeMap<TaskId, String>,
     calendars: BTreeMap<&'a str, Arc<Calendar>>,
@@ -110,7 +112,9 @@ impl CheckCommand {
         errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
         errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
         for (manifest, definition) in &valid.tasks {
-            let unfit = unfit_calendars(definition, &|name| valid.calendar(name));
+            let mut unfit = unfit_calendars(definition, &|name| valid.calendar(name));
+            // A cycle has been reported.
+            unfit.extend(date_errors(None, definition, &|id| valid.definition(id), now));
             errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
         }
         valid.add_warnings(&found.settings, now, &mut warnings);
@@ -160,6 +164,10 @@ impl<'a> Valid<'a> {
         self.calendars.get(name).cloned()
     }
 
+    fn definition(&self, id: TaskId) -> Option<Definition> {
+        Some(self.tasks[*self.positions.get(&id)?].1.clone())
+    }
+
     fn add_setting(&mut self, setting: &'a Setting, errors: &mut Vec<String>) {
         if let Err(found) = setting.normalized() {
             errors.extend(found.iter().map(|error| setting.error(&error.pointer, &error.detail)));
@@ -196,7 +204,10 @@ impl<'a> Valid<'a> {
             warnings.extend(manifest.shown_warnings(compiled.warnings()));
         }
         match compiled.into_valid() {
-            Ok(task) => self.tasks.push((manifest, task.definition)),
+            Ok(task) => {
+                self.positions.insert(assumed_id(&manifest.name), self.tasks.len());
+                self.tasks.push((manifest, task.definition));
+            }
             Err(mut found) => {
                 found.sort_by_cached_key(|error| manifest.origin.start_of(&error.pointer));
                 errors.extend(found.iter().map(|error| manifest.error(&error.pointer, &error.detail)))
@@ -205,17 +216,13 @@ impl<'a> Valid<'a> {
     }
 
     fn add_warnings(&self, settings: &[Setting], now: Timestamp, warnings: &mut Vec<Warning>) {
-        let mut by_id = BTreeMap::new();
-        for (manifest, definition) in &self.tasks {
-            by_id.insert(assumed_id(&manifest.name), definition);
-        }
-
         for (manifest, definition) in &self.tasks {
             let mut found = named_warnings(definition, None);
             found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
-            let find = |id| by_id.get(&id).map(|other| (*other).clone());
+            let find = |id| self.definition(id);
             found.extend(Lint::Call.each(call_mismatches(definition, &find)));
             found.extend(Lint::TimeZone.each(zone_warning(definition, &find)));
+            found.extend(Lint::Join.each(date_warnings(definition, &find, now)));
             let removed = removed_occurrences::warning(definition, &|name| self.calendar(name), now);
             found.extend(removed.map(|text| Warning { is_strict: false, ..Lint::Calendar.warning(text) }));
             found.extend(Lint::Requester.each(blind_approvals(&manifest.task, &mut settings.iter())));

@@ -2,6 +2,7 @@
 //! and whether it has finished. `export` makes them explicit, and `apply` reverses that.
 
 pub(crate) use escapement_documents::tasks::written::{STEP_LISTS, change_steps, steps_of};
+use escapement_documents::tasks::written::{rename_task_of_step, task_of_step};
 use escapement_formats::json::escaped;
 use serde_json::{Value, json};
 
@@ -9,10 +10,10 @@ use serde_json::{Value, json};
 const SCHEDULE_FIELDS: [&str; 7] =
     ["start_at", "end_at", "max_runs", "calendars", "jitter", "deadline", "inputs"];
 
-/// A task's predecessors and the tasks that it calls, as they are written.
+/// A task's predecessors and the tasks that it calls or waits for, as they are written.
 pub(crate) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
-    let called = steps_of(task).map(|(_, step)| &step["call"]["task"]);
-    task["trigger"]["tasks"].as_array().into_iter().flatten().chain(called).filter_map(Value::as_str)
+    let of_steps = steps_of(task).filter_map(|(_, step)| task_of_step(step));
+    task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str).chain(of_steps)
 }
 
 /// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs`, in `parameters` and in
@@ -45,11 +46,7 @@ pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
         }
     }
     change_steps(task, &|step| {
-        if let Some(called) = step.pointer_mut("/call/task")
-            && let Some(renamed) = called.as_str().and_then(&rename)
-        {
-            *called = renamed.into();
-        }
+        rename_task_of_step(step, &rename);
         if let Some(Value::Object(condition)) = step.get_mut("if") {
             let entries = std::mem::take(condition).into_iter();
             condition.extend(entries.map(|(pointer, value)| (renamed(&pointer).unwrap_or(pointer), value)));
@@ -84,8 +81,9 @@ pub(crate) fn without_other_tasks(task: &Value) -> Value {
         });
     }
     change_steps(&mut task, &|step| {
+        let kind = if step["wait"]["task"].is_string() { "wait" } else { "call" };
         if let Some(fields) = step.as_object_mut()
-            && fields.remove("call").is_some()
+            && fields.remove(kind).is_some()
         {
             fields.entry("action").or_insert(json!({ "type": "builtin", "operation": "noop" }));
         }
@@ -106,8 +104,9 @@ pub(crate) fn with_other_tasks(mut planned: Value, written: &Value) -> Value {
             planned["action"]["steps"][name]["if"] = step["if"].clone();
         }
     }
-    for (name, step) in steps_of(written).filter(|(_, step)| step["call"].is_object()) {
-        planned["action"]["steps"][name]["call"] = step["call"].clone();
+    for (name, step) in steps_of(written).filter(|(_, step)| task_of_step(step).is_some()) {
+        let kind = if step["call"].is_object() { "call" } else { "wait" };
+        planned["action"]["steps"][name][kind] = step[kind].clone();
         planned["action"]["steps"][name]["action"] = Value::Null;
     }
     planned

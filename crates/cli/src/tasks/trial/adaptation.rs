@@ -111,6 +111,10 @@ pub(super) fn remove(object: &mut Value, field: &str) -> Option<Value> {
     object.as_object_mut()?.remove(field).filter(|value| !value.is_null())
 }
 
+fn waits_for_others(step: &Value) -> bool {
+    step["wait"]["within"].is_string()
+}
+
 fn has_setting(file: &Definitions, kind: SettingKind, name: &str) -> bool {
     file.settings.iter().any(|setting| setting.id.kind == kind && setting.id.name == name)
 }
@@ -218,6 +222,10 @@ impl<'a> Adaptation<'a> {
                 (action["user"].is_string(), "runs as you, not as its `user`"),
                 (action["kubernetes"].is_object(), "runs in a local container, not as a Kubernetes Job"),
                 (action["completion"] == "callback", "can receive its callback only from this machine"),
+                (
+                    waits_for_others(step),
+                    "waits for a task or an event, and a try has neither, so it passes at once without a result",
+                ),
                 (reads_cause, "reads an event or a predecessor with `if` or `inputs`, and a try has neither"),
             ];
             let subject =
@@ -287,6 +295,9 @@ impl<'a> Adaptation<'a> {
                 step["matrix"] = json!({ "host": [self.host] });
             }
             remove(step, "hosts");
+            if waits_for_others(step) {
+                step["wait"] = json!({ "duration": "1ms" });
+            }
             self.drop_missing_pools(step);
             let has_workspace = has_workspace && step["workspace"] != "none";
             // In one directory, shards and items would overwrite each other's files.

@@ -5,6 +5,7 @@
 
 mod bad_calls;
 mod bad_input;
+mod batches;
 mod breakage;
 mod business_days;
 mod calls;

@@ -35,6 +35,9 @@ pub fn schedule(
             trigger => describe(trigger),
         };
         sentence.extend(extension.dates.business_days.iter().map(business_days));
+        if extension.dates.is_by_date {
+            sentence += " for the same business date";
+        }
         if let second @ 1.. = extension.dates.day_starts_at {
             sentence += &format!(", in days that begin at {:02}:{:02}", second / 3_600, second / 60 % 60);
         }

@@ -1,19 +1,21 @@
 //! Finds runs that wait for each other, and fails the steps or calls that close the cycle.
 //!
-//! A run holds its pools and its places under limits while its steps and calls wait for others. The leader checks for a
+//! A run holds its pools and its places under limits while its steps, calls and waits wait for others. The leader checks for a
 //! cycle every second, so that no other command pays for the search.
 //!
 //! Invariant: an execution is failed only if no order of ends admits it. Whatever does not wait is assumed to end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::ended_without_worker;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::day::Day;
 use crate::event::ReleaseCause;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
-use crate::execution::state::{Execution, Stage};
+use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::TaskId;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::STEPS_PER_COMMAND_MAX;
@@ -31,6 +33,8 @@ struct Candidate<'a> {
     open: &'a Execution,
     /// The run that ends only after it.
     parent: Option<ExecutionId>,
+    /// The runs with a `wait` that only its success can end.
+    awaited_by: Vec<ExecutionId>,
     needs: Vec<Demand>,
     holds: Vec<Demand>,
 }
@@ -38,10 +42,13 @@ struct Candidate<'a> {
 /// The execution that another waits for, and the resource unless it is a step or call of the other.
 type Blocker = (ExecutionId, Option<Resource>);
 
-/// The run whose waiting steps and calls must fail, and the resource that they wait for.
+/// The run whose waiting steps and calls must fail.
 struct Deadlock {
     run: ExecutionId,
-    resource: Resource,
+    /// The resource that they wait for; `None` if its `wait` for a task gives way.
+    resource: Option<Resource>,
+    /// The execution that the victim waits for.
+    blocker: ExecutionId,
     /// What the queued execution that has their turn waits for. The error names it, because it is the cause.
     needed_ahead: Option<Resource>,
     /// A call that ends the cycle by overtaking, so that nothing must fail.
@@ -57,7 +64,8 @@ fn blockers(candidates: &[Candidate<'_>]) -> BTreeMap<ExecutionId, Blocker> {
     let mut blockers = BTreeMap::new();
     let mut held: BTreeMap<&Resource, (u64, Vec<ExecutionId>)> = BTreeMap::new();
     for candidate in candidates {
-        blockers.extend(candidate.parent.map(|run| (run, (candidate.open.id, None))));
+        let runs = candidate.parent.iter().chain(&candidate.awaited_by);
+        blockers.extend(runs.map(|run| (*run, (candidate.open.id, None))));
         for demand in &candidate.holds {
             let (sum, holders) = held.entry(&demand.resource).or_default();
             *sum += u64::from(demand.amount);
@@ -87,9 +95,60 @@ impl Replica {
     fn runs_by_tenant(&self) -> BTreeMap<TenantId, Vec<ExecutionId>> {
         let mut runs: BTreeMap<_, Vec<_>> = BTreeMap::new();
         if self.supports(Capability::RunNumbers) && !planted::has(Bug::UndetectedDeadlock) {
-            self.workflows.runs.iter().for_each(|(id, run)| runs.entry(run.tenant).or_default().push(*id));
+            for id in &self.workflows.waits.active {
+                self.workflow_run(*id)
+                    .into_iter()
+                    .for_each(|run| runs.entry(run.tenant).or_default().push(*id));
+            }
+            self.workflows.awaited_dates().for_each(|(tenant, ..)| _ = runs.entry(tenant).or_default());
         }
         runs
+    }
+
+    /// The open execution without which a task cannot succeed for a date: its own, or else that of a predecessor.
+    fn needed_for(&self, tenant: TenantId, task: TaskId, date: Day) -> Option<&Execution> {
+        let mut seen = BTreeSet::from([task]);
+        let mut found = vec![task];
+        while let Some(task) = found.pop() {
+            let Some(task) =
+                self.task(tenant, task).filter(|_| self.outcome_for_date(tenant, task, date).is_none())
+            else {
+                continue;
+            };
+            // The state knows the date of only some runs. Another one has the same needs as that of this date.
+            let may_count = |open: &&Arc<Execution>| {
+                let origin = self.origin_of_run(open).map(|origin| origin.occurrence);
+                let own = self
+                    .workflow_run(open.id)
+                    .and_then(|run| run.date())
+                    .or(origin.and_then(Occurrence::date));
+                origin.is_some_and(Occurrence::counts_for_date) && own.is_none_or(|own| own == date)
+            };
+            if let Some(open) = task.activity.open.iter().filter_map(|id| self.execution(*id)).find(may_count)
+            {
+                return Some(open);
+            }
+            found.extend(
+                task.rules.after.iter().flat_map(|after| &after.tasks).filter(|it| seen.insert(**it)),
+            );
+        }
+        None
+    }
+
+    /// The executions that a tenant's waits depend on, with the task and the date of those waits.
+    fn awaited_executions(&self, tenant: TenantId) -> Vec<(&Execution, TaskId, Day)> {
+        let dates = self.workflows.awaited_dates().filter(|(owner, ..)| *owner == tenant);
+        dates.filter_map(|(_, task, date)| Some((self.needed_for(tenant, task, date)?, task, date))).collect()
+    }
+
+    /// The open step of a run that waits for what `blocker` does.
+    fn wait_behind(&self, run: ExecutionId, blocker: ExecutionId) -> Option<&Execution> {
+        let steps = self.workflow_run(run)?.open_steps().filter_map(|id| self.execution(id));
+        steps.map(|step| &**step).find(|step| {
+            let needed =
+                self.awaited_outcome(step).and_then(|(task, date)| self.needed_for(step.tenant, task, date));
+            needed.is_some_and(|open| open.id == blocker)
+        })
     }
 
     /// The steps of a run that may wait for a resource, and its calls. The items of a step all have the same needs, so
@@ -126,22 +185,42 @@ impl Replica {
             Stage::Running(_) | Stage::Retrying { .. } => Default::default(),
         };
         holds.extend(reserved.iter().filter(|(id, _)| *id == open.id).map(|(_, demand)| demand.clone()));
-        Candidate { open, parent: parent_of(open), needs, holds }
+        Candidate { open, parent: parent_of(open), awaited_by: Vec::new(), needs, holds }
     }
 
     fn candidates(&self, tenant: TenantId, runs: &[ExecutionId]) -> Vec<Candidate<'_>> {
-        let dependants: Vec<_> = runs.iter().flat_map(|run| self.dependants(*run, 1)).collect();
-        if dependants.iter().all(|open| !matches!(open.stage, Stage::Queued | Stage::Held)) {
+        let awaited = self.awaited_executions(tenant);
+        let mut dependants: Vec<_> = runs.iter().flat_map(|run| self.dependants(*run, 1)).collect();
+        dependants.extend(awaited.iter().map(|(open, ..)| *open));
+        let waits_itself = |open: &Execution| {
+            let mut steps = self.workflow_run(open.id).into_iter().flat_map(|run| run.open_steps());
+            steps.any(|id| self.execution(id).is_some_and(|step| self.awaited_outcome(step).is_some()))
+        };
+        if dependants
+            .iter()
+            .all(|open| !matches!(open.stage, Stage::Queued | Stage::Held) && !waits_itself(open))
+        {
             return Vec::new();
+        }
+
+        let mut awaited_by = BTreeMap::<_, Vec<_>>::new();
+        for (open, task, date) in awaited {
+            let steps = self.workflows.waiting_for(tenant, task, date).filter_map(|id| self.execution(id));
+            awaited_by.entry(open.id).or_default().extend(steps.map(|step| step.run()));
         }
         let reserved = self.queue.reserved_shares(tenant);
         let held = dependants.iter().filter(|open| open.stage == Stage::Held && !open.id.is_step());
         let tasks: BTreeSet<_> = held.map(|open| open.task).collect();
         let earlier =
             tasks.into_iter().filter_map(|id| self.task(tenant, id)).flat_map(|it| &it.activity.open);
-        let mut ids: BTreeSet<_> = runs.iter().chain(earlier).copied().collect();
+        let mut ids: BTreeSet<_> =
+            runs.iter().chain(earlier).chain(awaited_by.values().flatten()).copied().collect();
         ids.extend(dependants.iter().map(|open| open.id).chain(reserved.iter().map(|(id, _)| *id)));
-        ids.into_iter().filter_map(|id| Some(self.candidate(self.execution(id)?, &reserved))).collect()
+        let candidate = |id| {
+            let awaited_by = awaited_by.remove(&id).unwrap_or_default();
+            Some(Candidate { awaited_by, ..self.candidate(self.execution(id)?, &reserved) })
+        };
+        ids.into_iter().filter_map(candidate).collect()
     }
 
     /// The executions that must end before a held call can overtake the rest of its task. `None` if it could not start even
@@ -211,10 +290,14 @@ impl Replica {
             let (holder, resource) = blockers.get(&id)?.clone();
             let ahead = blockers.get(&holder).filter(|_| self.has_start_rules() && open.stage == Stage::Held);
             let needed_ahead = ahead.and_then(|(_, needed)| needed.clone());
+            let run = match resource {
+                Some(_) => parent_of(open)?,
+                None => self.wait_behind(id, holder)?.run(),
+            };
             // A clean-up gives way only to another.
             Some((
                 (overtaking.is_some(), !self.is_clean_up(open), open.turn),
-                Deadlock { run: parent_of(open)?, resource: resource?, needed_ahead, overtaking },
+                Deadlock { run, resource, blocker: holder, needed_ahead, overtaking },
             ))
         });
         waiting.max_by_key(|(turn, _)| *turn).map(|(_, deadlock)| deadlock)
@@ -241,7 +324,7 @@ impl ApplyContext<'_> {
         let replica = &*self.replica;
         let Some(tenant) = replica.workflow_run(run).map(|run| run.tenant) else { return };
         let deadlock = replica.runs_by_tenant().get(&tenant).and_then(|runs| replica.deadlock(tenant, runs));
-        let Some(Deadlock { resource, needed_ahead, overtaking, .. }) =
+        let Some(Deadlock { resource, blocker, needed_ahead, overtaking, .. }) =
             deadlock.filter(|deadlock| deadlock.run == run)
         else {
             return;
@@ -250,14 +333,25 @@ impl ApplyContext<'_> {
             return self.give_turn((tenant, task), call, ReleaseCause::OverlapAllowed);
         }
 
-        let waits =
-            |open: &&Execution| replica.candidate(open, &[]).needs.iter().any(|it| it.resource == resource);
-        let victims =
-            replica.dependants(run, usize::MAX).into_iter().filter(waits).take(STEPS_PER_COMMAND_MAX);
-        let victims: Vec<_> = victims.cloned().collect();
-        let cause = needed_ahead.as_ref().unwrap_or(&resource);
+        let (victims, error): (Vec<_>, _) = if let Some(resource) = resource {
+            let waits = |open: &&Execution| {
+                replica.candidate(open, &[]).needs.iter().any(|it| it.resource == resource)
+            };
+            let victims = replica.dependants(run, usize::MAX).into_iter().filter(waits);
+            (
+                victims.take(STEPS_PER_COMMAND_MAX).cloned().collect(),
+                error_of(needed_ahead.as_ref().unwrap_or(&resource)),
+            )
+        } else {
+            let Some(step) = replica.wait_behind(run, blocker) else { return };
+            let error = format!(
+                "deadlock: it waited {}, but {blocker} cannot proceed before this run has ended; claim pools in the steps after the wait",
+                replica.awaited_by(step).unwrap_or_default()
+            );
+            (vec![step.clone()], error)
+        };
         for open in &victims {
-            let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Other, error_of(cause))));
+            let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Other, error.clone())));
             let (task, execution, cause) = (open.task, open.id, GiveUpCause::Deadlock { since: Since });
             self.record(tenant, Event::TaskFailed { task, execution, ended, result: None, cause });
         }

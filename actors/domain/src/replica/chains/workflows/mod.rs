@@ -14,6 +14,7 @@ mod deadlock;
 mod host_overlap;
 mod lead;
 mod moves;
+mod polls;
 mod reach;
 mod retry;
 mod rollout;
@@ -21,13 +22,14 @@ mod run;
 mod split;
 mod stalls;
 mod values;
+mod waits;
 mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use by_host::HostStep;
-pub(in crate::replica) use moves::ended_without_worker;
+pub(in crate::replica) use moves::{ended_without_worker, position};
 use reach::Reach;
 use run::Move;
 pub use run::WorkflowRun;
@@ -58,6 +60,7 @@ pub(in crate::replica) struct Workflows {
     plans: BTreeMap<Hash, Weak<Plan>>,
     /// The plans that the runs of each tenant use, by their definition.
     plan_users: Counted<(TenantId, Body), PlanUsers>,
+    waits: waits::WaitIndex,
     pub(in crate::replica) held: Tally,
 }
 
@@ -66,6 +69,7 @@ account! {
         counted: runs, plan_users;
         free:
             due = "an entry is small beside its run",
+            waits = "an entry is small beside its run",
             plans = "counted with `plan_users`",
             held = "the account below format 25";
     }
@@ -134,12 +138,15 @@ impl Workflows {
 
         let first = || PlanUsers { runs: 0, plan_bytes: run.plan.heap() };
         self.plan_users.entry((run.tenant, Body(run.definition.clone()))).or_insert_with(first).runs += 1;
-        if let Some(replaced) = self.runs.insert(id, Arc::new(run)) {
-            self.release(&replaced);
+        let run = Arc::new(run);
+        if let Some(replaced) = self.runs.insert(id, run.clone()) {
+            self.release(id, &replaced);
         }
+        self.waits.update(id, &run, true);
     }
 
-    fn release(&mut self, run: &WorkflowRun) {
+    fn release(&mut self, id: ExecutionId, run: &WorkflowRun) {
+        self.waits.update(id, run, false);
         self.held.remove(run.tenant, run.counted_bytes);
 
         let key = (run.tenant, Body(run.definition.clone()));
@@ -153,13 +160,17 @@ impl Workflows {
     /// Forgets a run.
     pub(in crate::replica) fn forget(&mut self, id: ExecutionId) {
         if let Some(run) = self.runs.remove(&id) {
-            self.release(&run);
+            self.release(id, &run);
             self.unlist(run.tenant, id);
         }
     }
 
     /// Forgets the runs of a deleted tenant.
     pub(in crate::replica) fn forget_tenant(&mut self, tenant: TenantId) {
+        self.runs
+            .iter()
+            .filter(|(_, run)| run.tenant == tenant)
+            .for_each(|(id, run)| self.waits.update(*id, run, false));
         self.runs.retain(|_, run| run.tenant != tenant);
         self.plan_users.retain(|(owner, _), _| *owner != tenant);
         self.held.forget(tenant);
@@ -168,8 +179,14 @@ impl Workflows {
 
     fn change(&mut self, id: ExecutionId, change: impl FnOnce(&mut WorkflowRun)) {
         let Some(run) = self.runs.get_mut(&id).map(Arc::make_mut) else { return };
+        if run.waits.is_some() {
+            self.waits.update(id, run, false);
+        }
         change(run);
         run.end_matrices();
+        if run.waits.is_some() {
+            self.waits.update(id, run, true);
+        }
         let bytes = run.bytes();
         self.held.replace(run.tenant, std::mem::replace(&mut run.counted_bytes, bytes), bytes);
         let (tenant, next) = (run.tenant, run.next_move());
@@ -238,6 +255,7 @@ impl Replica {
     pub(in crate::replica) fn step_ended(&mut self, open: &Execution, status: Status, event: &Event) {
         let Occurrence::Step { run, step, item, .. } = open.occurrence else { return };
         self.note_action(run, open, event);
+        let awaited = self.awaited_outcome(open);
         let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
             let was_stopped = run.has_reached_failure_limit(step);
@@ -269,6 +287,9 @@ impl Replica {
                 });
             }
         });
+        if let Some((task, date)) = awaited {
+            self.update_due((open.tenant, task), date);
+        }
         if open.callee().is_some()
             && self.workflow_run(run).is_some_and(|run| run.leading_call == open.callee())
         {
@@ -313,11 +334,21 @@ impl Replica {
                 let is_called = open.caller().is_some();
                 let reach =
                     if self.supports(Capability::HostlessRuns) { Reach::Nothing } else { Reach::Worked };
+                let key = (tenant, open.task);
+                let sequence = record.header.sequence;
+                let mut needs_date = false;
                 self.workflows.change(*execution, |run| {
                     run.round = *attempt;
                     run.is_called = is_called;
                     run.reach = reach;
+                    for wait in run.plan.steps.iter().filter_map(|planned| planned.step.wait()) {
+                        run.waits.get_or_insert_default().began = sequence;
+                        needs_date |= wait.needs_date();
+                    }
                 });
+                if needs_date {
+                    self.ask_date_of_run(key, *execution, sequence);
+                }
                 self.assign_lead(*execution);
             }
             Event::Workflow(event, _) => self.evolve_workflow(record, event),

@@ -89,6 +89,13 @@ impl ApplyContext<'_> {
             self.continue_call(step, call);
             return true;
         }
+        if let Some((step, event)) = run.satisfied_wait().filter(|_| next == Move::EndWait) {
+            return self.end_wait(step, Some(event.clone()));
+        }
+        let wait = match next {
+            Move::Decide(step) => run.plan.steps[step].step.wait().map(|_| step),
+            _ => None,
+        };
         let stopped =
             if let Move::Stop(step) = next { self.replica.executions.get(&step).cloned() } else { None };
         for event in
@@ -105,6 +112,9 @@ impl ApplyContext<'_> {
             };
             self.record(whole.tenant, event);
             call.into_iter().for_each(|step| self.start_call(&whole, step));
+        }
+        if let Some(step) = wait.and_then(|step| self.replica.workflow_run(id)?.open_step(step)) {
+            self.end_wait_if_over(step);
         }
         stopped.iter().for_each(|step| self.continue_after(step));
         self.continue_after(&whole);
@@ -150,7 +160,7 @@ impl Decider<'_, '_> {
                 None => self.start_item(step, item),
             },
             Move::Finish => vec![self.finished()],
-            Move::Call(_) => Vec::new(),
+            Move::Call(_) | Move::EndWait => Vec::new(),
         }
     }
 
@@ -196,6 +206,9 @@ impl Decider<'_, '_> {
         if planned.step.approval().is_some() {
             let requested = WorkflowEvent::ApprovalRequested { task, run, execution, name };
             return vec![self.scheduled(step, None, true), Event::Workflow(requested, Since)];
+        }
+        if planned.step.wait().is_some() {
+            return vec![self.scheduled(step, None, true)];
         }
         let matrix = match &planned.each_host {
             Some(hosts) => self.matrix_of_hosts(step, hosts),
@@ -372,6 +385,7 @@ impl Decider<'_, '_> {
                 is_whole_task: self.run.plan.steps[step].step.extension.is_whole_task,
                 rollout_host: item.and_then(|item| self.rollout_host(step, item)),
                 shard: item.and_then(|item| self.run.shard(step, item)),
+                delay: self.run.end_of_wait(step, self.now).map(|end| end.since(self.now)),
                 ..BindingExtension::default()
             }
             .into(),
@@ -502,6 +516,6 @@ pub(in crate::replica) fn ended_without_worker(
 }
 
 /// A step's position as it is stored. A definition is too short to have more steps.
-pub(super) fn position(step: usize) -> u16 {
+pub(in crate::replica) fn position(step: usize) -> u16 {
     u16::try_from(step).unwrap_or(u16::MAX)
 }

@@ -21,7 +21,10 @@ impl WorkflowRun {
     /// Records the end of a step or of one of its items.
     pub(super) fn note_reach(&mut self, step: usize, skip: Option<&SkipReason>) {
         let Some(planned) = self.plan.steps.get(step) else { return };
-        let is_work = !planned.is_set_up() && !planned.step.cleans_up() && planned.step.approval().is_none();
+        let is_work = !planned.is_set_up()
+            && !planned.step.cleans_up()
+            && planned.step.approval().is_none()
+            && planned.step.wait().is_none();
         // A rollout judges each of its hosts.
         if self.reach == Reach::Worked || !is_work || planned.is_by_host() {
             return;

@@ -75,6 +75,9 @@ pub struct WorkflowRun {
     pub(super) hosts: Option<Box<HostProgress>>,
     #[serde(with = "Since::<24>")]
     pub(super) reach: Reach,
+    /// Present from its start if it has a `wait` step.
+    #[serde(with = "Since::<25>")]
+    pub(super) waits: Option<Box<super::waits::RunWaits>>,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -86,7 +89,7 @@ pub struct WorkflowRun {
 footprint! {
     WorkflowRun, 336 {
         tenant: tenant;
-        heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts;
+        heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts, waits;
         flat: version, round, forced, stopped, is_called, is_trailing, leading_call, has_acted,
             is_workspace_unused, reach, counted_bytes;
         free: plan = "counted in `Workflows::plan_users`";
@@ -157,6 +160,8 @@ pub(super) enum Move {
     StartItem(usize, u32),
     /// Stops the call of a step, or ends the step.
     Call(ExecutionId),
+    /// Ends a step whose event has arrived.
+    EndWait,
     /// Ends the run.
     Finish,
 }
@@ -199,6 +204,7 @@ impl WorkflowRun {
             is_workspace_unused: false,
             hosts: None,
             reach: Reach::default(),
+            waits: None,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -287,6 +293,9 @@ impl WorkflowRun {
         if let Some(execution) = self.to_stop.first() {
             return Some(Move::Stop(*execution));
         }
+        if self.satisfied_wait().is_some() {
+            return Some(Move::EndWait);
+        }
         let mut is_rollout = false;
         let has_ended = |step: &usize| self.steps[*step].status.is_some();
         for (position, (state, planned)) in self.steps.iter().zip(&self.plan.steps).enumerate() {
@@ -298,6 +307,7 @@ impl WorkflowRun {
             if !state.is_decided
                 && (planned.needs.iter().all(has_ended) || is_early)
                 && (has_ended(&0) || !self.plan.follows_set_up(position))
+                && !self.lacks_date(position)
             {
                 return Some(Move::Decide(position));
             }
@@ -433,6 +443,9 @@ impl WorkflowRun {
     ) {
         self.to_stop.remove(&execution);
         self.calls.remove(&execution);
+        if let Some(waits) = &mut self.waits {
+            waits.received.remove(&super::moves::position(step));
+        }
         let Some((state, planned)) = self.steps.get_mut(step).zip(self.plan.steps.get(step)) else { return };
         state.is_decided = true;
         state.open.remove(&execution);

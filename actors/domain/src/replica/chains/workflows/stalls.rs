@@ -23,7 +23,7 @@ use crate::timestamp::Timestamp;
 impl Replica {
     /// The stalled runs that hold up another one, and runs that must give way in a deadlock.
     pub fn stalled_runs(&self, now: Timestamp) -> impl Iterator<Item = ExecutionId> {
-        let runs = self.workflows.runs.iter();
+        let runs = self.workflows.waits.active.iter().filter_map(|id| self.workflows.runs.get_key_value(id));
         let on_hosts = runs.filter(|(_, run)| run.plan.steps.iter().any(|step| step.each_host.is_some()));
         on_hosts
             .map(|(id, _)| *id)

@@ -24,7 +24,8 @@ use crate::task::sealed::Sealed;
 use crate::task::trigger::{AfterCondition, Trigger};
 use crate::timestamp::{Span, Timestamp};
 use crate::workflow::{
-    Approval, Axis, Call, CallAuthor, HostOrder, Step, StepWork, When, Workspace, WorkspaceUse,
+    Approval, AwaitedEvent, Axis, Call, CallAuthor, HostOrder, Poll, Step, StepWork, Wait, When, Workspace,
+    WorkspaceUse,
 };
 
 /// The task that others call or follow.
@@ -306,7 +307,23 @@ impl Case {
             step.extension.change(|it| it.expression = self.expression(&self.paths(paths), is_first));
         }
         step.extension.change(|extension| extension.is_join = self.graph == Graph::Approvals);
+        if self.work == Work::Http && self.items == Items::One {
+            self.make_wait(&mut step, number);
+        }
         if is_first { self.with_items(with_step_settings(step)) } else { step }
+    }
+
+    /// One step polls, and one waits.
+    fn make_wait(self, step: &mut Step, number: usize) {
+        if number == 2 {
+            let poll = Poll { every: Span::seconds(1), within: SPAN_MAX, until: None, fail_if: None };
+            step.extension.change(|extension| extension.poll = Some(Box::new(poll)));
+        } else if number == 3 {
+            let expression = self.expression(&["event.payload".to_owned()], true);
+            let event = AwaitedEvent { name: "push".into(), filter: BTreeMap::new(), expression };
+            step.work = Wait::WORK;
+            step.extension.change(|extension| extension.wait = Some(Box::new(Wait::Event(event, SPAN_MAX))));
+        }
     }
 
     fn with_items(self, mut step: Step) -> Step {

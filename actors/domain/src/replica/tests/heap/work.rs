@@ -3,22 +3,25 @@
 use super::*;
 use crate::agent::{HostSelector, Hosts};
 use crate::bulk_operation::{BulkAction, BulkOperation, BulkRequest};
+use crate::by_date::DateRequest;
 use crate::command::{Change, Idempotency};
+use crate::day::Day;
 use crate::deadline::Deadline;
 use crate::execution::filter::ExecutionFilter;
 use crate::rate::Rate;
 use crate::replica::slots::CHUNK;
 use crate::replica::tests::agents::{each, on, one};
+use crate::replica::tests::by_date::{by_date, wait};
 use crate::replica::tests::chains::{after, manual};
 use crate::start::{NewJob, StartRequest};
 use crate::task::claims::PerKey;
 use crate::task::parameters::Parameter;
 use crate::task::trigger::AfterCondition;
 use crate::timer::{DueTime, NewTimer, TimerRequest};
-use crate::workflow::{Axis, Call, Step, StepWork};
+use crate::workflow::{AwaitedEvent, Axis, Call, Step, StepWork, Wait as Awaited};
 
 pub(super) fn cases() -> Vec<Case> {
-    [tasks(), executions(), runs(), requests()].concat()
+    [tasks(), executions(), runs(), dates(), requests()].concat()
 }
 
 fn described(item: Item) -> Definition {
@@ -284,6 +287,73 @@ fn runs() -> Vec<Case> {
         })
         .of(8),
     ]
+}
+
+impl World {
+    /// Applies only the first record of a request, as when the work of the entry has run out.
+    fn begin(&mut self, request: Request) {
+        let mut ahead = World { replica: self.replica.fork(), records: Vec::new(), ..*self };
+        ahead.submit(request);
+        self.replica.evolve(&ahead.records[0]);
+    }
+
+    fn answer_dates(&mut self) {
+        self.scheduler(DateRequest::Plan(self.replica.date_plans()).into()).expect("planned");
+    }
+
+    /// A job that a join follows succeeds for a date of its own.
+    fn succeed_for_date(&mut self, item: Item) {
+        self.now += Span::hours(24).0.cast_signed();
+        let scheduled_at = Some(Timestamp(self.now));
+        self.start_job(SHARED, &job("jobs"), NewJob { scheduled_at, ..NewJob::default() });
+        self.finish_job(item);
+    }
+}
+
+fn define_join(world: &mut World, _: Item) {
+    [SHARED, TaskId(2)].into_iter().for_each(|task| world.define(task, &job("jobs")));
+    world.define(TaskId(3), &by_date(&[SHARED.0, 2]));
+}
+
+fn dates() -> Vec<Case> {
+    vec![
+        Case::new("joins by date", |world, item| {
+            world.define(TaskId(item.task().0 + 1_000), &by_date(&[item.task().0]));
+        })
+        .after(|world, item| {
+            world.start_job(item.task(), &job("jobs"), NewJob::default());
+            world.finish_job(item);
+        }),
+        Case::new("successes without a date", World::succeed_for_date).after(define_join),
+        Case::new("successes of dates", |world, item| {
+            world.succeed_for_date(item);
+            world.answer_dates();
+        })
+        .after(define_join),
+        Case::new("dates with waits to end", |world, item| {
+            world.begin(
+                DateRequest::Continue(item.task(), Day::in_utc(Timestamp(world.now)), Timestamp(0)).into(),
+            );
+        })
+        .after(|world, item| {
+            world.define(item.task(), &manual());
+            let waiting = workflow(vec![wait(Awaited::Task(item.task(), Span::hours(1)))]);
+            world.start_job(TaskId(item.task().0 + 1_000), &waiting, NewJob::default());
+            world.answer_dates();
+        }),
+        Case::new("runs that wait", |world, _| {
+            world.start_job(SHARED, &awaiting_event(), NewJob::default());
+        }),
+        Case::new("events for waits", |world, item| {
+            world.begin(Request::PublishEvent { name: "paid".into(), payload: item.json() });
+        })
+        .after(|world, _| world.start_job(SHARED, &awaiting_event(), NewJob::default())),
+    ]
+}
+
+fn awaiting_event() -> Definition {
+    let event = AwaitedEvent { name: "paid".into(), filter: [].into(), expression: None };
+    workflow(vec![wait(Awaited::Event(event, Span::hours(1)))])
 }
 
 fn requests() -> Vec<Case> {

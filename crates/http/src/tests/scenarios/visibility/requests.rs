@@ -66,6 +66,7 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
         "",
         r#"{"scheduled_at": "$token", "reason": "known"}"#,
     ),
+    ("rerun_task", None, "", r#"{"date": "2026-03-01", "downstream": true}"#),
     ("get_ledger", None, "", ""),
     ("get_ledger", None, "format=csv", ""),
     ("get_ledger", None, "format=html", ""),

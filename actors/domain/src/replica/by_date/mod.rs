@@ -1,0 +1,283 @@
+//! Dependencies by date: the successes of each date, and the joins, waits and reruns that consume them.
+//!
+//! Invariants: a run consumes only outcomes of its own date; a join runs once for a date, and once more for each rerun.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `evolve` | applies records |
+//! | `decide` | the commands, and the work that follows a success |
+//! | `reruns` | what has consumed a date, and running it again |
+//! | `planning`, `forecast` | the leader's answers and warnings. They read time zone data, so no command may call them |
+
+mod decide;
+mod evolve;
+mod forecast;
+mod planning;
+mod reruns;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Replica;
+use super::chains::StepOutcome;
+use super::shards::Transfer;
+use crate::day::Day;
+use crate::execution::state::Occurrence;
+use crate::footprint::{Counted, account, footprint};
+use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+use crate::timestamp::{Span, Timestamp};
+
+type TaskKey = (TenantId, TaskId);
+/// The sequence of the record that raised a question, and the task that it is about.
+type QuestionKey = (TenantId, (u64, TaskId));
+
+/// The state of all tenants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ByDate {
+    tasks: Counted<TaskKey, Arc<DatedTask>>,
+    /// Moving averages of the durations of tasks that others follow or that have a deadline, by step. A task without
+    /// steps has the empty name.
+    usual: Counted<TaskKey, BTreeMap<Arc<str>, Span>>,
+    questions: Counted<QuestionKey, Question>,
+    /// The tasks whose earlier successes are still to be read from the history.
+    unrecalled: Counted<TaskKey, ()>,
+    /// The dates for which a task has waits to end, or a rerun to start.
+    due: Counted<(TenantId, (TaskId, Day)), ()>,
+    /// The published events that are still to be matched against waits, by the sequence of their record.
+    offers: Counted<(TenantId, u64), Offer>,
+}
+
+account! {
+    ByDate {
+        counted: tasks, usual, questions, unrecalled, due, offers;
+    }
+}
+
+/// A task that depends on the dates of others, or on whose dates others depend.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct DatedTask {
+    is_join: bool,
+    /// The tasks that it joins or waits for.
+    awaited: BTreeSet<TaskId>,
+    /// The tasks that join it or wait for it.
+    dependents: BTreeSet<TaskId>,
+    days: BTreeMap<Day, TaskDay>,
+}
+
+/// One date of a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct TaskDay {
+    /// Its latest success, or the occurrence that an operator has continued without.
+    outcome: Option<StepOutcome>,
+    /// The tasks whose waits have used an outcome of it. A called task is represented by its outermost caller.
+    consumers: BTreeSet<TaskId>,
+    /// Present once a predecessor has succeeded or fired since the task became a join.
+    join: Option<Box<JoinDay>>,
+    rerun: Option<Box<PendingRerun>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct JoinDay {
+    has_run: bool,
+    /// The runs and skips so far.
+    rounds: u16,
+    /// The scheduled time of all of them.
+    scheduled_at: Option<Timestamp>,
+    /// The scheduled time that it was expected to get, if the date was due. A backfilled date has none.
+    expected_at: Option<Timestamp>,
+    /// Who caused the outcomes of its predecessors.
+    requesters: BTreeSet<Arc<str>>,
+}
+
+/// A task of a rerun that has not started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct PendingRerun {
+    needs: BTreeSet<TaskId>,
+    command: CommandId,
+    by: Arc<str>,
+    scheduled_at: Timestamp,
+    parameters: Option<Sealed>,
+}
+
+/// What the state cannot date by itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Question {
+    /// The task has succeeded in a run that began with this occurrence, at this scheduled time.
+    Success(Occurrence, Timestamp, StepOutcome, BTreeSet<Arc<str>>),
+    /// The task is a join, and this one of its ancestors was due at this time.
+    Fire(TaskId, Timestamp),
+    /// This run of the task has waits that need its date.
+    Run(ExecutionId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Offer {
+    name: Arc<str>,
+    payload: Sealed,
+    at: Timestamp,
+    /// The last wait that it was matched against.
+    after: Option<(ExecutionId, u16)>,
+}
+
+footprint! {
+    DatedTask, 80 {
+        heap: awaited, dependents, days;
+        flat: is_join;
+    }
+    TaskDay, 96 {
+        heap: outcome, consumers, join, rerun;
+    }
+    JoinDay, 64 {
+        heap: requesters;
+        flat: has_run, rounds, scheduled_at, expected_at;
+    }
+    PendingRerun, 80 {
+        heap: needs, by, parameters;
+        flat: command, scheduled_at;
+    }
+    Offer, 96 {
+        heap: name, payload;
+        flat: at, after;
+    }
+}
+
+footprint! {
+    match Question, 128 {
+        Self::Success(_, _, outcome, requesters) => [outcome, requesters],
+        Self::Fire(..) | Self::Run(_) => [],
+    }
+}
+
+impl ByDate {
+    fn day(&self, key: TaskKey, date: Day) -> Option<&TaskDay> {
+        self.tasks.get(&key)?.days.get(&date)
+    }
+
+    fn task_mut(&mut self, key: TaskKey) -> &mut DatedTask {
+        Arc::make_mut(self.tasks.entry(key).or_default())
+    }
+
+    fn day_mut(&mut self, key: TaskKey, date: Day) -> &mut TaskDay {
+        self.task_mut(key).days.entry(date).or_default()
+    }
+
+    fn join(&self, key: TaskKey, date: Day) -> Option<&JoinDay> {
+        self.day(key, date)?.join.as_deref()
+    }
+
+    fn is_join(&self, key: TaskKey) -> bool {
+        self.tasks.get(&key).is_some_and(|task| task.is_join)
+    }
+
+    /// The tasks that join a task by date, or wait for it.
+    pub(super) fn dependents(&self, key: TaskKey) -> impl Iterator<Item = TaskId> {
+        self.tasks.get(&key).into_iter().flat_map(|task| &task.dependents).copied()
+    }
+
+    /// The scheduled time of a join that is due for a date.
+    pub(super) fn scheduled_at(&self, key: TaskKey, date: Day) -> Option<Timestamp> {
+        self.join(key, date)?.scheduled_at
+    }
+
+    /// The scheduled time that a join was expected to get, if the date was due.
+    pub(super) fn expected_at(&self, key: TaskKey, date: Day) -> Option<Timestamp> {
+        self.join(key, date)?.expected_at
+    }
+
+    /// A tenant's first published event, unless a run that began before it still lacks its date.
+    fn next_offer(&self, tenant: TenantId) -> Option<(u64, &Offer)> {
+        let (&(_, sequence), offer) = self.offers.range((tenant, 0)..=(tenant, u64::MAX)).next()?;
+        let mut earlier = self.questions.range((tenant, (0, TaskId(0)))..(tenant, (sequence, TaskId(0))));
+        earlier.next().is_none().then_some((sequence, offer))
+    }
+
+    fn tenants_with_offers(&self) -> Vec<TenantId> {
+        let from = |tenant: u32| Some(self.offers.range((TenantId(tenant), 0)..).next()?.0.0);
+        std::iter::successors(from(0), |tenant| from(tenant.0 + 1)).collect()
+    }
+
+    pub(super) fn left_over(&self) -> bool {
+        !self.due.is_empty()
+            || !self.offers.is_empty()
+                && self.tenants_with_offers().into_iter().any(|tenant| self.next_offer(tenant).is_some())
+    }
+
+    pub(super) fn forget(&mut self, tenant: TenantId) {
+        let Self { tasks, usual, questions, unrecalled, due, offers } = self;
+        tasks.retain(|(owner, _), _| *owner != tenant);
+        usual.retain(|(owner, _), _| *owner != tenant);
+        questions.retain(|(owner, _), _| *owner != tenant);
+        unrecalled.retain(|(owner, _), ()| *owner != tenant);
+        due.retain(|(owner, _), ()| *owner != tenant);
+        offers.retain(|(owner, _), _| *owner != tenant);
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        let Self { tasks, usual, questions, unrecalled, due, offers } = source;
+        self.tasks.extend(transfer.entries(tasks));
+        self.usual.extend(transfer.entries(usual));
+        self.questions.extend(transfer.entries(questions));
+        self.unrecalled.extend(transfer.entries(unrecalled));
+        self.due.extend(transfer.entries(due));
+        self.offers.extend(transfer.entries(offers));
+    }
+}
+
+impl Replica {
+    /// The outcome that joins and waits get from a task for a date.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outcome_for_date(&self, tenant: TenantId, task: TaskId, date: Day) -> Option<&StepOutcome> {
+        self.by_date.day((tenant, task), date)?.outcome.as_ref()
+    }
+
+    /// The tasks that join a task by date, or wait for it.
+    #[doc(hidden)]
+    pub fn date_dependents(&self, tenant: TenantId, task: TaskId) -> impl Iterator<Item = &Task> {
+        self.by_date.dependents((tenant, task)).filter_map(move |id| self.task(tenant, id))
+    }
+
+    /// The tasks that a task joins by date, or waits for.
+    #[doc(hidden)]
+    pub fn awaited_by_date(&self, task: &Task) -> impl Iterator<Item = TaskId> {
+        self.by_date.tasks.get(&(task.tenant, task.id)).into_iter().flat_map(|task| &task.awaited).copied()
+    }
+
+    /// Whether a join by date has run for a date.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_joined(&self, tenant: TenantId, task: TaskId, date: Day) -> bool {
+        self.by_date.join((tenant, task), date).is_some_and(|join| join.has_run)
+    }
+
+    /// The latest date for which a join has not run, and the predecessors that it still lacks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn incomplete_date(&self, tenant: TenantId, task: TaskId) -> Option<(Day, Vec<TaskId>)> {
+        let mut days = self.by_date.tasks.get(&(tenant, task))?.days.iter();
+        let (date, _) = days.rfind(|(_, day)| day.join.as_ref().is_some_and(|join| !join.has_run))?;
+        Some((*date, self.lacking_predecessors((tenant, task), *date).collect()))
+    }
+
+    fn lacking_predecessors(&self, (tenant, task): TaskKey, date: Day) -> impl Iterator<Item = TaskId> {
+        let all = self.chains.graph().after(tenant, task).into_iter().flat_map(|after| &after.tasks);
+        all.copied().filter(move |it| self.outcome_for_date(tenant, *it, date).is_none())
+    }
+
+    /// The tasks that need a [`DateRequest::Recall`](crate::by_date::DateRequest::Recall).
+    #[doc(hidden)]
+    pub fn unrecalled_tasks(&self) -> impl Iterator<Item = (TenantId, TaskId)> {
+        self.by_date.unrecalled.keys().copied()
+    }
+
+    /// Whether the leader has [questions](Replica::date_plans) to answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_date_questions(&self) -> bool {
+        !self.by_date.questions.is_empty()
+    }
+}

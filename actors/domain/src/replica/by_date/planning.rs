@@ -1,0 +1,110 @@
+//! Answers the state's questions about dates. It reads time zone data, so only proposers call it.
+
+use std::collections::BTreeSet;
+
+use super::Question;
+use crate::by_date::{Answer, DatePlan, PLANS_PER_COMMAND_MAX};
+use crate::day::Day;
+use crate::deadline::DeadlineRule;
+use crate::execution::state::{Execution, Occurrence};
+use crate::identifier::{TaskId, TenantId};
+use crate::replica::Replica;
+use crate::replica::business_dates::dated_time;
+use crate::replica::chains::position;
+use crate::schedule::BusinessClock;
+use crate::task::plan::Timetable;
+use crate::task::state::{Phase, Task};
+use crate::timestamp::Timestamp;
+use crate::workflow::Wait;
+
+impl Replica {
+    /// The answers that fit in one command.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn date_plans(&self) -> Vec<DatePlan> {
+        let plan = |(&(tenant, (sequence, task)), question): (&super::QuestionKey, &Question)| {
+            let answer = match question {
+                Question::Success(occurrence, at, ..) => {
+                    self.date_of(tenant, task, *occurrence, *at).map(Answer::Success)
+                }
+                Question::Fire(fired, at) => self.plan_join(tenant, task, *fired, *at),
+                Question::Run(run) => self.execution(*run).and_then(|run| self.plan_run(run)),
+            };
+            DatePlan { tenant, task, sequence, answer: answer.unwrap_or(Answer::Nothing) }
+        };
+        self.by_date.questions.iter().take(PLANS_PER_COMMAND_MAX).map(plan).collect()
+    }
+
+    /// The clock of a task's business dates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn business_clock_of(&self, task: &Task) -> Option<BusinessClock> {
+        Some(self.dating_definition(task.tenant, &task.definition.open_definition().ok()?).business_clock())
+    }
+
+    /// The business date of a task in a run that began with this occurrence, at this scheduled time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn date_of(&self, tenant: TenantId, task: TaskId, origin: Occurrence, at: Timestamp) -> Option<Day> {
+        let by_clock =
+            || Some(self.business_clock_of(self.task(tenant, task)?)?.date(dated_time(origin, at)));
+        origin.date().or_else(by_clock)
+    }
+
+    /// The first instant of a task's own schedule on a date, unless it is paused or a calendar forbids it.
+    pub(super) fn instant_on(&self, task: &Task, date: Day) -> Option<Timestamp> {
+        let clock = self.business_clock_of(task).filter(|_| !self.is_excused(task))?;
+        let timetable = Timetable::of(task, self.calendars().named_by(task)).ok()?;
+        timetable
+            .allowed(clock.first_instant(date), clock.first_instant(Day(date.0 + 1)))
+            .find(|at| clock.date(*at) == date)
+    }
+
+    fn is_excused(&self, task: &Task) -> bool {
+        task.phase() == Phase::Paused
+            && task.paused == Some(crate::event::PauseCause::Requested)
+            && !self.is_held(task)
+    }
+
+    /// The ancestors of a task that run after no other.
+    pub(super) fn roots_of(&self, tenant: TenantId, task: TaskId) -> Vec<&Task> {
+        let mut seen = BTreeSet::from([task]);
+        let mut found = vec![task];
+        let mut roots = Vec::new();
+        while let Some(task) = found.pop() {
+            match self.chains.graph().after(tenant, task) {
+                Some(after) => found.extend(after.tasks.iter().filter(|it| seen.insert(**it))),
+                None => roots.extend(self.task(tenant, task)),
+            }
+        }
+        roots
+    }
+
+    fn plan_join(&self, tenant: TenantId, join: TaskId, fired: TaskId, at: Timestamp) -> Option<Answer> {
+        let date = self.date_of(tenant, fired, Occurrence::Scheduled(at), at)?;
+        let mut scheduled_at = at;
+        for root in self.roots_of(tenant, join).into_iter().filter(|root| root.id != fired) {
+            scheduled_at = scheduled_at.max(self.instant_on(root, date)?);
+        }
+
+        let join = self.task(tenant, join).filter(|join| !self.is_excused(join))?;
+        let definition = join.definition.open_definition().ok()?;
+        let zone = self.clock_of(tenant, &definition).name().into();
+        let deadline = definition.deadline.map(|deadline| DeadlineRule { deadline, zone }.plan(scheduled_at));
+        Some(Answer::Due { date, scheduled_at, deadline })
+    }
+
+    fn plan_run(&self, run: &Execution) -> Option<Answer> {
+        let date = self.business_dates(run, &run.definition.open_definition().ok()?)?.date;
+        let first = self.callers_from(run.caller()).last().unwrap_or(run);
+        let clock =
+            self.dating_definition(run.tenant, &first.definition.open_definition().ok()?).business_clock();
+
+        let steps = self.workflow_run(run.id)?.plan().steps.iter().enumerate();
+        let times = steps.filter_map(|(step, planned)| match planned.step.wait()? {
+            Wait::TimeOfDay(second) => Some((position(step), clock.time_on(date, *second))),
+            _ => None,
+        });
+        Some(Answer::Run(date, times.collect()))
+    }
+}

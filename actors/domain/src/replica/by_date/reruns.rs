@@ -1,0 +1,145 @@
+//! Runs a task again for a date, with everything that has consumed its result.
+//!
+//! A rerun withdraws the date's outcomes of its tasks, and starts each task when those before it have succeeded again. It is
+//! part of the state, so it survives its leader, and a manual retry of a task that failed in it continues it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Question, TaskKey};
+use crate::by_date::{
+    DateEvent, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
+};
+use crate::day::Day;
+use crate::event::RunOrigin;
+use crate::execution::state::{Execution, Occurrence};
+use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::replica::Replica;
+use crate::replica::apply::{ApplyContext, check_limit};
+use crate::replica::business_dates::dated_time;
+use crate::response::Rejection;
+use crate::start::Way;
+
+impl Replica {
+    /// The tasks that a rerun of a task runs, each after those that it needs. The search ends above [`RERUN_TASKS_MAX`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rerun_list(
+        &self,
+        tenant: TenantId,
+        first: TaskId,
+        date: Day,
+        is_downstream: bool,
+    ) -> Vec<RerunEntry> {
+        let graph = self.chains.graph();
+        let mut entries =
+            BTreeMap::from([(first, RerunEntry { task: first, needs: [].into(), is_chained: false })]);
+        let mut found = vec![first];
+        while let Some(task) = found.pop().filter(|_| entries.len() <= RERUN_TASKS_MAX) {
+            let members =
+                if entries[&task].is_chained { BTreeSet::new() } else { graph.members(tenant, task) };
+            let chained = members.into_iter().filter(|it| *it != task);
+            let joins = graph.successors(tenant, task).filter(|it| self.has_joined(tenant, *it, date));
+            let waits = self.by_date.day((tenant, task), date).into_iter().flat_map(|day| &day.consumers);
+            let consumers =
+                joins.chain(waits.copied()).filter(|it| is_downstream && self.task(tenant, *it).is_some());
+
+            for (next, is_chained) in chained.map(|it| (it, true)).chain(consumers.map(|it| (it, false))) {
+                let entry = entries.entry(next).or_insert_with(|| {
+                    found.push(next);
+                    RerunEntry { task: next, needs: [].into(), is_chained }
+                });
+                entry.is_chained |= is_chained && next != first;
+                entry.needs.extend(Some(task).filter(|_| next != first));
+            }
+        }
+        for (task, entry) in entries.iter_mut().filter(|(_, entry)| entry.is_chained) {
+            entry.needs.extend(graph.after(tenant, *task).iter().flat_map(|after| &after.tasks));
+        }
+
+        let mut ordered: Vec<RerunEntry> = Vec::with_capacity(entries.len());
+        loop {
+            let is_ready = |entry: &&RerunEntry| entry.needs.iter().all(|need| !entries.contains_key(need));
+            // Runs of different versions can have waited for each other. Such a cycle is cut anywhere.
+            let next =
+                entries.get(&first).or_else(|| entries.values().find(is_ready)).or(entries.values().next());
+            let Some(mut entry) = next.map(|it| it.task).and_then(|task| entries.remove(&task)) else {
+                return ordered;
+            };
+            entry.needs.retain(|need| !entries.contains_key(need));
+            ordered.push(entry);
+        }
+    }
+
+    /// How the run of an open execution began; `None` if that is no longer known.
+    pub(in crate::replica) fn origin_of_run(&self, open: &Execution) -> Option<RunOrigin> {
+        match open.occurrence {
+            Occurrence::After { .. } => self.chains.origin_of(open.occurrence),
+            occurrence => Some(RunOrigin { occurrence, scheduled_at: open.scheduled_at }),
+        }
+    }
+
+    fn open_run_on(&self, tenant: TenantId, start: &RerunStart, date: Day) -> Option<ExecutionId> {
+        let is_on_date = |origin: RunOrigin| match origin.occurrence.date() {
+            Some(own) => own == date,
+            None => (start.day.0..=start.day.1).contains(&dated_time(origin.occurrence, origin.scheduled_at)),
+        };
+        let mut open =
+            self.open_before_backlog(self.task(tenant, start.task)?).filter_map(|id| self.execution(*id));
+        open.find(|open| self.origin_of_run(open).is_some_and(is_on_date)).map(|open| open.id)
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn rerun(&mut self, rerun: &Rerun) -> Result<(), Rejection> {
+        let tenant = self.tenant;
+        let first = rerun.starts.first().ok_or(Rejection::NoSuchTask)?.task;
+        let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
+        self.own_task(first)?;
+
+        let entries = self.replica.rerun_list(tenant, first, rerun.date, rerun.is_downstream);
+        check_limit("tasks in one rerun", entries.len(), RERUN_TASKS_MAX)?;
+        if !entries.iter().map(|entry| entry.task).eq(rerun.starts.iter().map(|start| start.task)) {
+            return Err(RerunRejection::ListChanged.into());
+        }
+
+        // A success that has no date yet, or a start that is due, is neither open nor ended. The proposer tries again.
+        let by_date = &self.replica.by_date;
+        let mut questions =
+            by_date.questions.range((tenant, (0, TaskId(0)))..=(tenant, (u64::MAX, TaskId(0))));
+        let is_listed = |task: &TaskId| entries.iter().any(|entry| entry.task == *task);
+        if questions.any(|((_, (_, task)), it)| matches!(it, Question::Success(..)) && is_listed(task))
+            || entries.iter().any(|entry| self.replica.chains.is_due(tenant, entry.task))
+            || entries.iter().any(|entry| by_date.due.contains_key(&(tenant, (entry.task, rerun.date))))
+        {
+            return Err(Rejection::Overdue { due: self.at });
+        }
+
+        for start in &rerun.starts {
+            if let Some(open) = self.replica.open_run_on(tenant, start, rerun.date) {
+                return Err(RerunRejection::Open(open).into());
+            }
+            self.check_start(self.own_task(start.task)?, Way::Manual, 1)?;
+        }
+        if by_date.is_join((tenant, first))
+            && !is_forgotten(rerun.date, self.at)
+            && let Some(lacking) = self.replica.lacking_predecessors((tenant, first), rerun.date).next()
+        {
+            return Err(RerunRejection::Incomplete(lacking).into());
+        }
+
+        self.record(tenant, DateEvent::RerunStarted(command, rerun.clone(), entries).into());
+        Ok(())
+    }
+
+    /// Starts a task of a rerun that is no join. Returns whether it had one.
+    pub(super) fn start_rerun(&mut self, key: TaskKey, date: Day) -> bool {
+        let Some((task, rerun)) = self.replica.task(key.0, key.1).zip(self.replica.ready_rerun(key, date))
+        else {
+            return false;
+        };
+        let instant = rerun.scheduled_at.min(self.at);
+        let events = self.decide_rerun(task, rerun.command, instant, rerun.parameters.clone(), &rerun.by);
+        self.record_decision(key.0, events);
+        true
+    }
+}

@@ -1,0 +1,138 @@
+//! The definitions of steps that wait or poll.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Step, StepWork};
+use crate::expression::Expression;
+use crate::footprint::footprint;
+use crate::identifier::TaskId;
+use crate::task::action::{Action, Operation};
+use crate::task::definition::{Definition, Retry};
+use crate::timestamp::Span;
+
+/// What a `wait` step waits for. The last two fail after their duration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub enum Wait {
+    /// A duration from the start of the step.
+    Duration(Span),
+    /// This second of the local day, on the run's business date.
+    TimeOfDay(u32),
+    /// The first matching event since the run began.
+    Event(AwaitedEvent, Span),
+    /// A task's success for the run's business date.
+    Task(TaskId, Span),
+}
+
+/// The events that end a wait.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct AwaitedEvent {
+    /// Their name.
+    pub name: String,
+    /// JSON Pointers into the payload, and the JSON text that each must equal.
+    pub filter: BTreeMap<String, String>,
+    /// What must hold for `event`, `parameters` and `run.business_date`.
+    pub expression: Option<Expression>,
+}
+
+/// Repeats a step's action until it succeeds and a condition holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Poll {
+    /// The time between the end of a try and the next one.
+    pub every: Span,
+    /// The step fails after this long.
+    pub within: Span,
+    /// What must hold for a try that has succeeded.
+    pub until: Option<Expression>,
+    /// The step fails as soon as this holds for a try.
+    pub fail_if: Option<Expression>,
+}
+
+footprint! {
+    AwaitedEvent, 96 {
+        heap: name, filter, expression;
+    }
+    Poll, 112 {
+        heap: until, fail_if;
+        flat: every, within;
+    }
+}
+
+footprint! {
+    match Wait, 112 {
+        Self::Duration(_) | Self::TimeOfDay(_) | Self::Task(..) => [],
+        Self::Event(event, _) => [event],
+    }
+}
+
+impl Wait {
+    /// The `work` of a step that waits. No worker gets it.
+    pub const WORK: StepWork =
+        StepWork::Action(Action::Builtin { operation: Operation::Noop, parameters: None });
+
+    /// The time after which the step fails.
+    #[must_use]
+    pub fn within(&self) -> Option<Span> {
+        match self {
+            Self::Duration(_) | Self::TimeOfDay(_) => None,
+            Self::Event(_, within) | Self::Task(_, within) => Some(*within),
+        }
+    }
+
+    /// The task that it waits for.
+    #[must_use]
+    pub fn task(&self) -> Option<TaskId> {
+        if let Self::Task(task, _) = self { Some(*task) } else { None }
+    }
+
+    pub(crate) fn needs_date(&self) -> bool {
+        match self {
+            Self::Duration(_) => false,
+            Self::TimeOfDay(_) | Self::Task(..) => true,
+            Self::Event(event, _) => {
+                event.expression.iter().flat_map(Expression::paths).any(|path| path[0] == "run")
+            }
+        }
+    }
+}
+
+impl Poll {
+    /// Tries are attempts with a constant delay. Only `within` limits their number.
+    pub(crate) fn retry(&self) -> Retry {
+        Retry {
+            max_attempts: u32::MAX,
+            initial_delay: self.every,
+            multiplier_per_mille: 1_000,
+            max_delay: self.every,
+            jitter_per_mille: 0,
+        }
+    }
+}
+
+impl Step {
+    /// What it waits for, if it is a `wait`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wait(&self) -> Option<&Wait> {
+        self.extension.wait.as_deref()
+    }
+
+    /// Its `poll`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn poll(&self) -> Option<&Poll> {
+        self.extension.poll.as_deref()
+    }
+}
+
+impl Definition {
+    /// The tasks that its `wait` steps name.
+    #[doc(hidden)]
+    pub fn awaited_tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.action.steps().iter().filter_map(|step| step.wait()?.task())
+    }
+}

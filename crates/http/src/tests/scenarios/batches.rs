@@ -1,0 +1,152 @@
+//! Joins, waits and reruns by date. The clock begins at noon on Sunday, 1 March 2026.
+
+use super::*;
+
+const HOUR_MS: i64 = 3_600_000;
+
+fn daily(name: &str, hour: u8) -> Value {
+    noop(name, &json!({ "type": "cron", "expression": format!("0 {hour} * * *") }))
+}
+
+fn join() -> Value {
+    noop("settle", &json!({ "type": "after", "tasks": ["prices", "orders"], "by": "date" }))
+}
+
+fn waiting(name: &str, task: &str) -> Value {
+    let steps = json!([{ "name": "settled", "wait": { "task": task, "within": "12h" } }]);
+    json!({ "name": name, "trigger": { "type": "cron", "expression": "0 20 * * *" }, "steps": steps })
+}
+
+/// Does the leader's work on dates, and lets all attempts succeed.
+fn follow(api: &Client) {
+    for _ in 0..4 {
+        api.system.block_on(api.node().service.date_service().recall_all());
+        api.pass(0);
+        api.succeed_running();
+    }
+}
+
+/// Returns the ids of `prices`, `orders`, `settle` and `statements`.
+fn night(api: &Client) -> [String; 4] {
+    let tasks = [daily("prices", 18), daily("orders", 19), join(), waiting("statements", "settle")];
+    tasks.map(|task| api.create_id(&task))
+}
+
+fn statuses(api: &Client, task: &str) -> Vec<String> {
+    let runs = executions(api, task).into_iter().filter(|it| it["step"].is_null());
+    runs.map(|it| text(&it, "status")).collect()
+}
+
+fn verdict(api: &Client, task: &str) -> String {
+    text(&api.list(&format!("/api/ledger?task={task}&from=2026-03-01&to=2026-03-01"))[0], "verdict")
+}
+
+#[test]
+fn a_failed_load_holds_its_date_until_an_operator_continues() {
+    let api = Client::start();
+    let [prices, _, settle, statements] = night(&api);
+    api.pass(6 * HOUR_MS);
+    api.fail(&text(&executions(&api, &prices)[0], "id"));
+    for _ in 0..2 {
+        api.pass(HOUR_MS);
+        follow(&api);
+    }
+    assert_eq!(
+        (verdict(&api, &settle), statuses(&api, &statements)),
+        ("missing".into(), vec!["running".into()])
+    );
+
+    let path = format!("/api/scheduled-tasks/{prices}/resolve");
+    let body = json!({ "scheduled_at": "2026-03-01T18:00:00Z", "reason": "closed", "release": true });
+    let reading = json!({ "parameters": { "all": { "from": "/tasks/prices/result" } } });
+    replace(&api, &settle, &with(join(), reading));
+    assert_eq!(api.post(&path, &body).problem(422, "invalid"), ["/release"]);
+    assert_eq!(verdict(&api, &prices), "failed");
+
+    replace(&api, &settle, &join());
+    for _ in 0..2 {
+        api.post(&path, &body).expect(200);
+        follow(&api);
+    }
+    assert_eq!([statuses(&api, &settle), statuses(&api, &statements)], [["succeeded"]; 2]);
+    assert_eq!([verdict(&api, &prices), verdict(&api, &settle)], ["resolved", "done"]);
+}
+
+#[test]
+fn a_rerun_starts_only_the_list_that_was_confirmed() {
+    let api = Client::start();
+    let ids = night(&api);
+    for hours in [6, 1, 1] {
+        api.pass(hours * HOUR_MS);
+        follow(&api);
+    }
+    let [prices, _, settle, statements] = &ids;
+    let path = format!("/api/scheduled-tasks/{prices}/rerun");
+    let order = json!({ "date": "2026-03-01", "downstream": true });
+    let confirmed = |tasks: Value| api.post(&path, &with(order.clone(), json!({ "confirm": tasks })));
+
+    let listed = api.post(&path, &order).expect(200);
+    assert_eq!(
+        listed["tasks"][2],
+        json!({ "task_id": statements, "task_name": "statements", "after": ["settle"] })
+    );
+    confirmed(json!([prices, settle])).problem(409, "rerun_refused");
+    confirmed(json!([prices, settle, statements])).expect(200);
+    confirmed(json!([prices, settle, statements])).problem(409, "rerun_refused");
+
+    follow(&api);
+    assert_eq!(ids.each_ref().map(|task| statuses(&api, task).len()), [2, 1, 2, 2]);
+    assert_eq!(event_log(&api).iter().filter(|event| event["type"] == "RerunStarted").count(), 1);
+    api.post(&format!("/api/scheduled-tasks/{settle}/run"), &json!({ "date": "2026-03-01" }))
+        .problem(422, "invalid");
+}
+
+#[test]
+fn a_new_wait_passes_for_a_success_from_before_it_existed() {
+    let api = Client::start();
+    api.create(&daily("prices", 18));
+    api.pass(6 * HOUR_MS);
+    follow(&api);
+
+    let statements = api.create_id(&waiting("statements", "prices"));
+    api.pass(2 * HOUR_MS);
+    follow(&api);
+    assert_eq!(statuses(&api, &statements), ["succeeded"]);
+}
+
+#[test]
+fn the_tasks_of_a_join_keep_one_zone_and_one_occurrence_a_day() {
+    let api = Client::start();
+    let [prices, _, settle, _] = night(&api);
+    for trigger in [
+        json!({ "type": "cron", "expression": "0 18 * * *", "timezone": "Asia/Tokyo" }),
+        json!({ "type": "cron", "expression": "0 6,18 * * *" }),
+    ] {
+        let changed = noop("prices", &trigger).to_string();
+        let reply = api.send("PUT", &format!("/api/scheduled-tasks/{prices}"), Some(&changed));
+        assert_eq!(reply.problem(422, "invalid"), ["/trigger"]);
+    }
+
+    let circle = waiting("prices", "statements").to_string();
+    api.send("PUT", &format!("/api/scheduled-tasks/{prices}"), Some(&circle)).problem(422, "invalid");
+    api.send("DELETE", &format!("/api/scheduled-tasks/{settle}"), None).problem(409, "task_awaited");
+}
+
+#[test]
+fn the_ledger_expects_an_end_from_the_usual_durations() {
+    let api = Client::start();
+    let [_, orders, settle, _] = night(&api);
+    replace(&api, &settle, &with(join(), json!({ "deadline": "21:00" })));
+    api.pass(6 * HOUR_MS);
+    follow(&api);
+    api.pass(HOUR_MS);
+    api.pass(HOUR_MS / 2);
+    assert_eq!(statuses(&api, &orders), ["running"]);
+    follow(&api);
+
+    api.pass(22 * HOUR_MS + HOUR_MS / 2);
+    follow(&api);
+    let tonight = &api.list(&format!("/api/ledger?task={settle}&from=2026-03-02&to=2026-03-02"))[0];
+    assert_eq!(tonight["deadline"], "2026-03-02T21:00:00.000Z", "{tonight}");
+    assert!(text(tonight, "expected_end").starts_with("2026-03-02T19:"), "{tonight}");
+}

@@ -1,0 +1,71 @@
+//! Dependencies by date: checking them, continuing without a success, reruns, and reading earlier successes.
+
+mod checks;
+mod continuing;
+mod recalling;
+mod reruns;
+
+use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::Day;
+use escapement_domain::replica::Replica;
+use escapement_domain::replica::chains::tasks_document;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::workflow::{Axis, Plan};
+use escapement_formats::json::ValidationError;
+
+pub(crate) use self::checks::{PlannedTasks, planned_tasks};
+pub use self::recalling::recall_while_leading;
+pub use self::reruns::{ListedRerun, RerunRequest};
+use crate::error::ServiceError;
+use crate::feature::feature_service;
+use crate::read_models::ExecutionRow;
+
+feature_service! {
+    /// Joins and waits by date.
+    #[doc(hidden)]
+    DateService, date_service
+}
+
+fn invalid(pointer: &str, detail: String) -> ServiceError {
+    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
+}
+
+/// Whether a join or a wait reads the result of a task.
+fn reads_result(definition: &Definition, task: TaskId) -> bool {
+    let result = format!("/tasks/{task}/result");
+    let steps = definition.action.steps();
+    let axes = steps.iter().flat_map(|step| step.matrix.values());
+    let mut pointers = (definition.inputs.values())
+        .chain(definition.parameters.values().filter_map(|parameter| parameter.from.as_ref()))
+        .chain(steps.iter().flat_map(|step| step.condition.keys()))
+        .chain(axes.filter_map(|axis| if let Axis::From(pointer) = axis { Some(pointer) } else { None }));
+    let is_awaited =
+        |step: &escapement_domain::workflow::Step| step.wait().and_then(|wait| wait.task()) == Some(task);
+
+    pointers.any(|pointer| pointer.starts_with(&result) || result.starts_with(pointer))
+        || Plan::of(definition).steps.iter().any(|planned| planned.is_read && is_awaited(&planned.step))
+}
+
+impl DateService<'_> {
+    /// The outcomes that the retry of a join gets for its date.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unprepared`] if one is missing, because the retry would run without it.
+    pub(crate) fn outcomes_for_retry(
+        self,
+        row: &ExecutionRow,
+        date: Day,
+    ) -> Result<Option<String>, ServiceError> {
+        let read = |replica: &Replica| {
+            let Some(after) = replica.chains().graph().after(row.tenant, row.task) else { return Ok(None) };
+            let outcome = |task: &TaskId| Some((*task, replica.outcome_for_date(row.tenant, *task, date)?));
+            let outcomes = after.tasks.iter().map(outcome).collect::<Option<Vec<_>>>();
+            outcomes.map(|it| Some(tasks_document(it))).ok_or_else(|| ServiceError::Unprepared {
+                reason: format!(
+                    "cannot retry: not all of its predecessors have a success for {date} any more; use `task rerun --date {date}`"
+                ),
+            })
+        };
+        self.deps.machine.read(read)
+    }
+}
