@@ -5,6 +5,7 @@
 //! finds it.
 
 mod absent_hosts;
+mod batches;
 mod leases;
 mod monitors;
 mod test_results;

@@ -10,6 +10,7 @@
 
 mod admission_changes;
 mod agents;
+pub mod batches;
 mod clients;
 mod clock;
 mod context;

@@ -1,0 +1,54 @@
+//! Joins, waits and reruns by date keep their invariants under faults, and the checker finds a planted bug for each.
+
+use escapement_domain::planted::Defect;
+use escapement_simulation::invariants::dated;
+use escapement_simulation::plants::{Plant, Planted};
+use escapement_simulation::profile::Profile;
+use escapement_simulation::world::batches;
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
+}
+
+#[track_caller]
+fn check_passes(profile: Profile, active_ms: u64) {
+    // Seed 2 has three nodes, which cost half as much as five.
+    let first = number("FIRST_SEED", 2);
+    for seed in first..first + number("BATCH_SEEDS", 1) {
+        let evidence = batches::run(seed, profile, active_ms, Planted::NOTHING).expect("a runtime");
+        let (found, coverage) = dated::judge(&evidence);
+        println!("{profile} {seed}: {coverage:?}");
+        assert!(found.is_empty(), "{profile} {seed}: {}", found[0]);
+        assert!(coverage.joins > 0 && coverage.waits > 0, "{profile} {seed}: too little happened");
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_batch_keeps_its_invariants_in_a_short_run() {
+    check_passes(Profile::Calm, 15_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_batch_keeps_its_invariants_under_faults() {
+    check_passes(Profile::Storm, 120_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn each_invariant_of_a_batch_finds_its_planted_bug() {
+    for (defect, invariant) in [
+        (Defect::StaleOutcome, "same-date"),
+        (Defect::UnfilteredWait, "same-date"),
+        (Defect::RepeatedDate, "date-once"),
+        (Defect::UnorderedRerun, "rerun-order"),
+    ] {
+        let planted = Planted::with(Plant::Defect(defect)).expect("the feature");
+        let finds = |seed| {
+            let evidence = batches::run(seed, Profile::Calm, 60_000, planted).expect("a runtime");
+            dated::judge(&evidence).0.iter().any(|found| found.invariant == invariant)
+        };
+        assert!((2..=10).any(finds), "{invariant} does not find {defect:?}");
+    }
+}
