@@ -25,7 +25,7 @@ import urllib.request
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-READS = re.compile(r"escapement (\w+ (list|show|trend|flaky|fires)|logs|status|ledger)\b")
+READS = re.compile(r"escapement (\w+ (list|show|trend|flaky|fires)|logs|status|ledger|why)\b")
 TIMEOUT_SECONDS = 120
 VARIABLE = re.compile(r"""
     [0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}  # an id
