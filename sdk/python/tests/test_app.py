@@ -117,9 +117,27 @@ def test_sync_warns_of_changes_that_break_waiting_jobs(cluster, caplog):
     old.tasks["waiting.pruned"].run()
     for dry_run in (True, False):
         caplog.clear()
-        warnings = release(refund=lambda ctx, amount=0: None).sync(dry_run=dry_run).warnings
+        warnings = release(refund=lambda ctx, amount=0: None).sync(dry_run=dry_run, force=True).warnings
         assert "cents" in str(warnings) and "waiting.pruned" in str(warnings)
         assert set(warnings) <= set(caplog.messages)
+
+
+def test_sync_keeps_the_jobs_of_a_periodic_task_and_warns_of_what_a_rename_loses(client):
+    def release(name):
+        app = App("periodic")
+        app.task(name=name, cron="0 2 1 1 *")(nothing)
+        return app
+
+    old = release("report")
+    old.sync()
+    old.tasks["periodic.report"].run()
+    with pytest.raises(SyncError, match="report is no longer declared, but has unfinished executions"):
+        release("summary").sync()
+
+    [job] = client.lease_executions("periodic", {"worker": "test"})["items"]
+    client.complete_attempt(job["id"], {"lease_token": job["lease_token"], "outcome": "failed", "error": "broken"})
+    failed, renamed = release("summary").sync().warnings
+    assert "failed jobs" in failed and "renamed to periodic.summary" in renamed
 
 
 def test_a_rejected_definition_is_named(cluster):

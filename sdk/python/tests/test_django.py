@@ -201,8 +201,11 @@ def test_a_row_whose_fate_is_unknown_is_reported_and_not_sent(rows, order, monke
 
 def test_refused_and_skipped_starts_stay_and_block_nothing(rows, order, capsys):
     blockers = [report.run(), ship.with_options(key=order).run("other values")]
-    with transaction.atomic():
+    with transaction.atomic(), pytest.MonkeyPatch.context() as patch:
+        # As if this process were newer than the deployed task.
+        patch.setitem(ship.definition, "parameters", {"order": {"type": "integer"}})
         ship.run_on_commit(7)
+        patch.undo()
         report.run_on_commit()
         ship.with_options(key=order).run_on_commit(order)
         ship.run_on_commit(order)
@@ -217,6 +220,23 @@ def test_refused_and_skipped_starts_stay_and_block_nothing(rows, order, capsys):
     assert (relay(rows), len(jobs(order))) == (["refused"], 2)
     outbox("--discard", rows.get().id)
     outbox()
+
+
+@pytest.mark.parametrize(
+    ("start", "pointer"),
+    [
+        (lambda: ship.run_on_commit(7), "/parameters/order"),
+        (lambda: ship.run_on_commit("x" * 70_000), "/parameters"),
+        (lambda: ship.with_options(priority=10).run_on_commit("a"), "/priority"),
+        (lambda: ship.run_many_on_commit([{"order": "a"}, {}]), "/runs/1/parameters/order"),
+    ],
+)
+def test_a_start_that_can_never_run_fails_its_transaction(rows, order, start, pointer):
+    with pytest.raises(ApiError) as refused, transaction.atomic():
+        ship.run_on_commit(order)
+        start()
+    assert [error["pointer"] for error in refused.value.errors] == [pointer]
+    assert (rows.count(), jobs(order)) == (0, [])
 
 
 def test_a_row_waits_for_a_full_quota(rows, order):

@@ -4,12 +4,16 @@ import { ApiError, SyncError } from "./errors.js";
 import { isFanIn } from "./fan-in.js";
 import { rejectUnknown } from "./options.js";
 
+// Deleting a task cancels these executions, and leaves the failed ones without a retry.
+const OPEN = ["retrying", "queued", "running"] as const;
+const FAILED = ["failed", "timed_out", "lost"] as const;
+
 export interface SyncOptions {
   /** Only report the changes. */
   dryRun?: boolean;
   /** Delete this app's tasks that are no longer declared. Default: true. */
   prune?: boolean;
-  /** Prune a task even if it has timers that are pending, or have fired and not finished. */
+  /** Prune a task even if it has pending timers, or jobs that have not finished. */
   dropTimers?: boolean;
   /** Let an app without declarations delete all of its tasks. */
   allowEmpty?: boolean;
@@ -37,11 +41,15 @@ export async function sync(
     throw new SyncError(`${app} declares no tasks. Import them before sync(), or pass allowEmpty to delete all`);
   }
   for (const task of obsolete) {
-    if (dropTimers || !(await hasUnfinishedTimers(client, task))) continue;
+    // Executions are read second, so that a timer that fires in between is still found.
+    if (dropTimers || !((await hasTimers(client, task)) || (await hasExecutions(client, task, OPEN)))) continue;
+    const work = task.trigger.type === "timer" ? "timers" : "jobs";
     throw new SyncError(
-      `${task.name} is no longer declared, but has unfinished timers. Declare it until they have run, or pass dropTimers`,
+      `${task.name} is no longer declared, but has unfinished ${work}. Declare it until they have run, or pass dropTimers`,
     );
   }
+  const created = tasks.filter(({ name }) => !existing.some((task) => task.name === name));
+  const losses = await lossesOf(client, obsolete, created);
   const body = { tasks, delete: obsolete.map((task) => task.id) };
   const call = client.POST("/api/scheduled-tasks/apply", { params: { query: { dry_run: dryRun } }, body });
   const applied = await unwrap(call).catch((error: unknown) => {
@@ -53,10 +61,10 @@ export async function sync(
   });
   const namesOf = (ids: string[]) => existing.filter((task) => ids.includes(task.id)).map((task) => task.name);
   return {
-    created: [...declared].filter((name) => !existing.some((task) => task.name === name)),
+    created: created.map((task) => task.name),
     changed: namesOf(applied.changed),
     deleted: namesOf(applied.deleted),
-    warnings: applied.warnings ?? [],
+    warnings: [...losses, ...(applied.warnings ?? [])],
   };
 }
 
@@ -78,13 +86,39 @@ async function ownTasks(client: Client, app: string, declared: Set<string>): Pro
   return own;
 }
 
-async function hasUnfinishedTimers(client: Client, { id, trigger }: Schemas["Task"]): Promise<boolean> {
+/** Warns of what is lost with the tasks that are deleted. */
+async function lossesOf(
+  client: Client,
+  obsolete: Schemas["Task"][],
+  created: Schemas["TaskDefinition"][],
+): Promise<string[]> {
+  const shape = ({ trigger, parameters }: Schemas["Task"] | Schemas["TaskDefinition"]) =>
+    JSON.stringify([trigger?.type, Object.keys(parameters ?? {}).toSorted()]);
+  const losses = [];
+  for (const task of obsolete) {
+    if (await hasExecutions(client, task, FAILED)) {
+      losses.push(`${task.name} is no longer declared, so its failed jobs can no longer be retried`);
+    }
+    for (const { name } of created.filter((other) => shape(other) === shape(task))) {
+      losses.push(`if ${task.name} was renamed to ${name}, its jobs and history do not follow; keep the old name`);
+    }
+  }
+  return losses;
+}
+
+async function hasTimers(client: Client, { id, trigger }: Schemas["Task"]): Promise<boolean> {
   if (trigger.type !== "timer") return false;
   const params = { path: { id }, query: { limit: 1 } };
   const timers = await unwrap(client.GET("/api/scheduled-tasks/{id}/timers", { params }));
-  if (timers.items.length > 0) return true;
-  // Executions are read second, so that a timer that fires in between is still found.
-  for (const status of ["retrying", "queued", "running"] as const) {
+  return timers.items.length > 0;
+}
+
+async function hasExecutions(
+  client: Client,
+  { id }: Schemas["Task"],
+  statuses: typeof OPEN | typeof FAILED,
+): Promise<boolean> {
+  for (const status of statuses) {
     const query = { task_id: id, status, limit: 1 };
     const executions = await unwrap(client.GET("/api/executions", { params: { query } }));
     if (executions.items.length > 0) return true;

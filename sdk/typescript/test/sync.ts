@@ -32,6 +32,23 @@ export function syncTests() {
     assert.deepEqual((await new App("shop").sync({ allowEmpty: true })).deleted.toSorted(), ["shop.a", "shop.c"]);
   });
 
+  it("keeps the jobs of a periodic task, and warns of what a rename loses", async () => {
+    const yearly = { cron: "0 2 1 1 *" };
+    const old = new App("periodic");
+    const report = old.task("report", yearly, noop);
+    await old.sync();
+    await report.run({});
+    const renamed = appOf("periodic", { summary: yearly });
+    await assert.rejects(renamed.sync(), /periodic.report .* unfinished jobs/);
+
+    const params = { path: { queue: "periodic" } };
+    const leased = await unwrap(client.POST("/api/workers/{queue}/lease", { params, body: { worker: "test" } }));
+    const { id, lease_token } = leased.items[0]!;
+    const body = { lease_token, outcome: "failed", error: "broken" } as const;
+    await unwrap(client.POST("/api/executions/{id}/complete", { params: { path: { id } }, body }));
+    assert.match((await renamed.sync()).warnings.join("\n"), /failed jobs .*\n.* renamed to periodic.summary/);
+  });
+
   it("drops timers only on request", async () => {
     const app = appOf("guarded", { other: MANUAL });
     const task = app.task("remind", {}, noop);

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from ._encoding import to_json, to_timedelta
 from ._errors import ApiError, TimerFired, error_text
-from ._validation import is_key, option_errors, value_errors
+from ._validation import check_start, invalid, is_key
 from .models import Execution
 
 if TYPE_CHECKING:
@@ -55,10 +55,8 @@ class FakeClient:
 
     def values(self, name: str, body: Any, prefix: str = "") -> dict[str, Any]:
         body = to_json(body)
+        check_start(self.cluster._app.tasks[name].definition["parameters"], body, prefix)
         values: dict[str, Any] = body.get("parameters", {})
-        schemas = self.cluster._app.tasks[name].definition["parameters"]
-        if errors := list(option_errors(body)) or list(value_errors(schemas, values)):
-            raise _invalid({prefix + pointer: detail for pointer, detail in errors})
         return values
 
     def get_execution(self, id: str, *, consistency: str | None = None) -> Execution:
@@ -87,7 +85,7 @@ class FakeClient:
 
     def run_task_many(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
         if self.cluster._app.tasks[name].definition.get("overlap") != "allow":
-            raise _invalid({"": "a bulk start needs a task with `overlap: allow`"})
+            raise invalid({"": "a bulk start needs a task with `overlap: allow`"})
 
         def respond() -> Any:
             started = self.cluster._start(name, body["runs"], is_bulk=True)
@@ -100,7 +98,7 @@ class FakeClient:
         if self.cluster._app.tasks[name].definition["trigger"]["type"] != "timer":
             raise ApiError(409, {"code": "wrong_trigger", "detail": f"{name} needs a trigger of type timer"})
         if not is_key(key):
-            raise _invalid({"/key": "expected one line of 1 to 256 bytes"})
+            raise invalid({"/key": "expected one line of 1 to 256 bytes"})
         values = self.values(name, body)
 
         now, previous = self.cluster.now, self.cluster._timers.get((name, key))
@@ -156,11 +154,6 @@ def execution_of(job: TestJob) -> Execution:
 def _timer(timer: TestTimer) -> Any:
     fields = to_json(timer)
     return fields | {"task_id": fields.pop("task_name"), "set_by": "test"}
-
-
-def _invalid(details: dict[str, str]) -> ApiError:
-    errors = [{"pointer": pointer, "detail": detail} for pointer, detail in sorted(details.items())]
-    return ApiError(422, {"code": "invalid", "detail": "the request is not valid", "errors": errors})
 
 
 def _no_such_timer(key: str) -> ApiError:

@@ -10,6 +10,9 @@ from ._errors import ApiError, SyncError
 
 # Marks a workflow as an app's, as the queue does for its other tasks.
 FAN_IN_LABEL = "fan-in"
+# Deleting a task cancels these executions, and leaves the failed ones without a retry.
+OPEN: list[models.Status] = ["retrying", "queued", "running"]
+FAILED: list[models.Status] = ["failed", "timed_out", "lost"]
 
 
 @dataclass(frozen=True)
@@ -47,7 +50,7 @@ def sync(
     risks += [
         f"{task['name']} is no longer declared, but has unfinished executions"
         for task in obsolete
-        if _has_fired_timers(client, task)
+        if _has_executions(client, task, OPEN)
     ]
     for task in owned:
         narrowed = _narrowed(task, wanted[task["name"]]) if task["name"] in wanted else []
@@ -55,6 +58,18 @@ def sync(
             risks.append(f"the pending timers of {task['name']} may have no valid value for {', '.join(narrowed)}")
     if risks and not force:
         raise SyncError(f"nothing was changed: {'; '.join(risks)}. Restore the declarations, or pass force=True")
+
+    losses = [
+        f"{task['name']} is no longer declared, so its failed jobs can no longer be retried"
+        for task in obsolete
+        if _has_executions(client, task, FAILED)
+    ]
+    losses += [
+        f"if {task['name']} was renamed to {name}, its jobs and history do not follow; keep the old name with name="
+        for task in obsolete
+        for name in created
+        if _is_alike(task, wanted[name])
+    ]
 
     try:
         applied = client.apply_tasks(
@@ -65,7 +80,7 @@ def sync(
             if any(f"{field['pointer']}/".startswith(f"/tasks/{index}/") for field in error.errors):
                 error.add_note(f"/tasks/{index} is {name}")
         raise
-    warnings = risks + applied["warnings"]
+    warnings = risks + losses + applied["warnings"]
     for warning in warnings:
         logging.getLogger("escapement").warning("%s", warning)
     updated = sorted(task["name"] for task in owned if task["id"] in applied["changed"])
@@ -84,13 +99,16 @@ def _has_timers(client: Client, task: models.Task) -> bool:
     return bool(client.list_timers(task["id"], limit=1, consistency="linearizable")["items"])
 
 
-def _has_fired_timers(client: Client, task: models.Task) -> bool:
-    # Deleting a task cancels its executions, which loses a timer that has fired but not run.
-    statuses: list[models.Status] = ["queued", "running", "retrying"]
-    return task["trigger"]["type"] == "timer" and any(
+def _has_executions(client: Client, task: models.Task, statuses: list[models.Status]) -> bool:
+    return any(
         client.list_executions(task_id=task["id"], status=status, limit=1, consistency="linearizable")["items"]
         for status in statuses
     )
+
+
+def _is_alike(task: models.Task, definition: models.TaskDefinition) -> bool:
+    has_same_parameters = (task.get("parameters") or {}).keys() == definition["parameters"].keys()
+    return has_same_parameters and task["trigger"]["type"] == definition["trigger"]["type"]
 
 
 def _narrowed(task: models.Task, definition: models.TaskDefinition) -> list[str]:

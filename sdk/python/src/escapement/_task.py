@@ -254,6 +254,7 @@ class Task(Generic[P, R]):
         """Queues an execution if Django's current transaction commits, also if the cluster is down by then.
 
         It writes a row to the outbox of `escapement.django`, which must be in `INSTALLED_APPS`.
+        Values and options that the task cannot take raise `ApiError` at once, inside the transaction.
         """
         self._run_on_commit(self._run_body(*args, **kwargs), None)
 

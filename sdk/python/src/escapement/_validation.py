@@ -1,4 +1,4 @@
-"""A node's checks of a start, for the test cluster. Each function yields pairs of a JSON Pointer and a detail.
+"""A node's checks of a start, for the test cluster and the outbox. An error is a JSON Pointer with a detail.
 
 It covers the subset of JSON Schema that nodes accept. A library would add a compiled dependency to every application.
 """
@@ -12,6 +12,7 @@ from fractions import Fraction
 from typing import Any, TypeAlias
 
 from ._encoding import encode, to_timedelta
+from ._errors import ApiError
 
 Errors: TypeAlias = Iterator[tuple[str, str]]
 
@@ -42,6 +43,17 @@ FORMATS: dict[str, tuple[str, Callable[[str], object]]] = {
     "uuid": ("[0-9A-F]{8}(-[0-9A-F]{4}){3}-[0-9A-F]{12}", str),
     "json-pointer": ("(/([^~/]|~[01])*)*", str),
 }
+
+
+def invalid(details: Mapping[str, str]) -> ApiError:
+    errors = [{"pointer": pointer, "detail": detail} for pointer, detail in sorted(details.items())]
+    return ApiError(422, {"code": "invalid", "detail": "the request is not valid", "errors": errors})
+
+
+def check_start(schemas: Mapping[str, Any], run: Mapping[str, Any], prefix: str = "") -> None:
+    """Raises the error with which a node would refuse a start, whose body is plain JSON."""
+    if errors := list(option_errors(run)) or list(value_errors(schemas, run.get("parameters", {}))):
+        raise invalid({prefix + pointer: detail for pointer, detail in errors})
 
 
 def option_errors(run: Mapping[str, Any]) -> Errors:

@@ -15,6 +15,7 @@ from .._app import App
 from .._client import Client
 from .._encoding import encode
 from .._task import Task
+from .._validation import check_start
 from ._delivery import RETRY_SECONDS_MAX, Delivery, log
 from ._settings import configured_apps, outbox_databases
 from .models import OutboxRow
@@ -36,6 +37,11 @@ def store_starts(task: Task[..., Any], bodies: list[Any], using: str | None) -> 
     if task.app.name not in configured_apps():
         raise ImproperlyConfigured(f"add the app {task.app.name} to ESCAPEMENT_APP, or no relay sends its jobs")
     rows = [OutboxRow(app=task.app.name, task=task.name, body=encode(body).decode()) for body in bodies]
+
+    # After the commit, the caller could no longer react to a refusal.
+    sent = [json.loads(row.body) for row in rows]
+    for index, run in enumerate(run for body in sent for run in body.get("runs", [body])):
+        check_start(task.definition["parameters"], run, f"/runs/{index}" if "runs" in sent[0] else "")
 
     if task.app._fake:
         transaction.on_commit(functools.partial(_start_in_test, task, task.app.client, rows), using)
