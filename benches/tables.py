@@ -118,6 +118,12 @@ def trying(reports: list[Report]) -> str:
     return table(["`try`, median ms", "`bash`", "difference", "largest difference"], [row])
 
 
+def waits(reports: list[Report]) -> str:
+    [report] = reports
+    row = beside_floor("% of a core", report["cpu_percent"], report["floor"])
+    return table(["one run", f"{report['runs']:,} waiting runs", "floor", "ratio"], [row])
+
+
 # Each script, which has a section of the same name: the options of its runs, and the function that writes the section.
 SCRIPTS: dict[str, tuple[list[str], Callable[[list[Report]], str]]] = {
     "try": ([""], trying),
@@ -126,5 +132,6 @@ SCRIPTS: dict[str, tuple[list[str], Callable[[list[Report]], str]]] = {
     "campaigns": ([""], campaigns),
     "split": (["--by files", "--by cases"], split),
     "backtest": ([""], backtest),
+    "waits": ([""], waits),
     "endurance": ([""], endurance),
 }
