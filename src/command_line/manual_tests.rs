@@ -9,12 +9,13 @@ use clap::error::ErrorKind;
 use super::CommandLine;
 
 /// Placeholders used in the manual, and values to substitute for them.
-const PLACEHOLDERS: [(&str, &str); 8] = [
+const PLACEHOLDERS: [(&str, &str); 9] = [
     ("T", "2026-03-01"),
     ("…", "2026-03-01"),
     ("N", "3"),
     ("$id", "3"),
     ("$at", "2026-03-01"),
+    ("$day", "2026-03-01"),
     ("SEQ", "7"),
     ("ID", SOME_ID),
     ("BACKFILL", SOME_ID),

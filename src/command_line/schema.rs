@@ -125,7 +125,8 @@ fn add_scripts(definitions: &mut Value) {
         definitions[action]["allOf"] = json!([requires("interpreter", "script")]);
     }
 
-    let owners = [("TaskDefinition", "script steps action"), ("WorkflowStep", "script action approval call")];
+    let owners =
+        [("TaskDefinition", "script steps action"), ("WorkflowStep", "script action approval call wait")];
     for (owner, alternatives) in owners {
         let owner = &mut definitions[owner];
         let mut rules = vec![json!({ "oneOf": alternatives.split(' ').map(has).collect::<Value>() })];

@@ -256,8 +256,8 @@ pub enum RerunRejection {
     #[error("the tasks that have used this date have changed since they were listed; list them again")]
     ListChanged,
     /// The task is a join, and this predecessor has no success for the date.
-    #[error("its predecessor {0} has not succeeded for this date; run that first")]
-    Incomplete(TaskId),
+    #[error("its predecessor `{0}` has not succeeded for this date; run that first")]
+    Incomplete(String),
 }
 
 impl From<RerunRejection> for Rejection {

@@ -129,20 +129,6 @@ pub struct AttemptRow {
 }
 
 impl AttemptRow {
-    /// Whether it is a try of a `poll` that had to be repeated. That is no failure, and a row keeps only the latest.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_try(&self) -> bool {
-        self.outcome == Some(Outcome::Failed) && self.failure.is_none()
-    }
-
-    /// Its outcome as the API names it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn outcome_name(&self) -> Option<&'static str> {
-        self.outcome.map(|outcome| if self.is_try() { "not_yet" } else { outcome.name() })
-    }
-
     /// The node that stores its artifacts, if any does.
     #[must_use]
     pub fn artifact_node(&self) -> Option<NodeId> {
@@ -458,10 +444,8 @@ impl ExecutionRow {
                 self.progress = Some(Progress { percent, message });
             }
             Event::TaskRetry { ended, .. } => {
-                self.end_attempt(
-                    ended,
-                    if record.event.is_try() { Outcome::Failed } else { outcome_of(ended) },
-                );
+                let outcome = if record.event.is_try() { Outcome::Failed } else { outcome_of(ended) };
+                self.end_attempt(ended, outcome);
                 self.status = Status::Retrying;
             }
             Event::TaskRequeued { cause, .. } => {
@@ -619,7 +603,7 @@ impl ExecutionRow {
                 attempt.artifacts = Vec::new();
             }
         }
-        self.error = ended.error.clone();
+        self.error = self.error_with_last_try(ended);
         if ended.failed_items.is_some() {
             self.retry_items = ended.failed_items.clone();
         }

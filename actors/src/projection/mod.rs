@@ -33,6 +33,7 @@ mod marks;
 mod models;
 mod parameters;
 mod pipeline;
+mod polls;
 mod pruning;
 mod quarters;
 mod reason;

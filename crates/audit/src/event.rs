@@ -7,7 +7,7 @@ use escapement_domain::command::{Change, Programs, WorkerCapabilities};
 use escapement_domain::event::{
     AttemptEnded, CorrectionEvent, Distribution, Event, ReleaseCause, RequeueCause, SkipReason,
 };
-use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::execution::state::{CancelCause, Holder};
 use escapement_domain::extension::{AcceptedExtension, BindingExtension, EventExtension};
 use escapement_domain::legal_hold::LegalHoldEvent;
 use escapement_domain::response::{Accepted, CommandResponse};
@@ -18,6 +18,7 @@ use super::alert::alert_data;
 use super::deadline::deadline_data;
 use super::definition::{calendar_json, instant, sealed_definition, sealed_text};
 use super::notification::notification_data;
+use super::occurrence::{made_by, trigger};
 use super::placement::placement_data;
 use super::run::run_data;
 use super::security::security_data;
@@ -438,45 +439,6 @@ fn response_data(response: &CommandResponse) -> Value {
                 |(execution, token)| json!({ "execution_id": execution.to_string(), "fencing_token": token }),
             );
             json!({ "leased": items.collect::<Vec<Value>>() })
-        }
-    }
-}
-
-fn trigger(occurrence: Occurrence) -> &'static str {
-    match occurrence {
-        Occurrence::Scheduled(_) | Occurrence::Moved(_) => "schedule",
-        Occurrence::Manual(_) => "manual",
-        Occurrence::Monitor { .. } => "monitor",
-        Occurrence::Timer { .. } => "timer",
-        Occurrence::Called { .. } => "call",
-        Occurrence::Step { .. } => "step",
-        Occurrence::Backfill { .. } => "backfill",
-        Occurrence::Event(_) => "event",
-        Occurrence::After { .. } | Occurrence::Joined { .. } => "after",
-    }
-}
-
-/// The exact origin of an occurrence.
-fn made_by(occurrence: Occurrence) -> Value {
-    match occurrence {
-        Occurrence::Scheduled(at) => json!({ "instant": at.to_string() }),
-        Occurrence::Moved(from) => json!({ "moved_instant": from.to_string() }),
-        Occurrence::Manual(command) => json!({ "command_id": command.to_string() }),
-        Occurrence::Backfill { backfill, instant } => {
-            json!({ "backfill_id": backfill.to_string(), "instant": instant.to_string() })
-        }
-        Occurrence::Event(event) => json!({ "event_id": event.to_string() }),
-        Occurrence::After { run, round } => json!({ "run_id": run.to_string(), "round": round }),
-        Occurrence::Step { run, round, step, item, .. } => {
-            json!({ "run_id": run.to_string(), "round": round, "position": step, "item": item })
-        }
-        Occurrence::Called { step, .. } => json!({ "step_execution_id": step.to_string() }),
-        Occurrence::Joined { .. } if let Some(date) = occurrence.date() => {
-            json!({ "business_date": date.to_string() })
-        }
-        Occurrence::Joined { end } => json!({ "last_end_seq": end }),
-        Occurrence::Monitor { sequence, .. } | Occurrence::Timer { sequence, .. } => {
-            json!({ "seq": sequence })
         }
     }
 }

@@ -33,6 +33,7 @@ pub mod json;
 pub mod merkle;
 mod monitor;
 mod notification;
+mod occurrence;
 mod placement;
 mod proof;
 mod released;

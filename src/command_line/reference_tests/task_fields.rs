@@ -33,6 +33,8 @@ fn minimal(name: &str) -> Value {
         "schedules" => json!({ "type": name, "schedules": [minimal("cron")] }),
         "business_days" => json!({ "calendar": "bank" }),
         "call" => json!({ "task": TaskId(1).to_string() }),
+        "wait" => json!({ "duration": "1m" }),
+        "poll" => json!({ "every": "1m", "within": "1h" }),
         "manual" | "timer" => json!({ "type": name }),
         "per_key" => json!({ "parameter": "customer", "max_concurrent": 1, "rate": "1/s" }),
         "http" => json!({ "type": name, "url": "https://runner.example/" }),
@@ -124,8 +126,9 @@ impl<'a> Section<'a> {
     fn task_with(&self, field: &str, value: Option<Value>) -> Value {
         let mut task = self.task.clone();
         let object = task.pointer_mut(&self.pointer).and_then(Value::as_object_mut).expect("an object");
-        if field == "call" {
+        if ["call", "wait", "poll"].contains(&field) && value.is_some() {
             object.remove("approval");
+            object.extend((field == "poll").then(|| ("action".into(), minimal("http"))));
         }
         match value {
             Some(value) => object.insert(field.into(), value),
@@ -142,8 +145,10 @@ impl<'a> Section<'a> {
         {
             return ("required".into(), text.into());
         }
-        // A step needs one of the three.
-        if self.pointer == STEP && ["action", "approval", "call"].contains(&field) {
+        // A step needs one of these, and a wait one of its own.
+        if self.pointer == STEP && ["action", "approval", "call", "wait"].contains(&field)
+            || self.pointer.ends_with("/wait")
+        {
             return ("none".into(), text.into());
         }
         let task = with_defaults(&self.task_with(field, None));

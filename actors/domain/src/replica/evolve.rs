@@ -48,7 +48,10 @@ impl Replica {
             | Event::TaskUpdated { .. }
             | Event::TaskPaused { .. }
             | Event::TaskResumed { .. }
-            | Event::TaskDeleted { .. } => self.evolve_definition(record),
+            | Event::TaskDeleted { .. } => {
+                self.evolve_definition(record);
+                self.review_join(record);
+            }
             Event::TaskScheduled { .. }
             | Event::TaskSkipped { .. }
             | Event::TaskMissed { .. }

@@ -10,6 +10,7 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
+use escapement_responses::schedules::explanation::Explanation;
 
 use crate::tasks::task_ref::TaskRef;
 
@@ -81,6 +82,14 @@ impl ExecutionRef {
             Failure::stopped(format!("the recent occurrences of `{task}` were all skipped"))
                 .advise(format!("`escapement why {task}` gives the reason"))
         })
+    }
+
+    /// What its task lacks for a date, if it names a join by date or a task of a rerun.
+    pub(crate) async fn lacking_predecessors(&self, client: &Client) -> Option<String> {
+        let task = self.0.try_find(client).await.ok()??.to_string();
+        let explained: Explanation =
+            client.fetch(&Request::get(["api", "scheduled-tasks", &task, "explain"])).await.ok()?;
+        explained.waits_for.into_iter().find(|wait| wait.reason == "date").map(|wait| wait.detail)
     }
 
     /// Selects at least one execution.

@@ -23,7 +23,19 @@ pub(crate) struct WhyCommand {
 
 impl WhyCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let selected = self.execution.select(client).await?;
+        let mut is_explained = false;
+        if screen.output != Output::Json
+            && let Some(lacking) = self.execution.lacking_predecessors(client).await
+        {
+            screen.line(&visible(&format!("{} is {lacking}", self.execution)))?;
+            is_explained = true;
+        }
+
+        let selected = match self.execution.select(client).await {
+            // It may never have run.
+            Err(_) if is_explained => return Ok(()),
+            other => other?,
+        };
         // The run may be the cause of the skip, so both are shown. JSON output remains one document.
         let count = if screen.output == Output::Json { 1 } else { 2 };
         for id in selected.skip.into_iter().chain(selected.run).take(count) {

@@ -32,7 +32,7 @@ pub(super) fn tables(page: &LedgerPage, days: &RangeInclusive<Day>) -> String {
     let (pending, exceptions): (Vec<_>, Vec<_>) =
         page.items.iter().partition(|it| it.verdict == Verdict::Pending.name());
     parts.extend((!exceptions.is_empty()).then(|| occurrences(exceptions.iter().copied())));
-    parts.extend(expected_ends(&pending));
+    parts.extend(expected_ends(&pending, Timestamp::parse(&page.as_of).ok()));
     let unlisted = (totals.due - totals.done).saturating_sub(exceptions.len() as u64);
     if unlisted > 0 {
         parts.push(format!("{unlisted} more exceptions of frequent tasks are only counted\n"));
@@ -51,13 +51,17 @@ fn marks(task: &LedgerTask, dates: &[String]) -> String {
     dates.iter().map(of_date).collect()
 }
 
-fn expected_ends(pending: &[&LedgerItem]) -> Option<String> {
+fn expected_ends(pending: &[&LedgerItem], now: Option<Timestamp>) -> Option<String> {
     pending.iter().find(|item| item.expected_end.is_some())?;
     let mut table = Table::new(["PENDING", "DATE", "EXPECTED END", "DEADLINE"]);
     for item in pending.iter().filter(|item| item.expected_end.is_some()) {
         let [end, due] = [&item.expected_end, &item.deadline]
             .map(|at| at.as_deref().and_then(|at| Timestamp::parse(at).ok()));
-        let mark = if due.is_some() && end > due { " (at risk)" } else { "" };
+        let mark = match due {
+            Some(_) if now > due => " (missed)",
+            Some(_) if end > due => " (at risk)",
+            _ => "",
+        };
         table.row([
             shortened(&item.task_name),
             item.date.clone(),

@@ -67,12 +67,13 @@ impl RerunOptions {
 }
 
 fn table(rerun: &Rerun) -> String {
-    let mut table = Table::new(["TASK", "AFTER"]);
+    let has_values = rerun.tasks.iter().any(|task| task.parameters.is_some());
+    let columns = 2 + usize::from(has_values);
+    let mut table = Table::new(["TASK", "AFTER", "PARAMETERS"].into_iter().take(columns));
     for task in &rerun.tasks {
-        table.row([
-            task.task_name.clone(),
-            if task.after.is_empty() { "-".into() } else { task.after.join(", ") },
-        ]);
+        let after = if task.after.is_empty() { "-".into() } else { task.after.join(", ") };
+        let values = task.parameters.as_ref().map_or("-", |values| values.get());
+        table.row([task.task_name.clone(), after, values.into()].into_iter().take(columns));
     }
     table.to_string()
 }

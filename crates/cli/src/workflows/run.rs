@@ -200,6 +200,7 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let causes = causes_section(id, &others, client).await;
 
     let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
+    name_what_is_awaited(&mut run.steps, &defined, client).await;
     let advice = clean_up_note(id, &extension).map(|note| format!("\n{note}\n")).unwrap_or_default();
     let set_up = set_up_of(&run, client).await;
     let sheet = sheet(&run, first.as_ref(), set_up.as_ref(), &options, screen.zone);
@@ -215,6 +216,16 @@ async fn name_deleted_tasks(steps: &mut [Step], client: &Client) {
         let response = client.execute(&Request::get(["api", "executions", id])).await;
         let found: ExecutionExtension = response.and_then(|it| it.parse()).unwrap_or_default();
         step.task_name = found.deleted_task_name.map(|name| format!("{name} (deleted)"));
+    }
+}
+
+/// Shows what an open `wait` or `poll` is waiting for, in place of the error of its latest try.
+async fn name_what_is_awaited(steps: &mut [Step], defined: &Value, client: &Client) {
+    for step in steps.iter_mut().filter(|step| step.finished_at.is_none()) {
+        let is_waiting = ["wait", "poll"].iter().any(|field| !defined[or_empty(&step.name)][field].is_null());
+        let Some(id) = step.execution_id.as_deref().filter(|_| is_waiting) else { continue };
+        let found = client.fetch::<Execution>(&Request::get(["api", "executions", id])).await;
+        step.error = found.ok().and_then(|execution| execution.waiting_for);
     }
 }
 
@@ -368,12 +379,12 @@ fn workflow_steps(steps: &[Step], host_steps: &[String], defined: &Value, zone: 
 }
 
 /// A step's cell with a text, or else with the counts of its items. The reason for a skip is not cut, because it ends with the
-/// values that decided it.
+/// values that decided it. Nor is what a queued step is waiting for.
 pub(crate) fn step_detail(step: &Step, text: Option<String>) -> String {
     let text = text
         .or_else(|| step.matrix.as_ref().map(|it| item_counts(it, are_hosts(&it.items))))
         .unwrap_or_default();
-    if step.status.as_ref().is_some_and(|status| status.as_str() == "skipped") {
+    if step.status.as_ref().is_some_and(|status| matches!(status.as_str(), "skipped" | "queued")) {
         text
     } else {
         shortened(&text)

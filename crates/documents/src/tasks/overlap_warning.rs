@@ -17,7 +17,9 @@ pub(super) fn of_overlap(definition: &Definition) -> Option<String> {
         (Trigger::Event { .. }, Overlap::Skip) if !is_covered_by_schedule(definition) => {
             Some(SKIPPED_EVENT_WARNING.into())
         }
-        (Trigger::After { .. }, Overlap::Skip) => Some(SKIPPED_STEP_WARNING.into()),
+        (Trigger::After { .. }, Overlap::Skip) if !definition.joins_by_date() => {
+            Some(SKIPPED_STEP_WARNING.into())
+        }
         _ => None,
     }
 }

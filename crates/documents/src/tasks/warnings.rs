@@ -128,9 +128,11 @@ fn of_monitor(definition: &Definition) -> Option<String> {
 
 fn of_deadline(definition: &Definition) -> Option<String> {
     match definition.deadline? {
-        deadline @ Deadline::TimeOfDay(_) if !definition.has_zone() => Some(format!(
-            "/deadline: {deadline} is in UTC, because the trigger has no `timezone`, which only `cron`, `rrule` and `after` take"
-        )),
+        deadline @ Deadline::TimeOfDay(_) if !definition.has_zone() && !definition.joins_by_date() => {
+            Some(format!(
+                "/deadline: {deadline} is in UTC, because the trigger has no `timezone`, which only `cron`, `rrule` and `after` take"
+            ))
+        }
         Deadline::After(span) if span <= definition.jitter => {
             Some("/deadline: is not longer than jitter, so it can pass before the execution starts".into())
         }

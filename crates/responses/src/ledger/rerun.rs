@@ -1,7 +1,9 @@
 //! The rerun of a date.
 
+use escapement_formats::json::raw;
 use escapement_service::dates::{ListedRerun, RerunRequest};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 /// The tasks that run again for a date.
@@ -24,6 +26,10 @@ pub struct RerunTask {
     pub task_name: String,
     /// The names of the listed tasks that must have succeeded again first.
     pub after: Vec<String>,
+    /// The values that it keeps from its latest run for the date, in place of its defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub parameters: Option<Box<RawValue>>,
 }
 
 impl Rerun {
@@ -32,6 +38,7 @@ impl Rerun {
         let task = |own: &ListedRerun| RerunTask {
             task_id: own.entry.task.to_string(),
             task_name: own.name.clone(),
+            parameters: own.parameters.as_ref().and_then(|values| raw(values.text()?)),
             after: listed
                 .iter()
                 .filter(|it| own.entry.needs.contains(&it.entry.task))

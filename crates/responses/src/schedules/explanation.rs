@@ -58,6 +58,7 @@ pub struct Wait {
     /// an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`. With
     /// `hosts`, also `host_unknown`, `host_offline`, `host_drained`, `host_not_allowed` or `hosts_busy`.
     /// Both can wait for `held` or `calendar`, and a job for `delay`, `key` or `handed_back`.
+    /// A step can have `wait` or `poll`, and a join by date or a task of a rerun `date`.
     pub reason: String,
     /// A human-readable description.
     pub detail: String,

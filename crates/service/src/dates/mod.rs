@@ -4,6 +4,7 @@ mod checks;
 mod continuing;
 mod recalling;
 mod reruns;
+mod values;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
@@ -50,7 +51,7 @@ impl DateService<'_> {
     /// The outcomes that the retry of a join gets for its date.
     ///
     /// # Errors
-    /// [`ServiceError::Unprepared`] if one is missing, because the retry would run without it.
+    /// [`ServiceError::Unprepared`] if one is missing, or if the parameters that the retry keeps came from an earlier one.
     pub(crate) fn outcomes_for_retry(
         self,
         row: &ExecutionRow,
@@ -66,6 +67,17 @@ impl DateService<'_> {
                 ),
             })
         };
-        self.deps.machine.read(read)
+        let Some(cause) = self.deps.machine.read(read)? else { return Ok(None) };
+
+        let task = self.deps.machine.read(|replica| replica.task(row.tenant, row.task).cloned());
+        let definition = task.map(|task| task.definition.open_definition()).transpose()?;
+        if let Some(name) = definition.and_then(|it| values::outdated_parameter(row, &it, &cause)) {
+            let reason = format!(
+                "cannot retry: a predecessor has succeeded again for {date}, but a retry would keep the earlier value of `{name}`; \
+                 use `task rerun --date {date}`"
+            );
+            return Err(ServiceError::Unprepared { reason });
+        }
+        Ok(Some(cause))
     }
 }

@@ -9,10 +9,12 @@ use escapement_domain::by_date::{
 };
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::json::Json;
 use escapement_domain::ledger::Day;
 use escapement_domain::response::Rejection;
 use escapement_domain::start::{NewJob, Way};
-use escapement_domain::task::state::Task;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::Span;
 
 use super::{DateService, invalid, reads_result};
@@ -43,6 +45,8 @@ pub struct ListedRerun {
     pub name: String,
     /// Its place in the rerun.
     pub entry: RerunEntry,
+    /// The values that it gets in place of its defaults, as a JSON object.
+    pub parameters: Option<Sealed>,
 }
 
 impl<'a> DateService<'a> {
@@ -62,6 +66,7 @@ impl<'a> DateService<'a> {
         caller.may_start(Way::Manual, &first)?;
         self.require(Capability::DateDependencies, "reruns").await?;
         self.check_age(&first, request)?;
+        self.await_history(caller.consistency).await?;
 
         let entries =
             self.deps.machine.read(|replica| replica.rerun_list(first.tenant, first.id, date, is_downstream));
@@ -82,11 +87,20 @@ impl<'a> DateService<'a> {
             let task = task.ok_or_else(|| {
                 invalid("/downstream", "a task that you cannot see would run again too".into())
             })?;
+            let name = task.definition.open_definition()?.name;
             if !entry.is_chained {
                 caller.may_start(Way::Manual, &task)?;
+            } else if task.phase() == Phase::Paused
+                && !self.deps.machine.read(|replica| replica.is_held(&task))
+            {
+                return Err(invalid(
+                    "/date",
+                    format!("`{name}` is paused, so its chain would skip it; resume it first"),
+                ));
             }
-            starts.push(self.start_of(caller, &task, date).await?);
-            listed.push(ListedRerun { name: task.definition.open_definition()?.name, entry });
+            let start = self.start_of(caller, &task, date).await?;
+            listed.push(ListedRerun { name, entry, parameters: start.parameters.clone() });
+            starts.push(start);
         }
 
         let Some(confirmed) = &request.confirmed else { return Ok(listed) };
@@ -122,18 +136,21 @@ impl<'a> DateService<'a> {
     }
 
     async fn start_of(self, caller: &Caller, task: &Task, date: Day) -> Result<RerunStart, ServiceError> {
-        let scheduled_at = self.task_service().time_for_date(caller, task, &NewJob::default(), date).await?;
         let definition = task.definition.open_definition()?;
         let clock = self
             .deps
             .machine
             .read(|replica| replica.dating_definition(task.tenant, &definition).business_clock());
+        let (first, end) = (clock.first_instant(date), clock.first_instant(Day(date.0 + 1)));
+        let day = (first, end.minus(Span(1)));
+        if let Some((scheduled_at, values)) = self.given_values(task, first, end)? {
+            let parameters = Some(Sealed::in_clear(Json::Object(values).to_string().into_bytes()));
+            return Ok(RerunStart { task: task.id, day, scheduled_at, parameters });
+        }
+
+        let scheduled_at = self.task_service().time_for_date(caller, task, &NewJob::default(), date).await?;
         let positions = definition.schedules_at(task.id, task.created_at, &[scheduled_at]);
-        Ok(RerunStart {
-            task: task.id,
-            day: (clock.first_instant(date), clock.first_instant(Day(date.0 + 1)).minus(Span(1))),
-            scheduled_at,
-            parameters: positions.first().and_then(|position| definition.values_of_trigger(*position)),
-        })
+        let parameters = positions.first().and_then(|position| definition.values_of_trigger(*position));
+        Ok(RerunStart { task: task.id, day, scheduled_at, parameters })
     }
 }

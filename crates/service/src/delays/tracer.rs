@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::deadline::Deadline;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -11,7 +12,7 @@ use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::rules::{Requirement, Rules, Timing};
 use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::{Plan, item_label};
+use escapement_domain::workflow::{Plan, Wait, item_label};
 
 use super::phases::Phase;
 use super::{DELAY_MIN, DelayExplanation, Period, condensed};
@@ -111,7 +112,10 @@ impl<'a> Tracer<'a> {
         let start_delay = started_at.map(|at| at.since(due));
         let counted_from =
             if matches!(row.occurrence, Occurrence::After { .. }) { fired_at } else { row.due_at() };
-        let is_watched = !row.id.is_step() && !matches!(row.occurrence, Occurrence::Backfill { .. });
+        // Only the ledger knows the deadline of a join by date, which has the zone of its tasks and none in a backfill.
+        let is_watched = !row.id.is_step()
+            && !matches!(row.occurrence, Occurrence::Backfill { .. })
+            && row.occurrence.date().is_none();
         let deadline =
             rules.and_then(|it| it.deadline.as_ref().filter(|_| is_watched).map(|it| it.plan(counted_from)));
         let end = row.finished_at.unwrap_or(self.now);
@@ -123,6 +127,9 @@ impl<'a> Tracer<'a> {
                 true => format!("ended as {} during its delay", row.status.name()),
                 false => format!("is delayed for another {}", due.since(end).rough()),
             },
+            None if periods.last().is_some_and(|last| last.reason == "wait") => {
+                if row.status.is_final() { "has only waited" } else { "is waiting" }.to_owned()
+            }
             None if row.status.is_final() => {
                 let reason = row.reason.as_ref().filter(|_| row.status == Status::Cancelled);
                 let reason = reason.map(|it| format!(": {}", it.explanation())).unwrap_or_default();
@@ -231,6 +238,8 @@ impl<'a> Tracer<'a> {
             | Occurrence::Called { .. } => {
                 return Ok(Vec::new());
             }
+            // It is due when the last of its tasks has succeeded.
+            occurrence if occurrence.date().is_some() => return Ok(Vec::new()),
             Occurrence::Scheduled(_) if let Some(rules) = rules => {
                 due.plus(jitter_of(row.task, due, rules.jitter)).min(fired_at)
             }
@@ -277,13 +286,34 @@ impl<'a> Tracer<'a> {
         Ok(version.map(|it| it.at).or(task.map(|it| it.created_at)).filter(|at| *at > row.scheduled_at))
     }
 
+    /// The reason and the detail of the periods of a step that waits or polls. Its rules must have been read.
+    fn awaited(&self, row: &ExecutionRow) -> Option<(&'static str, String)> {
+        let (_, plan) = self.versions.get(&(row.task, row.task_version))?.as_ref()?;
+        let step = &plan.steps[plan.position(row.step_name()?)?].step;
+        let is_open = !row.status.is_final();
+        if let Some(poll) = step.poll() {
+            let detail = match row.fired_at.filter(|_| is_open) {
+                Some(at) => format!("polling every {} until {} at most", poll.every, at.plus(poll.within)),
+                None => format!("polled every {}, up to try {}", poll.every, row.attempt),
+            };
+            return Some(("poll", detail));
+        }
+
+        let past = match step.wait()? {
+            Wait::Duration(span) => format!("waited for {span}"),
+            Wait::TimeOfDay(second) => format!("waited until {}", Deadline::TimeOfDay(*second)),
+            Wait::Event(event, _) => format!("waited for an event `{}`", event.name),
+            Wait::Task(task, _) => format!("waited for `{}` to succeed", self.task_name(*task)),
+        };
+        let present = self.service.execution_service().standing(row.id).and_then(|open| open.waiting_for);
+        Some(("wait", present.unwrap_or(past)))
+    }
+
     fn after_fire(&mut self, row: &ExecutionRow) -> Result<Vec<Period>, ServiceError> {
         let (rules, mut periods) = (self.rules_of(row), Vec::new());
         let is_approval =
             rules.as_ref().is_some_and(|it| matches!(it.requirement, Requirement::Approval { .. }));
-        // Only a wait is a step that neither a worker, a person nor a called task ends.
-        let is_wait =
-            row.id.is_step() && row.callee().is_none() && rules.as_ref().is_some_and(|it| it.is_workflow());
+        let awaited = self.awaited(row);
         let waits_for_key = BindingExtension::of(row.binding.as_deref()).key.is_some()
             && rules.as_ref().is_some_and(|it| it.overlap == Overlap::Allow);
 
@@ -294,7 +324,12 @@ impl<'a> Tracer<'a> {
             let period = |reason, detail: &str| vec![Period::new(reason, detail, from, to)];
             periods.extend(match phase {
                 _ if is_approval => period("approval", "waited for an approval"),
-                _ if is_wait => period("wait", "waited as its `wait` says"),
+                _ if let Some(("wait", detail)) = &awaited => period("wait", detail),
+                Phase::Running(_) | Phase::BackOff | Phase::Unknown
+                    if let Some((reason, detail)) = &awaited =>
+                {
+                    period(reason, detail)
+                }
                 Phase::Held(earlier) => {
                     self.with_holds(row, rules.as_deref(), from..to, &|tracer, from, to| {
                         let period = if waits_for_key {

@@ -75,13 +75,19 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
     waits
 }
 
-/// The predecessors that a join by date lacks.
+/// The successes that a join by date or a rerun lacks.
 fn of_incomplete_date(task: &Task, replica: &Replica) -> Option<Wait> {
-    let (date, lacking) =
-        replica.incomplete_date(task.tenant, task.id).filter(|_| task.phase() == Phase::Active)?;
+    let rerun = replica.pending_rerun(task.tenant, task.id);
+    let purpose = if rerun.is_some() { ", to go on with a rerun" } else { "" };
+    let (date, lacking) = rerun.or_else(|| {
+        replica.incomplete_date(task.tenant, task.id).filter(|_| task.phase() == Phase::Active)
+    })?;
     let names = Vec::from_iter(lacking.into_iter().map(|id| replica.name_of(task.tenant, id)));
     (!names.is_empty()).then(|| {
-        Wait::of_task("after", format!("waiting for `{}` to succeed for {date}", names.join("` and `")))
+        Wait::of_task(
+            "date",
+            format!("waiting for `{}` to succeed for {date}{purpose}", names.join("` and `")),
+        )
     })
 }
 

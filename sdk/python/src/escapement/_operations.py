@@ -1093,9 +1093,17 @@ class Operations:
         return Call("POST", "/api/scheduled-tasks/{id}/ping/rotate", {"id": id})
 
     @Operation
+    def rerun_task(self, id: str, body: m.RerunOrder, *, idempotency_key: str | None = None) -> Call[m.Rerun]:
+        """Lists the tasks that would run again for a business date. With that list as `confirm`, it runs them, in order
+        and once each."""
+        return Call("POST", "/api/scheduled-tasks/{id}/rerun", {"id": id}, headers={"Idempotency-Key": idempotency_key},
+            body=body)
+
+    @Operation
     def resolve_occurrence(self, id: str, body: m.OccurrenceResolution, *,
         idempotency_key: str | None = None) -> Call[m.LedgerItem]:
-        """Closes a failed or missing occurrence with a reason. It starts nothing. The task may have been deleted."""
+        """Closes a failed or missing occurrence with a reason. It starts nothing, except with `release`. The task may
+        have been deleted."""
         return Call("POST", "/api/scheduled-tasks/{id}/resolve", {"id": id},
             headers={"Idempotency-Key": idempotency_key}, body=body)
 

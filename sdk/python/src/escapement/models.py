@@ -9,8 +9,9 @@ else:
     ReadOnly = NotRequired
 
 Acknowledgement = TypedDict("Acknowledgement", {"until": NotRequired[str | None]})
-AfterTrigger = TypedDict("AfterTrigger", {"condition": NotRequired["AfterCondition"], "tasks": list[str],
-    "timezone": NotRequired[str | None], "type": Literal['after']})
+AfterTrigger = TypedDict("AfterTrigger", {"by": NotRequired["JoinKey | None"],
+    "condition": NotRequired["AfterCondition"], "tasks": list[str], "timezone": NotRequired[str | None],
+    "type": Literal['after']})
 Agent = TypedDict("Agent", {"attempts": "list[AgentAttempt]", "changed_at": str, "condition": "AgentCondition",
     "drain_reason": NotRequired[str | None], "drained_until": NotRequired[str | None], "facts": dict[str, str],
     "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str], "last_result": "AgentResult | None",
@@ -259,8 +260,9 @@ LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Ex
 LedgerDay = TypedDict("LedgerDay", {"counts": dict[str, int], "date": str, "verdict": str})
 LedgerHealth = TypedDict("LedgerHealth", {"is_partial": bool, "late": "list[LedgerItem]",
     "unhealthy": "list[LedgerItem]"})
-LedgerItem = TypedDict("LedgerItem", {"date": str, "execution_id": str | None, "is_problem": bool, "reason": str | None,
-    "scheduled_at": str, "task_id": str, "task_name": str, "verdict": str})
+LedgerItem = TypedDict("LedgerItem", {"date": str, "deadline": NotRequired[str | None], "execution_id": str | None,
+    "expected_end": NotRequired[str | None], "is_problem": bool, "reason": str | None, "scheduled_at": str,
+    "task_id": str, "task_name": str, "verdict": str})
 LedgerPage = TypedDict("LedgerPage", {"as_of": str, "from": str, "items": "list[LedgerItem]", "next_cursor": str | None,
     "tasks": "list[LedgerTask]", "to": str, "totals": "LedgerTotals"})
 LedgerTask = TypedDict("LedgerTask", {"days": "list[LedgerDay]", "is_deleted": bool, "task_id": str, "task_name": str,
@@ -376,7 +378,8 @@ Occurrence = TypedDict("Occurrence", {"at": str, "local": str, "note": str | Non
 OccurrenceChange = TypedDict("OccurrenceChange", {"at": str, "do": "Deed", "to": NotRequired[str | None]})
 OccurrenceOutcome = TypedDict("OccurrenceOutcome", {"at": str, "do": "Deed", "to": NotRequired[str | None],
     "task_id": str})
-OccurrenceResolution = TypedDict("OccurrenceResolution", {"reason": str, "scheduled_at": str})
+OccurrenceResolution = TypedDict("OccurrenceResolution", {"reason": str, "release": NotRequired[bool],
+    "scheduled_at": str})
 Offers = TypedDict("Offers", {"builtin": bool, "http": bool, "programs": list[str] | None})
 OnceTrigger = TypedDict("OnceTrigger", {"at": str, "if_past": NotRequired["IfPast"],
     "parameters": NotRequired[dict[str, Any] | None], "type": Literal['once']})
@@ -446,6 +449,11 @@ ReportResult = TypedDict("ReportResult", {"completed": bool, "error": "ReportErr
     "heartbeat": "LeaseExtension | None", "id": str, "output": "StoredOutput | None"})
 ReportedFailure = TypedDict("ReportedFailure", {"class": "ReportedClass", "code": NotRequired[int | None]})
 ReportedLine = TypedDict("ReportedLine", {"at": NotRequired[str | None], "stream": "ReportedStream", "text": str})
+Rerun = TypedDict("Rerun", {"date": str, "is_started": bool, "tasks": "list[RerunTask]"})
+RerunOrder = TypedDict("RerunOrder", {"confirm": NotRequired[list[str] | None], "date": str,
+    "downstream": NotRequired[bool]})
+RerunTask = TypedDict("RerunTask", {"after": list[str], "parameters": NotRequired[dict[str, Any] | None],
+    "task_id": str, "task_name": str})
 ResumedTenant = TypedDict("ResumedTenant", {"name": str, "was_paused": bool})
 Retry = TypedDict("Retry", {"initial_delay": NotRequired[str], "jitter": NotRequired[float],
     "max_attempts": NotRequired[int], "max_delay": NotRequired[str], "max_losses": NotRequired[int],
@@ -490,6 +498,11 @@ Step = TypedDict("Step", {"after": list[str], "called_execution_id": NotRequired
 StepApproval = TypedDict("StepApproval", {"expires": NotRequired[str | None], "not_requester": NotRequired[bool],
     "role": NotRequired[str | None]})
 StepCall = TypedDict("StepCall", {"parameters": NotRequired[dict[str, Any]], "task": str})
+StepPoll = TypedDict("StepPoll", {"every": str, "fail_if": NotRequired[str | None], "until": NotRequired[str | None],
+    "within": str})
+StepWait = TypedDict("StepWait", {"duration": NotRequired[str | None], "event": NotRequired[str | None],
+    "expression": NotRequired[str | None], "filter": NotRequired[dict[str, Any]], "task": NotRequired[str | None],
+    "until": NotRequired[str | None], "within": NotRequired[str | None]})
 StoredOutput = TypedDict("StoredOutput", {"stored": int})
 Successor = TypedDict("Successor", {"to": NotRequired[int | None]})
 SuppressedOccurrences = TypedDict("SuppressedOccurrences", {"has_more": bool, "is_backfilled": bool, "task_id": str,
@@ -623,10 +636,10 @@ WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | No
     "call": NotRequired["StepCall | None"], "description": NotRequired[str],
     "exclude": NotRequired[list[dict[str, Any]]], "expression": NotRequired[str | None], "finally": NotRequired[bool],
     "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]],
-    "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "reboots": NotRequired[bool],
-    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"], "split": NotRequired[int | None],
-    "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"],
-    "workspace": NotRequired["StepWorkspace | None"]})
+    "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "poll": NotRequired["StepPoll | None"],
+    "reboots": NotRequired[bool], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"],
+    "split": NotRequired[int | None], "timeout": NotRequired[str | None], "wait": NotRequired["StepWait | None"],
+    "when": NotRequired["StepWhen"], "workspace": NotRequired["StepWorkspace | None"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
@@ -639,6 +652,7 @@ StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always', 'none_failed']
 StepWorkspace: TypeAlias = Literal['shared', 'own', 'none']
 Action: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | WorkflowAction | ContainerAction)
 AfterCondition: TypeAlias = Literal['all_succeeded', 'all_done', 'any_failed']
+JoinKey: TypeAlias = Literal['date']
 AgentCondition: TypeAlias = Literal['online', 'offline', 'drained', 'revoked']
 Status: TypeAlias = Literal['queued', 'running', 'retrying', 'succeeded', 'failed', 'cancelled', 'timed_out', 'lost',
     'skipped']

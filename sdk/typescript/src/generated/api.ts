@@ -3015,6 +3015,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/{id}/rerun": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Lists the tasks that would run again for a business date. With that list as `confirm`, it runs them, in order and once each.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["rerun_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/{id}/resolve": {
         parameters: {
             query?: never;
@@ -3025,7 +3045,7 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Closes a failed or missing occurrence with a reason. It starts nothing. The task may have been deleted.
+         * Closes a failed or missing occurrence with a reason. It starts nothing, except with `release`. The task may have been deleted.
          * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
          */
         post: operations["resolve_occurrence"];
@@ -3766,12 +3786,14 @@ export interface components {
         AfterCondition: "all_succeeded" | "all_done" | "any_failed";
         /** @description When other tasks end. */
         AfterTrigger: {
+            by?: components["schemas"]["JoinKey"] | null;
             /** @description The required outcome of those tasks. Default: `all_succeeded`. */
             condition?: components["schemas"]["AfterCondition"];
             /** @description Their ids or names, 1 to 32. Responses contain ids. */
             tasks: string[];
             /**
-             * @description The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC.
+             * @description The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC, or
+             *     with `by` the zone of those tasks.
              * @example Europe/Berlin
              */
             timezone?: string | null;
@@ -4201,7 +4223,7 @@ export interface components {
              * @description The attempt number, from 1.
              */
             number: number;
-            /** @description The outcome; null while the attempt runs. */
+            /** @description The outcome; null while the attempt runs. A try of a `poll` that is repeated has `not_yet`. */
             outcome: string | null;
             /**
              * Format: int64
@@ -6019,6 +6041,11 @@ export interface components {
              */
             type: "interval";
         };
+        /**
+         * @description What the outcomes of a join must have in common.
+         * @enum {string}
+         */
+        JoinKey: "date";
         /** @description A join token, without its secret. */
         JoinToken: {
             /** @description When it expires. */
@@ -6182,8 +6209,15 @@ export interface components {
         LedgerItem: {
             /** @description The date in the time zone of the task's schedule. */
             date: string;
+            /** @description Its deadline, if it has `expected_end`. */
+            deadline?: string | null;
             /** @description The execution that succeeded, or else the latest one. It may have been pruned. */
             execution_id: string | null;
+            /**
+             * @description When it will have succeeded if everything takes its usual time. Only a pending occurrence of the next 24 hours has it, and
+             *     only if its task has a deadline, a successor or a dependency by date.
+             */
+            expected_end?: string | null;
             /** @description Whether it affects health and exit codes: it failed or is missing, except for an overlap without a deadline. */
             is_problem: boolean;
             /** @description The reason in a sentence; null if it is done or pending. */
@@ -8216,6 +8250,8 @@ export interface components {
         OccurrenceResolution: {
             /** @description Why it needs no further action. */
             reason: string;
+            /** @description Whether the joins by date and the waits for its date go on without it. Default: false. */
+            release?: boolean;
             /**
              * @description The occurrence's scheduled time, as the ledger lists it.
              * @example 2026-12-24T01:00:00Z
@@ -8885,6 +8921,38 @@ export interface components {
          * @enum {string}
          */
         ReportedStream: "stdout" | "stderr";
+        /** @description The tasks that run again for a date. */
+        Rerun: {
+            /** @description The business date. */
+            date: string;
+            /** @description Whether the rerun has started. It has not if the request had no `confirm`. */
+            is_started: boolean;
+            /** @description The tasks, each after those that it needs. */
+            tasks: components["schemas"]["RerunTask"][];
+        };
+        /** @description The date for which a task runs again. */
+        RerunOrder: {
+            /** @description The `task_id` of each task, as a request without this field has listed them. Only then does the rerun start. */
+            confirm?: string[] | null;
+            /**
+             * @description The business date.
+             * @example 2027-01-29
+             */
+            date: string;
+            /** @description Whether the joins by date and the waits that have used its result run again too. Default: false. */
+            downstream?: boolean;
+        };
+        /** @description A task of a rerun. */
+        RerunTask: {
+            /** @description The names of the listed tasks that must have succeeded again first. */
+            after: string[];
+            /** @description The values that it keeps from its latest run for the date, in place of its defaults. */
+            parameters?: Record<string, unknown> | null;
+            /** @description The task. */
+            task_id: string;
+            /** @description Its name. */
+            task_name: string;
+        };
         /** @description A tenant that is not paused any more. */
         ResumedTenant: {
             /** @description The tenant's name. */
@@ -9290,6 +9358,48 @@ export interface components {
             };
             /** @description Its id or name. Responses contain the id. */
             task: string;
+        };
+        /** @description How a step's action is repeated. */
+        StepPoll: {
+            /**
+             * @description The time between the end of a try and the next one, at least a second.
+             * @example 1m
+             */
+            every: string;
+            /** @description The step fails as soon as this expression is true. It can also read `failure.exit_code` and `failure.http_status`. */
+            fail_if?: string | null;
+            /** @description A CEL expression on `result` and `parameters` that must be true after a try that has succeeded. */
+            until?: string | null;
+            /**
+             * @description The step fails after this long.
+             * @example 6h
+             */
+            within: string;
+        };
+        /** @description What a step waits for: one of `duration`, `until`, `event` and `task`. A request may have only a duration or a time of day. */
+        StepWait: {
+            /**
+             * @description How long it waits.
+             * @example 10m
+             */
+            duration?: string | null;
+            /** @description The name of an event. The first matching one since the run began is the step's result. */
+            event?: string | null;
+            /** @description A CEL expression on `event`, `parameters` and `run.business_date` that must be true. */
+            expression?: string | null;
+            /** @description JSON Pointers into the event's payload, with the values that they must equal. A request may have an expression here. */
+            filter?: {
+                [key: string]: unknown;
+            };
+            /** @description The id or name of a task that must succeed for the run's business date. Its result is the step's. Responses contain the id. */
+            task?: string | null;
+            /**
+             * @description The local time on the run's business date until which it waits. If that has passed, the step succeeds at once.
+             * @example 06:00
+             */
+            until?: string | null;
+            /** @description The step fails after this long. Required with `event` and `task`. */
+            within?: string | null;
         };
         /**
          * @description Which outcomes of the steps that it needs make a step run.
@@ -10312,6 +10422,7 @@ export interface components {
              *     an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`. With
              *     `hosts`, also `host_unknown`, `host_offline`, `host_drained`, `host_not_allowed` or `hosts_busy`.
              *     Both can wait for `held` or `calendar`, and a job for `delay`, `key` or `handed_back`.
+             *     A step can have `wait` or `poll`, and a join by date or a task of a rerun `date`.
              */
             reason: string;
         };
@@ -10541,7 +10652,7 @@ export interface components {
              */
             type: "workflow";
         };
-        /** @description One step of a workflow. It has one of `action`, `approval` and `call`. A request may have `script` instead, as for a task. */
+        /** @description One step of a workflow. It has one of `action`, `approval`, `call` and `wait`. A request may have `script` instead, as for a task. */
         WorkflowStep: {
             action?: components["schemas"]["StepAction"] | null;
             /** @description Whether its failure counts as a success, except for steps with `when: failed`. Default: false. */
@@ -10580,6 +10691,7 @@ export interface components {
             max_parallel?: number | null;
             /** @description The steps that must end first. A request may have a single name. */
             needs?: string[];
+            poll?: components["schemas"]["StepPoll"] | null;
             /** @description Whether its program reboots its host. It then succeeds when the host is back with a new boot id. Default: false. */
             reboots?: boolean;
             /** @description Shares of pools that the step, or each item of its matrix, holds while it runs. */
@@ -10594,6 +10706,7 @@ export interface components {
             split?: number | null;
             /** @description How long one attempt may take. Default: that of the task. */
             timeout?: string | null;
+            wait?: components["schemas"]["StepWait"] | null;
             /** @description Which outcomes of those steps make it run. Default: `succeeded`. */
             when?: components["schemas"]["StepWhen"];
             workspace?: components["schemas"]["StepWorkspace"] | null;
@@ -17804,6 +17917,64 @@ export interface operations {
             };
             /** @description The cluster runs this task itself */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    rerun_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["RerunOrder"];
+            };
+        };
+        responses: {
+            /** @description The tasks of the rerun */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Rerun"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A run for that date is open, the list has changed, or a predecessor has not succeeded */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -65,6 +65,7 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "POST /api/scheduled-tasks/{id}/backfill",
   "DELETE /api/scheduled-tasks/{id}/backfills/{backfill}",
   "POST /api/scheduled-tasks/{id}/occurrences",
+  "POST /api/scheduled-tasks/{id}/rerun",
   "POST /api/scheduled-tasks/{id}/resolve",
   "POST /api/scheduled-tasks/{id}/rollback",
   "POST /api/scheduled-tasks/{id}/run",

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Offer, PendingRerun, Question, TaskKey};
+use super::{Offer, PendingRerun, Question, TaskDay, TaskKey};
 use crate::by_date::{Answer, DateEvent, is_forgotten, unstarted_join};
 use crate::capability::Capability;
 use crate::day::Day;
@@ -82,11 +82,19 @@ impl Replica {
         self.drop_if_unused(key);
     }
 
+    /// Lets a join that was changed run for the date that it was waiting for, if it lacks nothing any more.
+    pub(in crate::replica) fn review_join(&mut self, record: &Record) {
+        let Event::TaskUpdated { task, .. } = record.event else { return };
+        let key = (record.header.tenant, task);
+        if let Some(date) = self.by_date.open_date(key) {
+            self.advance(record, key, date);
+        }
+    }
+
     fn drop_if_unused(&mut self, key: TaskKey) {
-        let is_unused =
-            self.by_date.tasks.get(&key).is_some_and(|task| {
-                task.awaited.is_empty() && task.days.values().all(|day| day.rerun.is_none())
-            });
+        let is_unused = self.by_date.tasks.get(&key).is_some_and(|task| {
+            task.awaited.is_empty() && task.days.values().all(|day| day.rerun.is_none() && !day.is_withdrawn)
+        });
         if is_unused && !self.is_awaited_by_date(key) {
             self.by_date.tasks.remove(&key);
             self.by_date.unrecalled.remove(&key);
@@ -205,9 +213,12 @@ impl Replica {
             DateEvent::Recalled(task, successes) => {
                 self.by_date.unrecalled.remove(&(tenant, *task));
                 for (date, outcome) in successes {
-                    // A rerun has withdrawn the success of a date that has consumers.
-                    let day = self.by_date.day((tenant, *task), *date);
-                    if day.is_none_or(|day| day.outcome.is_none() && day.consumers.is_empty()) {
+                    // The state keeps no result while nothing depends on it, so the same success is stored again.
+                    let is_wanted = |day: &TaskDay| {
+                        !day.is_withdrawn
+                            && day.outcome.as_ref().is_none_or(|it| it.execution == outcome.execution)
+                    };
+                    if self.by_date.day((tenant, *task), *date).is_none_or(is_wanted) {
                         self.put_outcome(record, (tenant, *task), *date, outcome.clone(), None);
                     }
                 }
@@ -224,9 +235,12 @@ impl Replica {
                 );
             }
             DateEvent::RerunStarted(command, rerun, entries) => {
+                // Otherwise nothing waits for a new outcome, and the former one stays valid until there is one.
+                let withdraws = rerun.is_downstream || entries.iter().skip(1).any(|entry| !entry.is_chained);
                 for (start, entry) in rerun.starts.iter().zip(entries) {
                     let day = self.by_date.day_mut((tenant, start.task), rerun.date);
-                    day.outcome.take_if(|_| rerun.is_downstream);
+                    day.outcome.take_if(|_| withdraws);
+                    day.is_withdrawn |= withdraws;
                     day.rerun = (!entry.is_chained).then(|| {
                         Box::new(PendingRerun {
                             needs: entry.needs.clone(),
@@ -259,6 +273,7 @@ impl Replica {
         match (question, answer) {
             (Question::Success(_, _, outcome, requesters), Answer::Success(date)) if exists => {
                 self.put_outcome(record, key, *date, outcome, Some(&requesters));
+                self.drop_if_unused(key);
             }
             (Question::Fire(..), &Answer::Due { date, scheduled_at, deadline })
                 if self.by_date.is_join(key) =>
@@ -300,6 +315,7 @@ impl Replica {
         let is_join = self.by_date.is_join(key);
         let day = self.by_date.day_mut(key, date);
         day.outcome = Some(outcome);
+        day.is_withdrawn = false;
         let mut next = day.consumers.clone();
         if is_join {
             // It may be from the history, or an operator may have continued without it.
@@ -343,6 +359,7 @@ impl Replica {
             let join = day.join.get_or_insert_default();
             let Some(rerun) = day.rerun.take() else { return };
             join.has_run = false;
+            join.is_rerun = true;
             join.requesters.insert(rerun.by);
             is_forced = is_forgotten(date, record.header.at);
             if is_forced {

@@ -73,6 +73,8 @@ struct DatedTask {
 struct TaskDay {
     /// Its latest success, or the occurrence that an operator has continued without.
     outcome: Option<StepOutcome>,
+    /// Whether a rerun has withdrawn its outcome, so that the history must not restore it.
+    is_withdrawn: bool,
     /// The tasks whose waits have used an outcome of it. A called task is represented by its outermost caller.
     consumers: BTreeSet<TaskId>,
     /// Present once a predecessor has succeeded or fired since the task became a join.
@@ -83,6 +85,8 @@ struct TaskDay {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct JoinDay {
     has_run: bool,
+    /// Whether a rerun has asked for its latest round, which then runs even while the task is paused.
+    is_rerun: bool,
     /// The runs and skips so far.
     rounds: u16,
     /// The scheduled time of all of them.
@@ -130,10 +134,11 @@ footprint! {
     }
     TaskDay, 96 {
         heap: outcome, consumers, join, rerun;
+        flat: is_withdrawn;
     }
     JoinDay, 64 {
         heap: requesters;
-        flat: has_run, rounds, scheduled_at, expected_at;
+        flat: has_run, is_rerun, rounds, scheduled_at, expected_at;
     }
     PendingRerun, 80 {
         heap: needs, by, parameters;
@@ -181,6 +186,21 @@ impl ByDate {
     /// The scheduled time of a join that is due for a date.
     pub(super) fn scheduled_at(&self, key: TaskKey, date: Day) -> Option<Timestamp> {
         self.join(key, date)?.scheduled_at
+    }
+
+    /// Whether an occurrence is the run of a join that a rerun has asked for.
+    pub(super) fn is_rerun(&self, key: TaskKey, occurrence: Occurrence) -> bool {
+        occurrence.date().and_then(|date| self.join(key, date)).is_some_and(|join| join.is_rerun)
+    }
+
+    /// The date that a join is waiting for: its newest, or else the latest one that was due.
+    fn open_date(&self, key: TaskKey) -> Option<Day> {
+        let days = self.tasks.get(&key)?.days.iter().rev();
+        let mut joins = days.filter_map(|(date, day)| Some((*date, day.join.as_deref()?))).enumerate();
+        let is_open = |join: &JoinDay| !join.has_run && join.rounds == 0;
+        let (_, (date, _)) =
+            joins.find(|(age, (_, join))| is_open(join) && (*age == 0 || join.expected_at.is_some()))?;
+        Some(date)
     }
 
     /// The scheduled time that a join was expected to get, if the date was due.
@@ -254,13 +274,12 @@ impl Replica {
         self.by_date.join((tenant, task), date).is_some_and(|join| join.has_run)
     }
 
-    /// The latest date for which a join has not run, and the predecessors that it still lacks.
+    /// The date that a join is waiting for, and the predecessors that it still lacks.
     #[doc(hidden)]
     #[must_use]
     pub fn incomplete_date(&self, tenant: TenantId, task: TaskId) -> Option<(Day, Vec<TaskId>)> {
-        let mut days = self.by_date.tasks.get(&(tenant, task))?.days.iter();
-        let (date, _) = days.rfind(|(_, day)| day.join.as_ref().is_some_and(|join| !join.has_run))?;
-        Some((*date, self.lacking_predecessors((tenant, task), *date).collect()))
+        let date = self.by_date.open_date((tenant, task))?;
+        Some((date, self.lacking_predecessors((tenant, task), date).collect()))
     }
 
     fn lacking_predecessors(&self, (tenant, task): TaskKey, date: Day) -> impl Iterator<Item = TaskId> {

@@ -20,7 +20,8 @@ use crate::response::Rejection;
 use crate::start::Way;
 
 impl Replica {
-    /// The tasks that a rerun of a task runs, each after those that it needs. The search ends above [`RERUN_TASKS_MAX`].
+    /// The tasks that a rerun of a task runs, each after those that it needs. They include those that its success would start
+    /// anyway. The search ends above [`RERUN_TASKS_MAX`].
     #[doc(hidden)]
     #[must_use]
     pub fn rerun_list(
@@ -38,12 +39,21 @@ impl Replica {
             let members =
                 if entries[&task].is_chained { BTreeSet::new() } else { graph.members(tenant, task) };
             let chained = members.into_iter().filter(|it| *it != task);
-            let joins = graph.successors(tenant, task).filter(|it| self.has_joined(tenant, *it, date));
+            let joins = graph.successors(tenant, task).filter(|it| self.by_date.is_join((tenant, *it)));
             let waits = self.by_date.day((tenant, task), date).into_iter().flat_map(|day| &day.consumers);
-            let consumers =
-                joins.chain(waits.copied()).filter(|it| is_downstream && self.task(tenant, *it).is_some());
+            let is_listed = |next: &TaskId| {
+                let key = (tenant, *next);
+                let is_owed = self.by_date.day(key, date).is_some_and(|day| day.rerun.is_some());
+                if self.by_date.is_join(key) && !is_owed && !self.has_joined(tenant, *next, date) {
+                    return self.lacking_predecessors(key, date).all(|it| entries.contains_key(&it));
+                }
+                (is_downstream || is_owed) && self.task(tenant, *next).is_some()
+            };
+            let consumers = Vec::from_iter(joins.chain(waits.copied()).filter(is_listed));
 
-            for (next, is_chained) in chained.map(|it| (it, true)).chain(consumers.map(|it| (it, false))) {
+            for (next, is_chained) in
+                chained.map(|it| (it, true)).chain(consumers.into_iter().map(|it| (it, false)))
+            {
                 let entry = entries.entry(next).or_insert_with(|| {
                     found.push(next);
                     RerunEntry { task: next, needs: [].into(), is_chained }
@@ -52,8 +62,12 @@ impl Replica {
                 entry.needs.extend(Some(task).filter(|_| next != first));
             }
         }
-        for (task, entry) in entries.iter_mut().filter(|(_, entry)| entry.is_chained) {
-            entry.needs.extend(graph.after(tenant, *task).iter().flat_map(|after| &after.tasks));
+        let listed = BTreeSet::from_iter(entries.keys().copied());
+        for (task, entry) in entries.iter_mut().filter(|(task, _)| **task != first) {
+            let predecessors = graph.after(tenant, *task).into_iter().flat_map(|after| &after.tasks);
+            if entry.is_chained || self.by_date.is_join((tenant, *task)) {
+                entry.needs.extend(predecessors.filter(|it| listed.contains(it)));
+            }
         }
 
         let mut ordered: Vec<RerunEntry> = Vec::with_capacity(entries.len());
@@ -68,6 +82,16 @@ impl Replica {
             entry.needs.retain(|need| !entries.contains_key(need));
             ordered.push(entry);
         }
+    }
+
+    /// The latest date for which a rerun has yet to start a task, and the tasks that must succeed first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pending_rerun(&self, tenant: TenantId, task: TaskId) -> Option<(Day, Vec<TaskId>)> {
+        let mut days = self.by_date.tasks.get(&(tenant, task))?.days.iter().rev();
+        let (date, rerun) = days.find_map(|(date, day)| Some((*date, day.rerun.as_ref()?)))?;
+        let lacking = rerun.needs.iter().filter(|need| self.outcome_for_date(tenant, **need, date).is_none());
+        Some((date, lacking.copied().collect()))
     }
 
     /// How the run of an open execution began; `None` if that is no longer known.
@@ -124,7 +148,7 @@ impl ApplyContext<'_> {
             && !is_forgotten(rerun.date, self.at)
             && let Some(lacking) = self.replica.lacking_predecessors((tenant, first), rerun.date).next()
         {
-            return Err(RerunRejection::Incomplete(lacking).into());
+            return Err(RerunRejection::Incomplete(self.replica.name_of(tenant, lacking)).into());
         }
 
         self.record(tenant, DateEvent::RerunStarted(command, rerun.clone(), entries).into());

@@ -109,6 +109,10 @@ impl ApplyContext<'_> {
         let start = Start::new(Way::Chain, task, occurrence, scheduled_at);
         match unmet {
             Some(reason) => vec![start.skipped(task, reason)],
+            // Its request has passed the rules of a manual start.
+            None if self.replica.by_date.is_rerun((task.tenant, task.id), occurrence) => {
+                self.place(task, start).into_events()
+            }
             None => self.decide_start(task, start).into_events(),
         }
     }

@@ -277,6 +277,25 @@ fn a_new_join_gets_earlier_successes_and_runs_for_none_of_their_dates() {
 }
 
 #[test]
+fn a_new_join_does_not_get_a_success_that_a_rerun_has_withdrawn() {
+    let mut world = loads();
+    world.start_for(PRICES, 0);
+    let execution = world.only_open().id;
+    world.succeed_with(PRICES, "1");
+    world.rerun(PRICES, 0).expect("started");
+    world.end_after(PRICES, 0, failed());
+
+    world.create(3, &settle(), None);
+    let earlier = crate::replica::chains::StepOutcome { execution, status: Status::Succeeded, result: None };
+    world.client(DateRequest::Recall(PRICES, vec![(Day(0), earlier)]).into()).expect("recalled");
+    world.load(ORDERS, 0, "10");
+    assert_eq!(world.settled(), [""; 0]);
+
+    world.load(PRICES, 0, "2");
+    assert_eq!(world.settled(), [r#"0 {"orders":10,"prices":2}"#]);
+}
+
+#[test]
 fn the_ledger_lists_a_join_on_the_dates_on_which_all_of_its_tasks_are_due() {
     let mut world = World::with_worker(8);
     world.create(1, &daily("prices", "0 22 * * *", 0), Some(22 * HOUR));
@@ -337,6 +356,45 @@ fn a_rerun_repeats_what_has_consumed_the_date_in_order_and_once_each() {
     world.succeed_with(STATEMENTS, "null");
     assert_eq!((world.settled().len(), world.open().len()), (3, 0));
     assert_eq!(world.rerun(PRICES, 1), Ok(vec![1, 3]));
+}
+
+#[test]
+fn a_rerun_lists_all_that_its_success_would_start_and_runs_a_paused_join() {
+    let mut world = night();
+    let listed = |world: &World| {
+        let entries = world.replica.rerun_list(world.tenant(), PRICES, Day(0), false);
+        Vec::from_iter(entries.iter().map(|entry| entry.task))
+    };
+    assert_eq!(listed(&world), [PRICES]);
+    world.load(ORDERS, 0, "10");
+    assert_eq!(listed(&world), [PRICES, SETTLE], "the join has not run, and lacks nothing else");
+
+    world.load(PRICES, 0, "1");
+    world.succeed_with(SETTLE, "null");
+    assert_eq!(listed(&world), [PRICES]);
+
+    world.rerun(PRICES, 0).expect("started");
+    world.end_after(PRICES, 0, failed());
+    assert_eq!(listed(&world), [PRICES, SETTLE], "the failed rerun still owes it");
+    assert_eq!(world.replica.pending_rerun(world.tenant(), SETTLE), Some((Day(0), vec![PRICES])));
+
+    let terms = crate::task::state::PauseTerms::NONE;
+    world.client(Request::PauseTask { task: SETTLE, terms }).expect("paused");
+    world.load(PRICES, 0, "2");
+    assert!(world.running(SETTLE).is_some());
+}
+
+#[test]
+fn a_join_that_loses_the_task_it_was_waiting_for_runs_for_that_date_only() {
+    let mut world = night();
+    world.load(PRICES, 0, "0");
+    world.load(PRICES, 1, "1");
+
+    let NewTask { rules, definition, .. } = new_task(3, &by_date(&[1]), None);
+    let update = Request::UpdateTask { task: SETTLE, expected_version: None, rules, definition, next: None };
+    world.client(update).expect("updated");
+    world.plan_dates();
+    assert_eq!(world.only_open().occurrence.date(), Some(Day(1)));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::{BREAKING_CHANGE, Lint, SKIPPED_STEP_WARNING};
+use escapement_documents::tasks::BREAKING_CHANGE;
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::OpenEnum;
@@ -33,8 +33,8 @@ use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
 use super::call_warnings::is_resolved;
 use super::export_portability::{
-    depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
-    without_other_tasks,
+    correct_warnings, depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors,
+    with_other_tasks, without_other_tasks,
 };
 use super::manifest::{Definitions, Manifest};
 use super::origin::{Origin, located_failure};
@@ -474,12 +474,9 @@ async fn plan(
         match known.client.execute(&Request::post(path).without_effect().body(checked.to_string())).await {
             Ok(response) => {
                 let mut planned: TaskPlan<Value> = response.parse()?;
-                // The node has seen only the substitute's trigger.
-                let drops_starts =
-                    follows_new && task["trigger"]["type"] == "after" && planned.task["overlap"] == "skip";
-                planned.warnings.extend(
-                    drops_starts.then(|| Lint::DroppedStart.warning(SKIPPED_STEP_WARNING.into()).to_string()),
-                );
+                if follows_new {
+                    correct_warnings(&mut planned.warnings, &planned.task, task);
+                }
                 let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
                 let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
                 planned.warnings.retain(|it| !settings.resolves(task, it) && !is_resolved(it, &parameters));

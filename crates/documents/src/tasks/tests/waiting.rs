@@ -52,6 +52,13 @@ fn what_cannot_work_is_refused_at_its_field() {
 }
 
 #[test]
+fn a_join_by_date_needs_neither_an_overlap_policy_nor_a_zone() {
+    let trigger = json!({ "type": "after", "tasks": [TaskId(7).to_string()], "by": "date" });
+    let join = definition(&json!({ "name": "job", "trigger": trigger, "deadline": "06:00", "script": "ls" }));
+    assert_eq!(warnings_without_cluster(&join), [""; 0]);
+}
+
+#[test]
 fn a_join_of_daily_tasks_gets_a_note_until_it_is_by_date() {
     let daily =
         json!({ "name": "load", "trigger": { "type": "cron", "expression": "@daily" }, "script": "ls" });

@@ -157,7 +157,7 @@ fn fields_that_could_have_no_effect_are_refused() {
     step_refused(json!({ "when": "failed" }), "/when", "would never run");
     step_refused(json!({ "max_parallel": 2 }), "/max_parallel", "only allowed with `matrix`");
     step_refused(json!({ "need": ["a"] }), "/need", "did you mean `needs`?");
-    step_refused(json!({ "action": null }), "/action", "`action`, `approval` or `call`");
+    step_refused(json!({ "action": null }), "/action", "`approval`, `call` or `wait`");
     step_refused(json!({ "approval": {}, "action": task()["action"] }), "/approval", "either");
     step_refused(
         json!({ "action": { "type": "workflow", "steps": {} } }),

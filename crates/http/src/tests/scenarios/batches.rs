@@ -102,6 +102,34 @@ fn a_rerun_starts_only_the_list_that_was_confirmed() {
 }
 
 #[test]
+fn a_rerun_keeps_the_given_values_and_a_retry_is_refused_with_outdated_ones() {
+    let api = Client::start();
+    let declared = json!({ "mode": { "default": "delta" }, "table": { "default": "all" } });
+    let prices = api.create_id(&with(daily("prices", 18), json!({ "parameters": declared })));
+    let trigger = json!({ "type": "after", "tasks": ["prices"], "by": "date" });
+    let reading = json!({ "parameters": { "load": { "from": "/tasks/prices/execution_id" } } });
+    let settle = api.create_id(&with(noop("settle", &trigger), reading));
+    let load = |body: Value| {
+        let started = api.post(&format!("/api/scheduled-tasks/{prices}/run"), &body).expect(202);
+        api.node().succeed(text(&started, "id").parse().expect("an id"));
+        api.pass(1);
+    };
+    load(json!({ "date": "2026-02-27" }));
+    let failed = text(&executions(&api, &settle)[0], "id");
+    api.fail(&failed);
+
+    load(json!({ "date": "2026-02-27", "parameters": { "mode": "full" } }));
+    let refused = api.post(&format!("/api/executions/{failed}/retry"), &Value::Null);
+    assert!(refused.text.contains("the earlier value of `load`"), "{}", refused.text);
+
+    let order = json!({ "date": "2026-02-27", "confirm": [prices] });
+    let started = api.post(&format!("/api/scheduled-tasks/{prices}/rerun"), &order).expect(200);
+    assert_eq!(started["tasks"][0]["parameters"], json!({ "mode": "full" }));
+    let running = api.list("/api/executions?status=running");
+    assert_eq!(running[0]["parameters"], json!({ "mode": "full", "table": "all" }));
+}
+
+#[test]
 fn a_new_wait_passes_for_a_success_from_before_it_existed() {
     let api = Client::start();
     api.create(&daily("prices", 18));
