@@ -255,7 +255,8 @@ const TRIGGER: &[Field] = &[
     field("trigger.expression", Script, "Filter expression", "Such as `event.payload.ref.startsWith('v')`")
         .of("event"),
     field("trigger.tasks", Lines, "Preceding tasks", "One name or id per line").of("after"),
-    field("trigger.by", Text, "Join by", "`date` runs it once for each business date").of("after"),
+    field("trigger.by", Choice(" date"), "Join by", "By date, it runs once for each business date")
+        .of("after"),
     field("trigger.condition", Choice("all_succeeded all_done any_failed"), "Required outcome", "")
         .of("after"),
     field("calendars", Words, "Calendars", "Separated by commas"),

@@ -14,7 +14,7 @@ pub(super) enum Control {
     Script,
     Number,
     Time,
-    /// One of these words, which are separated by spaces. The first is the default.
+    /// One of these words, which are separated by spaces. The first is the default; an empty one omits the field.
     Choice(&'static str),
     Flag,
     /// Whether an object exists, even without fields.

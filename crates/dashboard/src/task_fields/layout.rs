@@ -107,6 +107,7 @@ impl ControlView {
             words.push(&self.text);
         }
         let label = |word: &str| match word {
+            "" => "Not set".into(),
             "cron" => "As cron does".into(),
             "noop" => "Do nothing".into(),
             "allow" => "Run both".into(),
