@@ -41,7 +41,11 @@ NEW_SPELLINGS = {"retry": r'1|"\d+"', "memory": r'"\d+[kMGT]B"', "call": r'".*"'
 NEW_FIELDS = re.compile(
     r"`(business_days|day_starts_at)` is not a field of a trigger of type (cron|rrule)"
     r"|`(timezone|by)` is not a field of a trigger of type after"
+    r"|`(wait|poll)` is not a field of a step"
+    r"|`[^`]*`: a run has no value `(previous_)?business_date`"
 )
+# The release rejects the examples that match, and most of their variants.
+NEW_IN_JSON = re.compile(r'"(business_days|day_starts_at|by|wait|poll)":|run\.(previous_)?business_date')
 # A definition may change only with this warning: the release took `{{run.date}}` in a default for text.
 ACTIVATION = "is text in the stored version"
 ODD_VALUES: list[Json] = [None, True, -1, 1, "3", "", "x", "2GB", [], {}, ["x"], "{{run.id}}", "{{ nothing }}"]
@@ -84,6 +88,7 @@ def places(value: Json, above: Place = ()) -> Iterator[tuple[Place, Json]]:
 
 def variants(examples: list[Json], count: int, rng: random.Random) -> Iterator[Json]:
     """Most changes take a value from the same field of another example, so many variants are valid."""
+    examples = [example for example in examples if not NEW_IN_JSON.search(json.dumps(example))]
     values: dict[str | int, list[Json]] = defaultdict(list)
     for example in examples:
         for place, value in places(example):
@@ -195,6 +200,9 @@ def compare_stored(node: Node, task: Json, stored: Json) -> Iterator[str]:
 def compare_rejected(node: Node, task: Json, released: Json) -> Iterator[str]:
     status, problem = node.request("POST", f"{TASKS}by-name/{task['name']}/plan", task)
     known = {error["pointer"] for error in released.get("errors", []) if not is_new_field(error)}
+    # The release does not know that a step with `wait` needs no action.
+    waits = (pointer.removesuffix("/wait") for pointer in pointers(released) - known if pointer.endswith("/wait"))
+    known -= {f"{step}/action" for step in waits}
     expected = {pointer for pointer in known if not is_new_spelling(task, pointer)}
     is_accepted = status < 400 and pointers(released) and not expected
     if not is_accepted and (problem.get("code") != released["code"] or not expected <= pointers(problem)):
