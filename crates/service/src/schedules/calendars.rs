@@ -163,7 +163,7 @@ impl<'a> ScheduleService<'a> {
         }
         for name in overridden.iter().filter_map(|definition| Some(definition.open_definition().ok()?.name)) {
             warnings.push(format!(
-                "`{name}` has an occurrence that was skipped or moved by hand. If the calendar now moves it, it is also due at its new \
+                "`{name}` has an occurrence that was skipped or moved manually. If the calendar now moves it, it is also due at its new \
                  time: check `task next`, and skip that time"
             ));
         }
