@@ -5,6 +5,7 @@
 
 mod catalog;
 mod control;
+mod labels;
 pub(crate) mod layout;
 mod phrases;
 mod steps;
@@ -131,7 +132,7 @@ impl Draft {
         self.understood = self.read_phrase(&mut posted);
         let retry = json!({ "max_attempts": 1 });
         let scope = Scope { base: &self.base, prefix: "", typed: &posted, context: &self.context };
-        self.errors = scope.apply(TASK, &mut self.document, &retry);
+        self.errors = scope.apply(&TASK, &mut self.document, &retry);
         // The error of the cron parser would not help with a phrase.
         let expression = self.document["trigger"]["expression"].as_str().unwrap_or_default();
         if expression.chars().take_while(|letter| letter.is_alphabetic()).any(char::is_lowercase)

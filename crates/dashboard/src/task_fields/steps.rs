@@ -52,7 +52,7 @@ impl Draft {
         self.open_step(&name);
         let Some(scope) = self.step_scope() else { return };
         let mut step = scope.base.clone();
-        for error in scope.apply(STEP, &mut step, retry) {
+        for error in scope.apply(&STEP, &mut step, retry) {
             self.errors.push(ValidationError { pointer: self.step_pointer() + &error.pointer, ..error });
         }
         self.document["steps"][&name] = step;

@@ -1,4 +1,4 @@
-//! The form covers the reference of task fields, and applies only what was edited.
+//! The form covers the schema of a task, and applies only what was edited.
 
 use super::layout::Layout;
 use super::*;
@@ -30,55 +30,35 @@ fn a_filter_expression_is_not_mistaken_for_a_cron_expression() {
 }
 
 #[test]
-fn every_documented_field_and_choice_has_a_control() {
-    let reference = include_str!("../../../../docs/reference/task-fields.md");
-    let mut count = 0;
-    for table in reference.split("\n## ").skip(1) {
-        let heading: Vec<_> = table.lines().next().expect("a heading").split('`').collect();
-        let object = heading.get(1).copied().unwrap_or_default();
-        let kind = heading.get(3);
-        let (sections, object) =
-            object.strip_prefix("steps.NAME").map_or((TASK, object), |rest| (catalog::STEP, rest));
-        for row in table.lines().filter_map(|line| line.strip_prefix("| `")) {
-            let (name, rest) = row.split_once("` | ").expect("a name");
-            let (shape, _) = rest.split_once(" | ").expect("a type");
-            let path = format!("{object}.{name}");
-            let path = path.trim_start_matches('.');
-            count += 1;
-            if name == "type" || path == "action.steps" {
-                let mut kinds = sections.iter().flat_map(|section| section.kinds);
-                assert!(kinds.any(|(known, _)| Some(known) == kind), "{kind:?}");
-                continue;
-            }
-            // The form edits a script and the fields beside it as an action.
-            let is_short = object.is_empty()
-                && name != "env"
-                && escapement_documents::tasks::SCRIPT_FIELDS.contains(&name);
-            let path = if is_short { &format!("action.{name}") } else { path };
-            let applies = |field: &&Field, kind| {
-                field.applies_to(kind) || kind == "process" && field.applies_to("script")
-            };
-            let field = sections
-                .iter()
-                .flat_map(Section::fields)
-                .filter(|field| kind.is_none_or(|kind| applies(field, *kind)))
-                .find(|field| {
-                    field.path == path || (shape == "object" && field.path.starts_with(&format!("{path}.")))
-                })
-                .unwrap_or_else(|| panic!("{path} of {kind:?} has no control"));
-            // The state `finished` cannot be requested.
-            for choice in shape.split('`').skip(1).step_by(2).filter(|choice| *choice != "finished") {
-                let control::Control::Choice(words) = field.control else { panic!("{path} is a choice") };
-                assert!(words.split(' ').any(|word| word == choice), "{path}: {choice}");
-            }
-            assert_eq!(
-                field.path == path && field.control == control::Control::Number,
-                ["integer", "number"].contains(&shape),
-                "{path}"
-            );
+fn a_declared_field_has_a_control_without_a_label() {
+    let pace = json!({ "enum": ["slow", "fast"], "description": "How fast. Default: `fast`." });
+    let schema = json!({ "properties": { "retry": { "properties": { "pace": pace, "max_delay": { "type": "string" } } } } });
+    let sections = catalog::sections(labels::TASK, Box::leak(Box::new(schema)));
+
+    let section = sections.iter().find(|it| it.title == "On failure").expect("a section");
+    let field = section.fields().find(|it| it.path == "retry.pace").expect("beside the other fields of `retry`");
+    assert!(field.control == control::Control::Choice("fast slow"));
+    assert_eq!(field.hint, "How fast. Default: `fast`.");
+}
+
+#[test]
+fn every_label_has_a_field_and_every_choice_begins_with_its_default() {
+    let fields = || TASK.iter().chain(&*catalog::STEP).flat_map(Section::fields);
+    for placement in labels::TASK.iter().chain(labels::STEP) {
+        for label in placement.main.iter().chain(placement.folded.iter().copied().flatten()) {
+            assert!(fields().any(|it| it.label == label.text && it.path == label.path), "{}", label.path);
         }
     }
-    assert!(count > 130, "only {count} fields were read");
+
+    let defaults = escapement_documents::tasks::defaults();
+    let mut count = 0;
+    for field in TASK.iter().flat_map(Section::fields) {
+        if let (control::Control::Choice(words), Some(default)) = (field.control, defaults.pointer(&field.pointer())) {
+            assert_eq!(words.split(' ').next(), default.as_str(), "{}", field.path);
+            count += 1;
+        }
+    }
+    assert!(count >= 5, "only {count} choices were compared");
 }
 
 #[test]
@@ -129,7 +109,7 @@ fn removing_a_step_keeps_the_order_of_the_others() {
 #[test]
 fn every_kind_shows_its_controls() {
     let styles = include_str!("../../styles/editing.css");
-    let fields = TASK.iter().chain(catalog::STEP).flat_map(Section::fields);
+    let fields = TASK.iter().chain(&*catalog::STEP).flat_map(Section::fields);
     for kind in fields.flat_map(|field| field.kinds.split_whitespace()) {
         assert!(styles.contains(&format!("[value={kind}]:checked) .for-{kind}")), "{kind}");
     }

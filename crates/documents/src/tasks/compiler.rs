@@ -190,7 +190,8 @@ fn check_whole(
             format!("a definition may have at most {DEFINITION_BYTES_MAX} bytes, got {bytes}"),
         );
     }
-    if !unread.has(&["trigger"]) && !is_placeholder(&definition.action) {
+    // A task whose `trigger` is misspelt counts as manual, and clients expect the errors of such a task.
+    if !(unread.has(&["trigger"]) && task.has("trigger")) && !is_placeholder(&definition.action) {
         inputs::check_compatibility(definition, task, errors);
     }
     http_call::check_heartbeat_timeout(

@@ -103,7 +103,7 @@ request_body! {
     /// What happens to occurrences that were not fired in time.
     #[derive(Debug, ToSchema)]
     pub(crate) struct Misfire("misfire") for domain::Misfire {
-        /// Which missed occurrences are run.
+        /// Which missed occurrences are run. Default: `run_latest`.
         policy: domain::MisfirePolicy as MisfirePolicy =
             optional(Field::word) or domain::MisfirePolicy::default(),
         /// A fire up to this long after its scheduled time, plus jitter, counts as late rather than missed.
