@@ -142,6 +142,14 @@ pub struct Rerun {
     pub starts: Vec<RerunStart>,
 }
 
+impl Rerun {
+    /// Whether it withdraws the date's outcomes. Otherwise nothing waits for new ones, and the former ones stay valid.
+    #[must_use]
+    pub fn withdraws(&self, entries: &[RerunEntry]) -> bool {
+        self.is_downstream || entries.iter().skip(1).any(|entry| !entry.is_chained)
+    }
+}
+
 /// A task in the list of a rerun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RerunEntry {

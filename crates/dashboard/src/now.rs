@@ -190,7 +190,10 @@ fn late_tasks(visitor: &Visitor, health: &Health) -> Vec<LateTask> {
         id,
         name: task_name(visitor, id),
         at: visitor.zone.day(entry.at),
-        reason: reason(visitor, entry),
+        reason: match entry.verdict() {
+            Verdict::Pending => format!("Pending: {}.", Standing::OVERDUE),
+            _ => reason(visitor, entry),
+        },
     };
     late.into_iter().take(ROWS).map(row).collect()
 }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::by_date::DateEvent;
 use escapement_domain::command::Change;
 use escapement_domain::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
@@ -142,6 +143,14 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
         moved.extend(
             (record.header.origin.is_some() || record.event.shard_fact().is_some()).then_some(tenant),
         );
+        if let Some(DateEvent::RerunStarted(_, rerun, entries)) = record.event.date_event()
+            && rerun.withdraws(entries)
+        {
+            for start in &rerun.starts {
+                let Truth { completed, executions, .. } = truths.entry((tenant, start.task)).or_default();
+                completed.retain(|execution| executions.get(execution) != Some(&start.scheduled_at));
+            }
+        }
         if let Some((task, history)) =
             record.event.task().and_then(|task| Some((task, histories.get(&(tenant, task))?)))
         {

@@ -133,6 +133,9 @@ impl Fold<'_> {
         at: Timestamp,
         reason: &SkipReason,
     ) {
+        if let Some(cause) = Cause::of_skip(reason).filter(|_| occurrence.counts_for_date() && self.has_task(task)) {
+            self.follow_rerun(task, execution, Some(Outcome::NotRun(cause)));
+        }
         let Some(mut entry) = self.due_entry(task, occurrence, at, false) else { return };
         let is_first = entry.outcome == Outcome::Awaited;
         if !is_first && entry.predecessor().is_none() {
@@ -178,6 +181,7 @@ impl Fold<'_> {
     }
 
     fn succeed(&mut self, task: TaskId, execution: ExecutionId, finished_at: Timestamp) {
+        self.follow_rerun(task, execution, None);
         let Some((run, mut entry)) = self.close(task, execution) else { return };
         entry.outcome = match entry.deadline() {
             Some(deadline) if finished_at > deadline => Outcome::Overdue(finished_at.since(deadline)),
@@ -218,6 +222,7 @@ impl Fold<'_> {
         status: Status,
         cause: Option<Cause>,
     ) {
+        self.follow_rerun(task, execution, Some(Outcome::Ended(status)));
         self.end(task, execution, |run| match cause {
             Some(cause) if !run.has_started && !run.is_repeat => Outcome::NotRun(cause),
             _ => Outcome::Ended(status),

@@ -8,6 +8,7 @@ use super::task::{MonitorRow, TaskRow};
 use super::view::Reader;
 use crate::agent::AgentEvent;
 use crate::agent::loan::LoanFact;
+use crate::by_date::DateEvent;
 use crate::codec;
 use crate::command::Change;
 use crate::event::{CorrectionEvent, Event, PauseCause, RunEvent};
@@ -158,6 +159,9 @@ impl Fold<'_> {
                 outcome.into_iter().for_each(|outcome| self.stop_awaiting(task, outcome));
             }
             Event::Monitor(ref event) => self.apply_to_monitor(event),
+            _ if let Some(DateEvent::RerunStarted(_, rerun, entries)) = event.date_event() => {
+                self.begin_rerun(rerun, entries);
+            }
             _ => {
                 if let Some(task) = event.task().filter(|task| self.has_task(*task)) {
                     self.apply_to_task(task, event);

@@ -14,6 +14,7 @@ mod executions;
 mod fold;
 mod gaps;
 mod monitors;
+mod reruns;
 mod rows;
 mod successors;
 mod task;

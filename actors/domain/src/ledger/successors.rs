@@ -109,7 +109,7 @@ impl Reader<'_> {
     }
 
     /// The listed entries of a date, and whether it also has counted ones.
-    fn entries_on(&self, task: TaskId, day: Day) -> (Vec<Entry>, bool) {
+    pub(super) fn entries_on(&self, task: TaskId, day: Day) -> (Vec<Entry>, bool) {
         let numbers = numbers_of(&(day..=day), self.row(task).map_or(0, |row| row.reach));
         let blocks: Vec<_> = numbers.map(|number| self.rows.block(self.source, task, number)).collect();
         let entries = blocks.iter().flat_map(|block| &block.entries).filter(|entry| entry.day == day);

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Cause, Day, Entry, Excuse, Link, Notes, Outcome, Verdict};
-use crate::deadline::DeadlineRule;
+use super::reruns::Withdrawal;
+use crate::deadline::{Deadline, DeadlineRule};
 use crate::event::PauseCause;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::monitor::MonitorSettings;
@@ -62,6 +63,8 @@ pub(super) struct TaskRow {
     pub(super) open: BTreeMap<ExecutionId, OpenRun>,
     /// Its latest backfills that were given values. They do other work than the occurrences.
     pub(super) backfills_with_values: Vec<CommandId>,
+    /// The dates whose success a rerun has withdrawn, until the task succeeds for them again.
+    pub(super) reruns: BTreeMap<Day, Withdrawal>,
 
     /// The date of its latest run, if that belongs to a backfill. A join after it works for that date.
     pub(super) backfilled_day: Option<Day>,
@@ -212,6 +215,16 @@ impl TaskRow {
     pub(super) fn needs_attention(&self) -> bool {
         let has_problem = self.latest.as_ref().is_some_and(Entry::is_problem);
         let is_stopped = matches!(self.current_pause(), Some(Outcome::NotRun(_)));
-        self.deleted_at.is_none() && (has_problem || is_stopped || self.late.is_some())
+        let may_be_overdue = self.deadline.is_some() && !self.open.is_empty() || self.may_be_overdue_unstarted();
+        self.deleted_at.is_none() && (has_problem || is_stopped || may_be_overdue || self.late.is_some())
+    }
+
+    /// Whether its deadline counts while it waits for its predecessors, or for a host that has borrowed its schedule.
+    pub(super) fn may_be_overdue_unstarted(&self) -> bool {
+        match (self.deadline.as_ref().map(|rule| rule.deadline), &self.after) {
+            (None, _) => false,
+            (Some(_), None) => self.lent_from.is_some(),
+            (Some(deadline), Some(_)) => self.is_by_date || matches!(deadline, Deadline::TimeOfDay(_)),
+        }
     }
 }

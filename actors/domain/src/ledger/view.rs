@@ -8,12 +8,15 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::block::{number_of, numbers_of};
-use super::entry::{Counts, Day, Entry, Outcome};
+use super::entry::{Counts, Day, Entry, Outcome, Verdict};
 use super::gaps::Stretch;
 use super::rows::{Rows, Source};
 use super::task::{RECENT, TaskRow};
 use crate::identifier::TaskId;
-use crate::timestamp::Timestamp;
+use crate::timestamp::{Span, Timestamp};
+
+/// How far back a task's health looks for occurrences that have not started.
+const OVERDUE_LOOKBACK: Span = Span::hours(32 * 24);
 
 /// A ledger at one moment.
 #[derive(Clone, Copy)]
@@ -64,11 +67,14 @@ impl TaskDays {
 pub struct Standing {
     /// Its latest occurrence, apart from excused and pending ones and tolerated overlaps. A failure stays while it is retried.
     pub latest: Option<Entry>,
-    /// An occurrence that has succeeded late within the last day.
+    /// An occurrence that is still pending after its deadline, or else one that has succeeded late within the last day.
     pub late: Option<Entry>,
 }
 
 impl Standing {
+    /// Why a pending occurrence is late.
+    pub const OVERDUE: &str = "its deadline has passed, and it has not succeeded yet";
+
     /// The occurrence that makes the task unhealthy.
     #[must_use]
     pub fn problem(&self) -> Option<&Entry> {
@@ -204,6 +210,20 @@ impl Reader<'_> {
                 .max_by_key(|entry| entry.at)
                 .or(latest);
         }
-        Standing { latest, late: late.map(|(_, entry)| entry) }
+        Standing { latest, late: self.overdue(task, &row).or(late.map(|(_, entry)| entry)) }
+    }
+
+    /// The oldest occurrence that is pending after its deadline, whether or not it has started.
+    fn overdue(&self, task: TaskId, row: &TaskRow) -> Option<Entry> {
+        let mut pending = Vec::from_iter(row.open.values().filter_map(|run| self.listed(task, run.at)));
+        if row.may_be_overdue_unstarted() {
+            let unsettled = self.all_unsettled(task, row, self.now.minus(OVERDUE_LOOKBACK)..=self.now);
+            let unstarted = unsettled.into_iter().map(|(entry, _)| entry);
+            pending.extend(unstarted.filter(|entry| self.listed(task, entry.at).is_none()));
+        }
+
+        let is_overdue =
+            |it: &Entry| it.verdict() == Verdict::Pending && it.deadline().is_some_and(|due| due < self.now);
+        pending.into_iter().filter(is_overdue).min_by_key(|entry| entry.at)
     }
 }

@@ -111,6 +111,11 @@ impl BusinessClock {
         self.instant(date.start().0 + (i64::from(second) * 1_000 - self.start_millis).rem_euclid(DAY_MILLIS))
     }
 
+    /// The instant with the same time of day, this many dates later.
+    pub(crate) fn shifted(self, at: Timestamp, days: i32) -> Timestamp {
+        self.instant(self.reading(at) + i64::from(days) * DAY_MILLIS)
+    }
+
     fn reading(self, at: Timestamp) -> i64 {
         self.clock.face(at).0 - self.start_millis
     }

@@ -109,7 +109,9 @@ impl Calendar {
     }
 
     /// This calendar in place of an earlier version, with the edits that lead to it.
-    pub(crate) fn replacing(mut self, earlier: &Self, at: Timestamp) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replacing(mut self, earlier: &Self, at: Timestamp) -> Self {
         let [before, after] = [earlier, &self].map(OpenDays::of);
         let mut edit = CalendarEdit { at, flipped: [0; EDIT_WORDS] };
         for (bit, day) in (0..EDIT_WORDS * 64).zip(edit.first_day()..) {

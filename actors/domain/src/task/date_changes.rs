@@ -37,6 +37,21 @@ impl Timetable {
         near.map(|at| (self.moved_from(at).unwrap_or(clock.date(at)), at)).collect()
     }
 
+    /// The time to which `new` moves an occurrence, unless the task is due then anyway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_time_of(&self, new: &Self, clock: BusinessClock, at: Timestamp) -> Option<Timestamp> {
+        let source = |timetable: &Self, at: Timestamp| {
+            let is_instant = timetable.next_after(Timestamp(at.0 - 1)) == Some(at);
+            is_instant.then(|| timetable.moved_from(at).unwrap_or(clock.date(at)))
+        };
+        let date = source(self, at)?;
+
+        let nearest_first = (0..=COMPARED_DAYS).flat_map(|days| [days, -days]);
+        let moved = nearest_first.map(|days| clock.shifted(at, days)).find(|it| source(new, *it) == Some(date))?;
+        source(self, moved).is_none().then_some(moved)
+    }
+
     /// The occurrences that run twice or never if `new` replaces it now. The task has existed since `created_at`.
     #[doc(hidden)]
     #[must_use]

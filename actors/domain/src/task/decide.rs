@@ -202,7 +202,8 @@ pub fn change_occurrence(
         return Err(Rejection::OccurrencePassed { at });
     }
     let is_moved = present.is_some_and(|present| matches!(present, Override::Move { .. }));
-    let is_future = at > now && task.next.is_some_and(|next| at >= next);
+    // A change of business days can make an earlier instant the next one.
+    let is_future = at > now && task.next.is_some_and(|next| at >= next || task.may_have_business_days());
     // An occurrence that was moved to a later time can be moved again or skipped even after its original
     // instant.
     if !is_future && (!is_moved || change == Change::Restore) {

@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_DISPOSITION, HeaderMap};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Day, Entry, REASON_BYTES_MAX, Verdict};
+use escapement_domain::ledger::{Day, Entry, REASON_BYTES_MAX, Standing, Verdict};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{Field, TIMESTAMP_FORMAT, read, request_body, unknown_name_error};
 use escapement_responses::audit::event::Checkpoint;
@@ -194,7 +194,11 @@ pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
     let mut health = LedgerHealth { unhealthy: Vec::new(), late: Vec::new(), is_partial: found.is_partial };
     for (task, standing) in &found.tasks {
         health.unhealthy.extend(standing.problem().map(|entry| item(&call, &caller, *task, entry)));
-        health.late.extend(standing.late.iter().map(|entry| item(&call, &caller, *task, entry)));
+        health.late.extend(standing.late.iter().map(|entry| {
+            let mut late = item(&call, &caller, *task, entry);
+            late.reason.get_or_insert_with(|| Standing::OVERDUE.into());
+            late
+        }));
     }
     for items in [&mut health.unhealthy, &mut health.late] {
         items.sort_by(|one, other| other.scheduled_at.cmp(&one.scheduled_at));

@@ -119,7 +119,7 @@ pub struct LedgerDay {
 pub struct LedgerHealth {
     /// The latest occurrence of each task for which it failed or is missing. Excused and pending ones do not count.
     pub unhealthy: Vec<LedgerItem>,
-    /// An occurrence of each task that has succeeded late within the last day.
+    /// For each task, an occurrence that is still pending after its deadline, or that has succeeded late within the last day.
     pub late: Vec<LedgerItem>,
     /// Whether there may be more tasks than are listed.
     pub is_partial: bool,

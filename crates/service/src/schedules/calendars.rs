@@ -6,14 +6,16 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
-use escapement_domain::command::Request;
+use escapement_domain::command::{Change, Request};
 use escapement_domain::extension::CalendarExtension;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::calendars::StoredCalendar;
 use escapement_domain::response::Accepted;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::start::CalendarState;
+use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::Timing;
+use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
@@ -83,6 +85,9 @@ impl<'a> ScheduleService<'a> {
                 faults: vec![ValidationError { pointer: String::new(), detail }],
             });
         }
+        if let Some(before) = &before {
+            self.skip_new_times(caller, before, &calendar).await?;
+        }
         let committed = self
             .execute(caller, Intent::Shared(Request::PutCalendar { name: name.into(), calendar }))
             .await?;
@@ -91,15 +96,49 @@ impl<'a> ScheduleService<'a> {
         Ok((view, new))
     }
 
-    fn gives_business_days(self, caller: &Caller, view: &CalendarView) -> bool {
-        let definitions: Vec<_> = self.deps.machine.read(|replica| {
+    /// A manual skip or move names a time, so its occurrence would run at the new time that a calendar gives it. That time is
+    /// skipped first, and so is never due without its skip.
+    async fn skip_new_times(self, caller: &Caller, before: &CalendarView, new: &Calendar) -> Result<(), ServiceError> {
+        let now = self.now();
+        let new = Arc::new(new.without_edits().replacing(&before.calendar, now));
+        for task in self.business_tasks(caller, before).iter().filter(|it| !it.activity.overrides.is_empty()) {
+            let definition = task.definition.open_definition()?;
+            let timetable = |calendar: &Arc<Calendar>| {
+                let find = |name: &str| match *name == *before.name {
+                    true => Some(calendar.clone()),
+                    false => self.stored_calendar(caller, name),
+                };
+                Timetable::with_calendars(&definition, task.id, task.created_at, &find).ok()
+            };
+            let Some((old, new)) = timetable(&before.calendar).zip(timetable(&new)) else { continue };
+
+            let overrides = &task.activity.overrides;
+            for at in overrides.keys().filter(|at| **at > now) {
+                let moved = old.new_time_of(&new, definition.business_clock(), *at);
+                if let Some(at) = moved.filter(|it| *it > now && !overrides.contains_key(it)) {
+                    let skip = Request::ChangeOccurrence { task: task.id, at, change: Change::Skip };
+                    self.execute_with_key(caller, None, Intent::Shared(skip)).await?;
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The tasks that name a calendar, and may have business days.
+    fn business_tasks(self, caller: &Caller, view: &CalendarView) -> Vec<Task> {
+        self.deps.machine.read(|replica| {
             let tasks =
                 replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.tasks_of(it, None));
             let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
             let users = users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX));
-            users.filter(|task| task.may_have_business_days()).map(|task| task.definition.clone()).collect()
-        });
-        let mut definitions = definitions.iter().filter_map(|definition| definition.open_definition().ok());
+            users.filter(|task| task.may_have_business_days()).cloned().collect()
+        })
+    }
+
+    fn gives_business_days(self, caller: &Caller, view: &CalendarView) -> bool {
+        let tasks = self.business_tasks(caller, view);
+        let mut definitions = tasks.iter().filter_map(|task| task.definition.open_definition().ok());
         definitions.any(|definition| definition.business_calendars().any(|name| *name == *view.name))
     }
 
@@ -134,7 +173,6 @@ impl<'a> ScheduleService<'a> {
         }
 
         let mut unscheduled = 0;
-        let mut overridden = Vec::new();
         let mut borrowers = BTreeMap::new();
         self.deps.machine.read(|replica| {
             let tasks =
@@ -142,12 +180,6 @@ impl<'a> ScheduleService<'a> {
             let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
             for task in users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX)) {
                 unscheduled += usize::from(task.rules.timing == Timing::Unscheduled);
-                if task.may_have_business_days()
-                    && !task.activity.overrides.is_empty()
-                    && caller.reaches(task)
-                {
-                    overridden.push(task.definition.clone());
-                }
                 if let Some((host, loan)) =
                     replica.loan_of(task).filter(|(_, loan)| loan.recalled_at.is_some())
                 {
@@ -160,12 +192,6 @@ impl<'a> ScheduleService<'a> {
         });
         if unscheduled > 0 && !calendar.is_enforced() {
             warnings.push(format!("without `enforce: true`, it has no effect on tasks without a schedule ({unscheduled} of its tasks)"));
-        }
-        for name in overridden.iter().filter_map(|definition| Some(definition.open_definition().ok()?.name)) {
-            warnings.push(format!(
-                "`{name}` has an occurrence that was skipped or moved manually. If the calendar now moves it, it is also due at its new \
-                 time: check `task next`, and skip that time"
-            ));
         }
 
         // A host that counts as online may have lost its connection a moment ago, so all are named, the offline ones first.

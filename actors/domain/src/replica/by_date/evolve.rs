@@ -235,8 +235,7 @@ impl Replica {
                 );
             }
             DateEvent::RerunStarted(command, rerun, entries) => {
-                // Otherwise nothing waits for a new outcome, and the former one stays valid until there is one.
-                let withdraws = rerun.is_downstream || entries.iter().skip(1).any(|entry| !entry.is_chained);
+                let withdraws = rerun.withdraws(entries);
                 for (start, entry) in rerun.starts.iter().zip(entries) {
                     let day = self.by_date.day_mut((tenant, start.task), rerun.date);
                     day.outcome.take_if(|_| withdraws);

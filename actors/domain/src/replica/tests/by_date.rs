@@ -320,6 +320,41 @@ fn the_ledger_lists_a_join_on_the_dates_on_which_all_of_its_tasks_are_due() {
 }
 
 #[test]
+fn a_failed_rerun_takes_back_the_verdicts_of_its_date_until_it_is_continued() {
+    let mut world = night();
+    for task in [PRICES, ORDERS] {
+        world.fire_next(task);
+        world.succeed_with(task, "1");
+    }
+    world.succeed_with(SETTLE, "1");
+    let verdicts = |world: &World| [PRICES, ORDERS, SETTLE].map(|task| world.verdicts_by_date(task));
+
+    world.rerun(PRICES, 0).expect("started");
+    assert_eq!(verdicts(&world), ["0 done"; 3]);
+    world.end_after(PRICES, 0, failed());
+    assert_eq!(verdicts(&world), ["0 failed", "0 done", "0 missing"]);
+
+    world.load(PRICES, 0, "2");
+    world.succeed_with(SETTLE, "2");
+    assert_eq!(verdicts(&world), ["0 done"; 3]);
+}
+
+#[test]
+fn a_join_that_has_not_started_is_late_once_its_deadline_has_passed() {
+    let mut world = night();
+    world.fire_next(PRICES);
+    world.fire_next(ORDERS);
+    world.succeed_with(ORDERS, "1");
+
+    let mut ledger = Ledger::default();
+    let records = world.records.iter().filter(|it| it.header.tenant == world.tenant());
+    records.for_each(|it| ledger.fold(it, &NoRows));
+    let late = |now| ledger.reader(&NoRows, Timestamp(now)).standing(SETTLE).late.map(|entry| entry.day);
+    assert_eq!([late(DAY + 5 * HOUR), late(DAY + 7 * HOUR)], [None, Some(Day(0))]);
+    assert!(ledger.reader(&NoRows, Timestamp(world.now)).cached_tasks(true).contains(&SETTLE));
+}
+
+#[test]
 fn continuing_releases_the_join_and_later_waits_once() {
     let mut world = night();
     world.load(ORDERS, 0, "10");

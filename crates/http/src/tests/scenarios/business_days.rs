@@ -57,6 +57,28 @@ fn the_ledger_the_proof_and_a_backfill_agree_after_an_edit_of_the_calendar() {
 }
 
 #[test]
+fn an_occurrence_that_was_moved_manually_runs_once_wherever_the_calendar_moves_it() {
+    let api = Client::start();
+    api.put(BANK, &json!({ "days": ["Sat", "Sun"] }));
+    let tasks = ["previous", "next"].map(|roll| {
+        let task = api.create_id(&on_business_days(roll, "0 18 5 * *", json!({ "roll": roll }), json!({})));
+        let change = json!({ "at": "2026-03-05T18:00:00Z", "do": "move", "to": "2026-03-02T06:00:00Z" });
+        api.post(&format!("/api/scheduled-tasks/{task}/occurrences"), &change).expect(200);
+        task
+    });
+    pass_days(&api, 2);
+
+    api.put(BANK, &json!({ "days": ["Sat", "Sun", "2026-03-05"] }));
+    pass_days(&api, 6);
+    for task in tasks {
+        let statuses = Vec::from_iter(executions(&api, &task).iter().map(|it| text(it, "status").to_owned()));
+        assert_eq!(statuses.iter().filter(|it| *it == "succeeded").count(), 1, "{statuses:?}");
+    }
+    let fires = api.list("/api/audit/fires?from=2026-03-01T12:00:00Z&to=2026-03-09T00:00:00Z");
+    assert!(fires.iter().all(|fire| fire["status"] != "missed" && fire["status"] != "unexpected"), "{fires:?}");
+}
+
+#[test]
 fn a_start_for_a_past_date_makes_up_for_its_occurrence_and_suppresses_none() {
     let api = Client::start();
     let task = api.create_id(&with(
