@@ -1,15 +1,15 @@
-//! Undoes the unpushed commits of a failed attempt before its step is repeated in the same checkout.
+//! Returns the refs of a checkout to what they were before a step's first attempt, when the step is repeated.
 //!
-//! Otherwise, `git commit || exit 0; git push` would succeed after a rejected push, without pushing. The length of the reflog
-//! shows during which attempts a commit was made, so git runs only if there may be something to undo.
+//! Otherwise, `git checkout -b` would fail in every further attempt, and `git commit || exit 0; git push` would succeed
+//! after a rejected push, without pushing. The refs are read from their files, so git runs only if there is something to undo.
 //!
-//! Invariants: files are never changed. A commit that another step may have made stays. A step whose commits were undone
-//! succeeds only if it commits again.
+//! Invariants: files are never changed. Commits that the remote has stay, and so do refs that another step may have moved.
+//! A step whose commits were undone succeeds only if it commits again.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hasher as _};
-use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptEnd;
@@ -18,29 +18,88 @@ use escapement_domain::json::Json;
 use escapement_domain::task::action::Action;
 use escapement_domain::workflow::WorkspaceRun;
 use rustix::fs::{Mode, OFlags};
+use serde::{Deserialize, Serialize};
 
 use super::checkout::{Checkout, is_whole_commit};
 use super::workspace::Job;
 
-const REFLOG: &str = ".git/logs/HEAD";
-/// Bytes of a step's entries in the reflog that are read.
-const REFLOG_BYTES_MAX: usize = 256 * 1024;
-/// Has a line for each attempt during which the reflog grew: the name of its mark, and the length at its end.
+const LOCAL_REFS: [&str; 2] = ["refs/heads", "refs/tags"];
+const FILE_BYTES_MAX: u64 = 8 << 20;
+const LOOSE_REFS_MAX: usize = 10_000;
+/// Has a line with the name of its mark for each attempt during which a ref moved.
 const MOVES: &str = "moves";
-/// Ends a mark if commits were undone.
-const UNDONE: &str = " undone";
 
-/// The commits of one step or matrix item.
+/// The branches and tags of a checkout.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Refs {
+    /// The branch that is checked out, or else a commit.
+    head: String,
+    objects: BTreeMap<String, String>,
+}
+
+impl Refs {
+    fn of(files: &Path) -> Self {
+        // A step may have replaced a file with a pipe.
+        let read = |name: &str| {
+            let flags = OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            let file = rustix::fs::open(files.join(".git").join(name), flags, Mode::empty()).ok();
+            file.and_then(|file| io::read_to_string(File::from(file).take(FILE_BYTES_MAX)).ok())
+                .unwrap_or_default()
+        };
+        let mut objects = BTreeMap::new();
+        for (object, name) in read("packed-refs").lines().filter_map(|line| line.split_once(' ')) {
+            objects.insert(name.to_owned(), object.to_owned());
+        }
+
+        let mut pending = LOCAL_REFS.map(String::from).to_vec();
+        for _ in 0..LOOSE_REFS_MAX {
+            let Some(name) = pending.pop() else { break };
+            match fs::read_dir(files.join(".git").join(&name)) {
+                Ok(entries) => {
+                    pending.extend(entries.flatten().map(|it| format!("{name}/{}", it.file_name().display())))
+                }
+                Err(_) => drop(objects.insert(name.clone(), read(&name).trim().to_owned())),
+            }
+        }
+        objects.retain(|name, object| {
+            LOCAL_REFS.iter().any(|it| name.starts_with(it)) && is_whole_commit(object)
+        });
+
+        let head = read("HEAD").trim().trim_start_matches("ref: ").to_owned();
+        Self {
+            head: Some(head)
+                .filter(|it| is_whole_commit(it) || it.starts_with(LOCAL_REFS[0]))
+                .unwrap_or_default(),
+            objects,
+        }
+    }
+
+    fn commit(&self) -> Option<&str> {
+        self.objects
+            .get(&self.head)
+            .map(String::as_str)
+            .or(Some(&*self.head).filter(|it| is_whole_commit(it)))
+    }
+}
+
+/// What is kept from a step's first attempt until it succeeds.
+#[derive(Serialize, Deserialize)]
+struct Mark {
+    refs: Refs,
+    /// The lines that [`MOVES`] had then.
+    moves: usize,
+    has_undone: bool,
+}
+
+/// The refs of one step or matrix item.
 pub(super) struct StepCommits<'a> {
     job: &'a Job<'a>,
     files: &'a Path,
     remedy: &'a str,
-    /// The file that keeps `step_start` and `has_undone` until the step succeeds.
-    mark: String,
-    /// Where the entries of the step begin in the reflog, and those of this attempt.
-    step_start: u64,
-    attempt_start: u64,
-    has_undone: bool,
+    /// The file that has the mark.
+    name: String,
+    mark: Mark,
+    attempt_start: Refs,
 }
 
 impl<'a> StepCommits<'a> {
@@ -50,62 +109,116 @@ impl<'a> StepCommits<'a> {
         if let Some(matrix) = values.as_ref().and_then(|values| values.field("matrix")) {
             item.write(matrix.to_string().as_bytes());
         }
-        let mark = format!("commits-{}-{:x}", run.step, item.finish());
+        let name = format!("refs-{}-{:x}", run.step, item.finish());
 
-        let stored = fs::read_to_string(files.with_file_name(&mark)).unwrap_or_default();
-        let attempt_start = reflog_length(files);
-        let step_start = stored.trim_end_matches(UNDONE).parse().unwrap_or(attempt_start);
-        let has_undone = stored.ends_with(UNDONE);
-        Self { job, files, remedy: &run.remedy, mark, step_start, attempt_start, has_undone }
+        let attempt_start = Refs::of(files);
+        let stored =
+            fs::read(files.with_file_name(&name)).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        let mark = stored.unwrap_or_else(|| Mark {
+            refs: attempt_start.clone(),
+            moves: moves(files).lines().count(),
+            has_undone: false,
+        });
+        Self { job, files, remedy: &run.remedy, name, mark, attempt_start }
     }
 
     /// Prepares the checkout for an attempt. `is_alone` says that no other step is running in it.
     pub(super) async fn begin(&mut self, is_alone: bool) -> Result<(), AttemptEnd> {
-        let parents = self.parents();
-        let Some(base) = parents.first() else { return self.write_mark() };
+        let first = self.mark.refs.clone();
+        let Some(base) = first.commit().filter(|_| first != self.attempt_start) else {
+            return self.write_mark();
+        };
 
         // Git runs commands from the checkout's configuration, which must not let a container or a listed program reach the host.
         let action = &self.job.order.action;
         let is_host_script = matches!(action, Action::Process(_)) && action.script().is_some();
-        if !is_host_script || !is_alone || self.may_be_of_other_steps() {
+        let has_other_moves = moves(self.files).lines().skip(self.mark.moves).any(|name| name != self.name);
+        if !is_host_script || !is_alone || has_other_moves {
             self.job.transcript.system(format!(
-                "warning: the workspace keeps commits that were made since this step's first attempt, and may not be pushed. {}",
+                "warning: the workspace keeps the commits, branches and tags that were made since this step's first attempt, \
+                 and they may not be pushed. {}",
                 self.remedy
             ));
             return Ok(());
         }
 
-        // A rebase also rewrites the commits of earlier steps.
-        let limit = format!("--max-count={}", parents.len());
         let checkout = Checkout::new(self.job, self.files);
-        let unpushed = checkout
-            .git(&["rev-list", "--first-parent", &limit, "HEAD", "--not", base, "--remotes", "--"])
-            .await?;
-        let Some(oldest) = unpushed.last() else { return Ok(()) };
+        if self.attempt_start.commit().is_some() {
+            self.undo_commits(&checkout, base).await?;
+        }
+        self.restore_refs(&checkout, &first).await?;
+        self.attempt_start = Refs::of(self.files);
+        Ok(())
+    }
 
-        self.step_start = self.attempt_start;
-        self.has_undone = true;
+    /// The step's commits are counted, because a rebase also rewrites those of earlier steps.
+    async fn undo_commits(&mut self, checkout: &Checkout<'_>, base: &str) -> Result<(), AttemptEnd> {
+        let unpushed = async |commit: &str| {
+            let count = checkout
+                .git(&["rev-list", "--first-parent", "--count", commit, "--not", "--remotes", "--"])
+                .await?;
+            Ok::<usize, AttemptEnd>(count.first().and_then(|it| it.parse().ok()).unwrap_or(0))
+        };
+        let own = unpushed("HEAD").await?.saturating_sub(unpushed(base).await?);
+        if own == 0 {
+            return Ok(());
+        }
+
+        self.mark.has_undone = true;
         self.write_mark()?;
         checkout
-            .git(&["reset", "--quiet", "--mixed", "--intent-to-add", &format!("{oldest}^"), "--"])
+            .git(&["reset", "--quiet", "--mixed", "--intent-to-add", &format!("HEAD~{own}"), "--"])
             .await?;
         self.job.transcript.system(format!(
-            "undid the unpushed commits of an earlier attempt, up to {}, and kept their files",
-            unpushed[0]
+            "undid the unpushed commits of an earlier attempt ({own}), and kept their files"
         ));
+        Ok(())
+    }
+
+    async fn restore_refs(&self, checkout: &Checkout<'_>, first: &Refs) -> Result<(), AttemptEnd> {
+        let mut now = Refs::of(self.files);
+        // Leaving another commit would change the files.
+        let leaves_branch = now.head != first.head && now.commit() == first.commit();
+        if leaves_branch {
+            let command = if is_whole_commit(&first.head) {
+                ["update-ref", "--no-deref"].as_slice()
+            } else {
+                &["symbolic-ref"]
+            };
+            checkout.git(&[command, &["HEAD", &first.head]].concat()).await?;
+            now.head.clear();
+        }
+
+        let added = now.objects.keys().filter(|name| !first.objects.contains_key(*name));
+        let moved = first.objects.keys().filter(|name| now.objects.get(*name) != first.objects.get(*name));
+        for name in added.chain(moved).filter(|name| **name != now.head) {
+            match first.objects.get(name) {
+                Some(object) => checkout.git(&["update-ref", name, object]).await?,
+                None => checkout.git(&["update-ref", "-d", name]).await?,
+            };
+            self.job.transcript.system(format!("undid what an earlier attempt did to {name}"));
+        }
         Ok(())
     }
 
     /// Records the end of an attempt. An error replaces its outcome.
     pub(super) fn end(&self, has_succeeded: bool) -> Result<(), AttemptEnd> {
-        if reflog_length(self.files) > self.attempt_start {
-            self.record_move().map_err(|error| self.job.unwritten(&error))?;
+        let now = Refs::of(self.files);
+        if now != self.attempt_start {
+            let moves = File::options().create(true).append(true).open(self.path(MOVES));
+            let written = moves.and_then(|mut file| file.write_all(format!("{}\n", self.name).as_bytes()));
+            written.map_err(|error| self.job.unwritten(&error))?;
         }
         if !has_succeeded {
             return Ok(());
         }
 
-        if self.has_undone && self.parents().is_empty() {
+        let is_known = |commit: &str| {
+            self.attempt_start.commit() == Some(commit)
+                || self.attempt_start.objects.values().any(|it| it == commit)
+        };
+        if self.mark.has_undone && now.objects.values().map(String::as_str).chain(now.commit()).all(is_known)
+        {
             let error = format!(
                 "an earlier attempt made a commit that was not pushed, and this one did not commit again. {}",
                 self.remedy
@@ -113,46 +226,13 @@ impl<'a> StepCommits<'a> {
             return Err(self.job.fail(FailureClass::Inputs, error));
         }
         // The next step reports a directory that is gone.
-        let _ = fs::remove_file(self.path(&self.mark));
+        let _ = fs::remove_file(self.path(&self.name));
         Ok(())
     }
 
-    /// The parents of the commits since the step's start, oldest first.
-    fn parents(&self) -> Vec<String> {
-        // A step may have replaced the file with a pipe.
-        let flags = OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let Ok(reflog) = rustix::fs::open(self.files.join(REFLOG), flags, Mode::empty()) else {
-            return Vec::new();
-        };
-        let mut bytes = vec![0; REFLOG_BYTES_MAX];
-        let length = File::from(reflog).read_at(&mut bytes, self.step_start).unwrap_or(0);
-
-        let mut parents = Vec::new();
-        for entry in String::from_utf8_lossy(&bytes[..length]).lines() {
-            if let Some((parent, rest)) = entry.split_once(' ')
-                && is_whole_commit(parent)
-                && rest.contains("\tcommit:")
-            {
-                parents.push(parent.to_owned());
-            }
-        }
-        parents
-    }
-
-    fn may_be_of_other_steps(&self) -> bool {
-        let moves = fs::read_to_string(self.path(MOVES)).unwrap_or_default();
-        let mut moves = moves.lines().filter_map(|line| line.split_once(' '));
-        moves.any(|(mark, end)| mark != self.mark && end.parse().unwrap_or(u64::MAX) > self.step_start)
-    }
-
-    fn record_move(&self) -> io::Result<()> {
-        let line = format!("{} {}\n", self.mark, reflog_length(self.files));
-        File::options().create(true).append(true).open(self.path(MOVES))?.write_all(line.as_bytes())
-    }
-
     fn write_mark(&self) -> Result<(), AttemptEnd> {
-        let text = format!("{}{}", self.step_start, if self.has_undone { UNDONE } else { "" });
-        fs::write(self.path(&self.mark), text).map_err(|error| self.job.unwritten(&error))
+        let text = serde_json::to_vec(&self.mark).unwrap_or_default();
+        fs::write(self.path(&self.name), text).map_err(|error| self.job.unwritten(&error))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -160,6 +240,6 @@ impl<'a> StepCommits<'a> {
     }
 }
 
-fn reflog_length(files: &Path) -> u64 {
-    files.join(REFLOG).symlink_metadata().map_or(0, |found| found.len())
+fn moves(files: &Path) -> String {
+    fs::read_to_string(files.with_file_name(MOVES)).unwrap_or_default()
 }

@@ -39,3 +39,22 @@ async fn pushed_commits_and_those_of_other_steps_stay() {
     check(&[(1, &format!("{PUBLISH}; false"), false), (1, "git push", true)], "data first").await;
     check(&[(1, "false", false), (2, COMMIT, false), (1, "git push", true)], "data first").await;
 }
+
+#[tokio::test]
+async fn a_repeated_step_creates_its_branch_and_its_tag_again() {
+    let release = "trunk=$(git branch --show-current); git checkout -b release/1; git add -A; git commit -m data; git tag v1";
+    let refused = format!("{release}; false");
+    let accepted = format!("{release}; git push origin HEAD:$trunk v1");
+    check(&[(1, &refused, false), (1, &refused, false), (1, &accepted, true)], "data first").await;
+}
+
+#[tokio::test]
+async fn what_a_step_has_pulled_and_what_an_earlier_step_has_committed_stay() {
+    let upstream = "git clone ../remote ../other; cd ../other; git -c user.name=b -c user.email=b@example.com commit \
+                    --allow-empty -m upstream; git push";
+    let earlier = "touch own; git add own; git commit -m earlier";
+    let rebase = "git add data; git commit -m data; git pull --rebase";
+    let (refused, accepted) = (format!("{rebase}; false"), format!("{rebase}; git push"));
+    let attempts = [(1, upstream, true), (2, earlier, true), (3, &*refused, false), (3, &*accepted, true)];
+    check(&attempts, "data earlier upstream first").await;
+}
