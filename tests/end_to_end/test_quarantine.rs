@@ -113,3 +113,18 @@ fn a_quarantine_outlasts_apply_and_deletion_and_can_be_undone() {
     undo_latest(&api);
     assert_eq!(quarantined(&api, &task), ["shop::pays"]);
 }
+
+#[test]
+fn the_exit_code_stands_in_a_step_that_has_asked_for_the_quarantined_cases() {
+    let development = Development::start();
+    let api = development.api();
+    let script = format!("echo arguments: $(escapement tests quarantined --for maven); {RUNNER}");
+    let task = api.create_id(&json!({ "name": "nightly", "script": script, "junit": "report.xml" }));
+    await_status(&api, &run(&api, &task), "failed");
+    until("the run is recorded", || event_log(&api).iter().any(|it| it["type"] == "TestResultsRecorded"));
+    quarantine(&api, "shop::pays");
+
+    let output = run_cli(&api, &["task", "run", "nightly", "--follow"], None).expect(1).out;
+    assert!(output.contains("arguments: -Dtest=!shop#pays"), "{output}");
+    assert!(cli(&api, "tests quarantined nightly --for maven --only").starts_with("-Dtest=shop#pays\n"));
+}

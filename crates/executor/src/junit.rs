@@ -23,10 +23,13 @@ use escapement_actors::ports::AttemptEnd;
 use tokio::sync::{mpsc, oneshot};
 
 use self::collector::Collector;
+pub(crate) use self::collector::Origins;
 pub use self::names::{is_stand_in, numbered, undated};
 use self::quarantine::Evidence;
 pub use self::quarantine::Expectations;
-pub(crate) use self::quarantine::Observed;
+pub(crate) use self::quarantine::{Observed, Selection};
+#[doc(hidden)]
+pub use self::results::hidden_times_of;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
 pub use self::retries::{FAILED_SETUP, Retry, failed_in_setup};
 pub(crate) use self::setup::Setup;
@@ -126,22 +129,26 @@ impl ReportReader {
             Evidence { observed: observed.unwrap_or_default(), ..std::mem::take(&mut collector.evidence) };
         let mask = collector.mask.clone();
         let projects = std::mem::take(&mut collector.projects);
+        let origins = collector.origins();
+        let mut hidden_times = Vec::new();
         let results = collector.finish(matches!(end, AttemptEnd::Succeeded { .. }));
         if let Some(part) = self.part {
             let cases = results.cases.clone();
             let has_items = items.given.is_some();
             let deselected = evidence.observed.deselected;
-            evidence.coverage = on_thread(move || part.coverage(&cases, has_items, deselected))
-                .await
-                .unwrap_or_else(|_| Coverage {
-                    problem: Some("internal error while comparing the reports with the shard's part".into()),
-                    ..Coverage::default()
-                });
+            let compared = on_thread(move || {
+                (part.hidden_times(&cases, &origins), part.coverage(&cases, has_items, deselected))
+            });
+            (hidden_times, evidence.coverage) = compared.await.unwrap_or_else(|_| {
+                let problem = Some("internal error while comparing the reports with the shard's part".into());
+                (Vec::new(), Coverage { problem, ..Coverage::default() })
+            });
+            hidden_times.iter_mut().for_each(|(name, _)| *name = mask.text(std::mem::take(name)));
             evidence.coverage.problem = evidence.coverage.problem.take().map(|problem| mask.text(problem));
         }
 
         *end = verdict::apply(&results, end.clone(), items, expectations, &evidence, &mut note);
-        let stored = on_thread(move || results.stored(projects));
+        let stored = on_thread(move || results.stored(projects, &hidden_times));
         stored.await.unwrap_or_default()
     }
 }

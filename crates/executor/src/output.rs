@@ -15,7 +15,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::junit::{Observed, Setup};
+use super::junit::{Observed, Selection, Setup};
 use super::mask::{Ending, Mask};
 
 /// Size of the read buffer.
@@ -116,7 +116,14 @@ impl Transcript {
                  exit with it at the end"
             )));
         }
-        self.0.observed.lock().fail_fast = setup.fail_fast.map(|setting| self.mask().text(setting));
+        let mut observed = self.0.observed.lock();
+        observed.fail_fast = setup.fail_fast.map(|setting| self.mask().text(setting));
+        observed.has_build_file = setup.has_build_file;
+    }
+
+    /// Records which cases the runner was told to run.
+    pub(crate) fn note_selection(&self, selection: Option<Selection>) {
+        self.0.observed.lock().selection = selection;
     }
 
     /// Records the failing exit codes that a script's own hides.

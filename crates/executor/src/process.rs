@@ -486,6 +486,7 @@ impl Attempt {
         let items = written.retry_items(order);
         let mut finished =
             Finished { usage: written.usage, ..end(stopped, last, written, transcript).into() };
+        splitter.note_selection(transcript);
         if let Some(writer) = writer {
             let mut files = AttemptFiles::new(writer, transcript);
             if let Some(pattern) = order.action.junit().filter(|_| !splitter.is_idle()) {

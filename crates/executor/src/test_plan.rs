@@ -6,6 +6,10 @@
 mod balance;
 mod owners;
 pub(crate) mod part;
+#[doc(hidden)]
+pub mod quarantine_files;
+#[doc(hidden)]
+pub mod runner_arguments;
 pub(crate) mod splitter;
 #[cfg(test)]
 mod tests;

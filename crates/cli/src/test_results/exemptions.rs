@@ -1,5 +1,10 @@
 //! `tests quarantine` and `tests exclude`, their list, and their ends.
 
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
@@ -7,9 +12,12 @@ use escapement_client::screen::{Screen, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
+use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::test_exemptions::TestExemption;
 use escapement_responses::test_trend::{QuarantinedTest, TestTrend};
+use escapement_service::test_results::SPLIT_SCRIPT_VARIABLE;
+use escapement_service::test_results::runner_arguments::{Runner, write_plugin};
 use serde_json::json;
 
 use super::execution_of;
@@ -22,8 +30,9 @@ const QUARANTINE_EXAMPLES: &str = "Examples:
   escapement tests quarantine nightly test_pay --until 'in 14d' --reason 'the sandbox times out'
   escapement tests quarantined nightly
   escapement tests unquarantine nightly test_pay
+  pytest --junitxml report.xml $(escapement tests quarantined --for pytest)
 
-A quarantined case still runs and is recorded. The quarantine applies in every step and matrix item, to attempts that start after it. Repeat the command to change its end.";
+In a step, `tests quarantined --for` is on the PATH, and needs neither a task nor a token. The quarantine applies in every step and matrix item, to attempts that start after it. Repeat the command to change its end.";
 
 const EXCLUDE_EXAMPLES: &str = "Examples:
   escapement tests exclude nightly 86 --reason 'the database was down'
@@ -46,12 +55,18 @@ pub(crate) enum ExemptionCommand {
     /// End the quarantine of a test case
     #[command(after_long_help = QUARANTINE_EXAMPLES)]
     Unquarantine(CaseRef),
-    /// List a task's quarantined cases and excluded runs
+    /// List a task's quarantined cases and excluded runs, or print the arguments with which a runner leaves the cases out
     #[command(after_long_help = QUARANTINE_EXAMPLES)]
     Quarantined {
-        /// The task's name or id
-        #[arg(add = task_names())]
-        task: TaskRef,
+        /// The task's name or id; in a step with --for, the step's own task
+        #[arg(add = task_names(), required_unless_present = "runner")]
+        task: Option<TaskRef>,
+        /// Print the arguments with which this runner leaves out the quarantined cases, one in each line
+        #[arg(long = "for", value_name = "RUNNER", value_parser = PossibleValuesParser::new(Runner::ALL.map(|(name, _)| name)))]
+        runner: Option<String>,
+        /// Print the arguments that select only the quarantined cases
+        #[arg(long, requires = "runner")]
+        only: bool,
     },
     /// Exclude a run from flakiness, such as one in a broken environment
     #[command(after_long_help = EXCLUDE_EXAMPLES)]
@@ -104,11 +119,20 @@ impl ExemptionCommand {
                 (case.task.find(client).await?.to_string(), case.case.clone())
             }
             Self::Exclude { run, .. } | Self::Include(run) => run.find(client).await?,
-            Self::Quarantined { task } => (task.find(client).await?.to_string(), String::new()),
+            Self::Quarantined { task: Some(task), .. } => {
+                (task.find(client).await?.to_string(), String::new())
+            }
+            Self::Quarantined { task: None, runner, only } => {
+                return Err(ask_host(runner.as_deref().unwrap_or_default(), *only));
+            }
         };
 
         let path = ["api", "scheduled-tasks", &task, "tests", "exemptions"];
         let request = match &self {
+            Self::Quarantined { runner: Some(runner), only, .. } => {
+                let list: List<TestExemption> = client.fetch(&Request::get(path)).await?;
+                return print_arguments(&list.items, runner, *only, screen);
+            }
             Self::Quarantined { .. } => {
                 let list = client.execute(&Request::get(path)).await?;
                 let trend = Request::get(["api", "scheduled-tasks", &task, "tests", "trend"]).slow();
@@ -132,6 +156,41 @@ impl ExemptionCommand {
         }
         Ok(())
     }
+}
+
+/// Replaces this process with the script of a step. Returns only if that is impossible.
+fn ask_host(runner: &str, is_only: bool) -> Failure {
+    let Some(script) = std::env::var_os(SPLIT_SCRIPT_VARIABLE) else {
+        return Failure::Usage(
+            "name the task, because this is not a step whose script has `escapement tests quarantined --for`"
+                .into(),
+        );
+    };
+    let mut command = Command::new("/bin/sh");
+    let error = command
+        .arg(script)
+        .args(["tests", "quarantined", "--for", runner])
+        .args(is_only.then_some("--only"))
+        .exec();
+    Failure::stopped(format!("cannot start /bin/sh: {error}"))
+}
+
+fn print_arguments(
+    all: &[TestExemption],
+    runner: &str,
+    is_only: bool,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let cases = Vec::from_iter(all.iter().filter(|it| !it.expired).filter_map(|it| it.case.clone()));
+    let Some((_, runner)) = Runner::ALL.into_iter().find(|(name, _)| *name == runner) else { return Ok(()) };
+
+    // pytest reads these files after this command has ended.
+    let mut directory = PathBuf::new();
+    if runner == Runner::Pytest && (is_only || !cases.is_empty()) {
+        directory = tempfile::Builder::new().prefix("escapement-quarantine-").tempdir()?.keep();
+        write_plugin(&cases, &|name, text| std::fs::write(directory.join(name), text))?;
+    }
+    Ok(screen.out.write_all(runner.arguments(&cases, &[], is_only, &directory).lines.as_bytes())?)
 }
 
 fn label(exemption: &TestExemption) -> String {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::sync::Arc;
 
 use escapement_domain::execution::cause::headline;
 use sha2::{Digest as _, Sha256};
@@ -34,6 +35,8 @@ const PROBLEMS_MAX: usize = 10;
 const PROBLEM_BYTES_MAX: usize = 500;
 /// Bytes of the names of the other cases that may be a `todo`.
 const RIVALS_BYTES_MAX: usize = 120;
+/// Distinct files that cases may name.
+const FILES_MAX: usize = 50_000;
 /// Playwright projects whose order is stored.
 const PROJECTS_MAX: usize = 100;
 
@@ -42,6 +45,9 @@ const PROJECTS_MAX: usize = 100;
 pub(super) struct Collector {
     pub(super) evidence: Evidence,
     pub(super) projects: Vec<String>,
+    /// The own time of each suite that has ended.
+    pub(super) suite_times: Vec<Option<u64>>,
+    files: BTreeSet<Arc<str>>,
     suite: OpenSuite,
     pub(super) mask: Mask,
     /// By full name.
@@ -57,6 +63,13 @@ pub(super) struct Collector {
     omitted_cases: usize,
     problems: Vec<String>,
     omitted_problems: usize,
+}
+
+/// Where the cases of an attempt are, and how long their suites took.
+pub(crate) struct Origins {
+    /// For each case of the results: the position of its suite in `suite_times`, and its file.
+    pub(crate) cases: Vec<(usize, Option<Arc<str>>)>,
+    pub(crate) suite_times: Vec<Option<u64>>,
 }
 
 /// The cases of the current suite whose status depends on the total that it declares.
@@ -76,6 +89,8 @@ struct Case {
     /// Its name, unless that is its full name.
     name: Option<String>,
     report: usize,
+    /// See [`Origins::cases`].
+    origin: (usize, Option<Arc<str>>),
     has_failed: bool,
     has_passed: bool,
     was_flaky: bool,
@@ -151,9 +166,19 @@ impl Collector {
         }
         self.observe(&key, &entry);
 
-        let Entry { duration_ms, summary, text, .. } = entry;
-        let case =
-            self.cases.entry(key).or_insert_with(|| Case { name, report: self.report, ..Case::default() });
+        let Entry { duration_ms, summary, text, file, .. } = entry;
+        if let Some(file) =
+            file.as_deref().filter(|file| self.files.len() < FILES_MAX && !self.files.contains(*file))
+        {
+            self.files.insert(file.into());
+        }
+        let origin = (self.suite_times.len(), file.and_then(|file| self.files.get(&*file).cloned()));
+        let case = self.cases.entry(key).or_insert_with(|| Case {
+            name,
+            report: self.report,
+            origin,
+            ..Case::default()
+        });
         let is_first_cause = status != CaseStatus::Passed && !case.has_failed && !case.was_flaky;
         // Thousands of skipped cases must not use up the space for the messages of failures.
         if is_first_cause && self.message_bytes < MESSAGES_BYTES_MAX / if is_failure { 1 } else { 4 } {
@@ -194,6 +219,7 @@ impl Collector {
             }
         }
 
+        self.evidence.is_jest |= entry.is_jest;
         if entry.runner == Runner::Pytest {
             self.evidence.is_pytest = true;
             if let Some(case) = self.cases.get_mut(key).filter(|case| case.has_passed && !case.has_failed) {
@@ -250,6 +276,13 @@ impl Collector {
             });
         }
         surplus
+    }
+
+    pub(super) fn origins(&mut self) -> Origins {
+        Origins {
+            cases: self.cases.values().map(|case| case.origin.clone()).collect(),
+            suite_times: std::mem::take(&mut self.suite_times),
+        }
     }
 
     pub(super) fn finish(mut self, has_program_succeeded: bool) -> AttemptResults {

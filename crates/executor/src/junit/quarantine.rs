@@ -1,4 +1,6 @@
-//! Decides whether the failures of quarantined cases are excused.
+//! Infers whether the failures of quarantined cases are excused, for a runner that was not told to leave them out.
+//!
+//! It must gain no further knowledge of any runner: a false success is corrected by excusing less.
 //!
 //! Invariant: an attempt is excused only if those failures explain its exit status, and have not kept other cases from
 //! running. In doubt it fails, and says why.
@@ -39,7 +41,7 @@ const STOP_MARKS: [&str; 7] = [
     "Testing stopped early after ",
 ];
 /// What runners print about other errors that their reports leave out.
-const INCOMPLETE_MARKS: [&str; 7] = [
+const INCOMPLETE_MARKS: [&str; 6] = [
     // pytest.
     " during collection !",
     // Playwright.
@@ -47,10 +49,9 @@ const INCOMPLETE_MARKS: [&str; 7] = [
     // Jest and Vitest.
     "Test suite failed to run",
     "Vitest caught ",
-    // The coverage thresholds of pytest-cov, Jest and Istanbul.
+    // Limits on coverage.
     "FAIL Required test coverage",
-    " coverage threshold for ",
-    " does not meet global threshold",
+    " threshold",
 ];
 
 /// The line with which pytest, unittest, Jest and Mocha end a run that has failures.
@@ -96,6 +97,7 @@ pub(super) struct Evidence {
     /// Whether a suite declares more cases than it lists.
     pub(super) has_unlisted: bool,
     pub(super) is_pytest: bool,
+    pub(super) is_jest: bool,
     /// Whether a report has a case that was begun, but has no result.
     pub(super) is_interrupted: bool,
     /// The number of reports that have a failure, and the number of the last.
@@ -112,9 +114,19 @@ impl Evidence {
     }
 }
 
+/// The cases for which a program has asked `tests quarantined`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Selection {
+    WithoutQuarantined,
+    OnlyQuarantined,
+}
+
 /// What a program's output and script show about its test runner.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
+    pub(crate) selection: Option<Selection>,
+    /// Whether a build tool may have started the runner.
+    pub(crate) has_build_file: bool,
     /// Why the reports do not explain the program's end.
     pub(crate) incomplete_reason: Option<String>,
     /// Whether the runner has said that it stopped early, or its command tells it to.
@@ -168,8 +180,19 @@ fn shows_stop(line: &str) -> bool {
 
 /// Why the failed cases do not explain how the program has ended.
 fn unexplained_end(failures: usize, end: &AttemptEnd, evidence: &Evidence) -> Option<String> {
-    let Observed { incomplete_reason, xargs_codes, failed_summaries, .. } = &evidence.observed;
+    let Observed { incomplete_reason, xargs_codes, failed_summaries, has_build_file, .. } =
+        &evidence.observed;
     if let AttemptEnd::Failed(ended) = end {
+        if *failed_summaries == 0 && matches!(ended.class, FailureClass::ExitCode(_)) {
+            if *has_build_file {
+                return Some(
+                    "a build stops at a failed test, and leaves out its later modules and phases".into(),
+                );
+            }
+            if evidence.is_jest {
+                return Some("only the runner's own summary would show a file that did not load, and the output lacks it".into());
+            }
+        }
         if ended.class != FailureClass::ExitCode(XARGS_CODE) {
             if !means_failed_tests(ended.class, failures, evidence) {
                 return Some("this status does not mean failed tests".into());

@@ -7,6 +7,8 @@ pub(super) const PROBABLY_TODO: &str =
     "probably a todo: jest-junit writes it like a case that passed in less than 1 ms";
 /// The start of stored results that have projects.
 const PROJECTS_FIELD: &str = r#"{"projects":"#;
+/// The last field of a shard's stored results. No string can contain it, because its quotes would be escaped.
+const HIDDEN_TIMES_FIELD: &[u8] = br#","hidden_times":"#;
 
 /// How a test case ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -108,9 +110,14 @@ pub struct AttemptResults {
 
 impl AttemptResults {
     /// Their JSON. The projects come first, so that [`projects_of`] does not have to parse the cases.
-    pub(super) fn stored(&self, projects: Vec<String>) -> Vec<u8> {
+    pub(super) fn stored(&self, projects: Vec<String>, hidden_times: &[(String, u64)]) -> Vec<u8> {
         // Strings and integers always serialize.
-        let json = serde_json::to_vec(self).unwrap_or_default();
+        let mut json = serde_json::to_vec(self).unwrap_or_default();
+        if !hidden_times.is_empty() && json.pop().is_some() {
+            json.extend(
+                [HIDDEN_TIMES_FIELD, &serde_json::to_vec(hidden_times).unwrap_or_default(), b"}"].concat(),
+            );
+        }
         match json.strip_prefix(b"{").filter(|_| !projects.is_empty()) {
             Some(fields) => {
                 [format!("{PROJECTS_FIELD}{},", serde_json::Value::from(projects)).as_bytes(), fields]
@@ -126,6 +133,16 @@ impl AttemptResults {
 pub fn projects_of(stored: &[u8]) -> Vec<String> {
     let Some(list) = stored.strip_prefix(PROJECTS_FIELD.as_bytes()) else { return Vec::new() };
     Vec::deserialize(&mut serde_json::Deserializer::from_slice(list)).unwrap_or_default()
+}
+
+/// The names of a shard's list in its stored results, each with the milliseconds that its cases do not show.
+#[doc(hidden)]
+#[must_use]
+pub fn hidden_times_of(stored: &[u8]) -> Vec<(String, u64)> {
+    let mut fields = stored.windows(HIDDEN_TIMES_FIELD.len());
+    let start = stored.ends_with(b"]]}").then(|| fields.rposition(|it| it == HIDDEN_TIMES_FIELD)).flatten();
+    let list = start.map(|start| &stored[start + HIDDEN_TIMES_FIELD.len()..stored.len() - 1]);
+    list.and_then(|list| serde_json::from_slice(list).ok()).unwrap_or_default()
 }
 
 /// Numbers of test cases.

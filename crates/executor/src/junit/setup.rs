@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::shell::{SHELLS, command_after_runner, command_texts, fail_fast_option_in, file_name};
 
 /// The configuration of runners that stop without saying so. pytest, Jest, Playwright and nextest say it.
-const CONFIGURATIONS: [&str; 20] = [
+const CONFIGURATIONS: [&str; 17] = [
     ".mocharc.cjs",
     ".mocharc.js",
     ".mocharc.mjs",
@@ -21,11 +21,8 @@ const CONFIGURATIONS: [&str; 20] = [
     ".mocharc.yaml",
     ".mocharc.yml",
     ".rspec",
-    "build.gradle",
-    "build.gradle.kts",
     "phpunit.xml",
     "phpunit.xml.dist",
-    "pom.xml",
     "spec/spec_helper.rb",
     "vite.config.js",
     "vite.config.ts",
@@ -34,6 +31,7 @@ const CONFIGURATIONS: [&str; 20] = [
     "vitest.config.mts",
     "vitest.config.ts",
 ];
+const BUILD_FILES: [&str; 3] = ["build.gradle", "build.gradle.kts", "pom.xml"];
 const SETTINGS: [&str; 7] =
     ["bail", "failfast", "failFast", "fail_fast", "stopOnFailure", "stopOnDefect", "skipAfterFailureCount"];
 const ON_VALUES: [&str; 3] = ["true", "True", "1"];
@@ -67,6 +65,8 @@ pub(crate) struct Setup {
     pub(crate) fail_fast: Option<String>,
     /// A command that a failure of the runner keeps from running, with its place.
     pub(crate) skipped_command: Option<String>,
+    /// Whether a build tool may have started the runner.
+    pub(crate) has_build_file: bool,
 }
 
 impl Setup {
@@ -92,7 +92,7 @@ impl Setup {
         search.note(option_in(commands), "the step");
         search.follow_commands(commands, true);
 
-        for name in CONFIGURATIONS {
+        for name in CONFIGURATIONS.into_iter().chain(BUILD_FILES) {
             search.follow_configuration(name);
         }
         for (_, package) in search.packages() {
@@ -141,7 +141,10 @@ impl Search<'_> {
         }
 
         let paths: BTreeSet<PathBuf> = self.directories.iter().map(|it| it.join(name)).collect();
-        paths.into_iter().filter_map(|path| (self.read)(&path).map(|text| (path, text))).collect()
+        let files =
+            Vec::from_iter(paths.into_iter().filter_map(|path| (self.read)(&path).map(|text| (path, text))));
+        self.setup.has_build_file |= !files.is_empty() && BUILD_FILES.contains(&file_name(name));
+        files
     }
 
     fn packages(&mut self) -> Vec<(PathBuf, Value)> {

@@ -3,7 +3,7 @@
 use super::names::is_implied;
 
 /// The attributes of a suite that are read.
-pub(super) const ATTRIBUTES: [&str; 5] = ["name", "tests", "failures", "errors", "hostname"];
+pub(super) const ATTRIBUTES: [&str; 7] = ["name", "tests", "failures", "errors", "hostname", "time", "file"];
 /// Bytes of the names of all open suites. Further names are left out, because they are copied for each case.
 const NAMES_BYTES_MAX: usize = 900;
 /// The extensions of Playwright's test files.
@@ -38,6 +38,9 @@ struct Suite {
     /// See [`Suites::open`].
     is_playwright_style: bool,
     is_go: bool,
+    /// Its own time, unless it contains suites.
+    millis: Option<u64>,
+    file: String,
 }
 
 #[derive(Default)]
@@ -55,12 +58,15 @@ impl Suites {
     pub(super) fn open(
         &mut self,
         depth: usize,
-        [name, tests, failures, errors, host]: [String; 5],
+        [name, tests, failures, errors, host, time, file]: [String; 7],
         is_playwright_style: bool,
     ) {
         let bytes: usize = self.open.iter().map(|suite| suite.name.len()).sum();
         let number = |text: &String| text.trim().parse::<usize>().ok();
-        self.open.last_mut().into_iter().for_each(|parent| parent.children += 1);
+        if let Some(parent) = self.open.last_mut() {
+            parent.children += 1;
+            parent.millis = None;
+        }
         self.open.push(Suite {
             depth,
             name: if bytes + name.len() <= NAMES_BYTES_MAX { name.trim().to_owned() } else { String::new() },
@@ -69,6 +75,8 @@ impl Suites {
             earlier_failures: self.failures,
             host: host[..host.floor_char_boundary(NAMES_BYTES_MAX)].to_owned(),
             is_playwright_style,
+            millis: super::xml::millis(&time),
+            file,
             ..Suite::default()
         });
     }
@@ -76,6 +84,16 @@ impl Suites {
     /// The declared and the listed number of cases of the suite at this depth, if there is one.
     pub(super) fn totals_at(&self, depth: usize) -> Option<(Option<usize>, usize)> {
         self.open.last().filter(|suite| suite.depth == depth).map(|suite| (suite.declared, suite.cases))
+    }
+
+    /// The time of the innermost suite, unless it contains suites.
+    pub(super) fn millis(&self) -> Option<u64> {
+        self.open.last()?.millis
+    }
+
+    /// The file that the nearest suite names.
+    pub(super) fn file(&self) -> Option<&str> {
+        self.open.iter().rev().map(|suite| &*suite.file).find(|file| !file.is_empty())
     }
 
     /// Ends the suite at this depth. Its runner is known to leave `uncounted` of its entries out of the totals.
@@ -129,9 +147,14 @@ impl Suites {
         (is_playwright && is_script && file.name == class && !file.host.is_empty()).then_some(&file.host)
     }
 
+    /// Whether the report has the default name of jest-junit.
+    pub(super) fn is_jest_report(&self) -> bool {
+        self.open.first().is_some_and(|root| root.name == "jest tests")
+    }
+
     /// Whether jest-junit has written a case with this class name and name.
     pub(super) fn is_jest(&self, class: &str, name: &str) -> bool {
-        matches!(&self.open[..], [root, _] if root.name == "jest tests" || class == name)
+        matches!(&self.open[..], [_, _] if self.is_jest_report() || class == name)
     }
 
     /// The runner of a case with this class name.

@@ -8,13 +8,15 @@ use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
 use escapement_domain::test_history::{mark_as_cases, names_cases};
 
 use super::names::is_stand_in;
-use super::quarantine::{self, Evidence, Expectations};
+use super::quarantine::{self, Evidence, Expectations, Selection};
 use super::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
 use super::retries::{Retry, failed_in_setup};
 use crate::failure;
 
 /// Cases that an error names.
 const NAMED_MAX: usize = 3;
+const EXACT_WAY: &str =
+    "`escapement tests quarantined --for RUNNER` leaves them out, so that the exit code decides";
 
 /// What ran the tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,11 +74,13 @@ pub(super) fn apply(
     }
 
     let quarantine: BTreeSet<&str> = expectations.quarantined.iter().map(String::as_str).collect();
+    // A program that has selected its cases gets no excuse.
+    let selection = evidence.observed.selection;
     let mut failed = Vec::new();
     let mut quarantined = Vec::new();
     let mut caveat = "";
     for case in results.cases.iter().filter(|case| case.status == CaseStatus::Failed) {
-        if !quarantine.contains(case.full_name()) {
+        if selection.is_some() || !quarantine.contains(case.full_name()) {
             failed.push(case.clone());
         } else if evidence.abnormal.contains(case.full_name())
             || is_stand_in(&case.name, case.message.as_deref())
@@ -100,9 +104,13 @@ pub(super) fn apply(
     let given = names_in(items.given);
     unrepeated.retain(|case| {
         !quarantine.contains(case.full_name())
-            || given.contains(&case.name)
+            || given.contains(&case.name) && selection != Some(Selection::WithoutQuarantined)
             || is_stand_in(&case.name, case.message.as_deref())
     });
+    // A case whose quarantine has ended is back in the suite's own step.
+    if selection == Some(Selection::OnlyQuarantined) {
+        unrepeated.retain(|case| quarantine.contains(case.full_name()));
+    }
     if !unrepeated.is_empty() {
         note(format!("junit: failed earlier and did not run again: {}", shown(&unrepeated)));
     }
@@ -119,7 +127,10 @@ pub(super) fn apply(
             )
         }
         Some(problem) => problem.clone(),
-        None if !has_own_skips && is_empty_retry(results, items.given) => {
+        None if !has_own_skips
+            && (selection.is_none() || !unrepeated.is_empty())
+            && is_empty_retry(results, items.given) =>
+        {
             "the retry ran no test case".to_owned()
         }
         None if !unrepeated.is_empty() => {
@@ -131,11 +142,15 @@ pub(super) fn apply(
                 && let Some(objection) =
                     quarantine::objection(&results.cases, earlier, &end, expectations, evidence)
             {
+                note(format!("junit: quarantined cases have run with the others; {EXACT_WAY}"));
                 format!("quarantine does not excuse {}, because {objection}", shown(&quarantined))
             } else if let Some(problem) = &evidence.coverage.problem {
                 problem.clone()
             } else if !quarantined.is_empty() {
-                note("junit: the attempt succeeds, because all failed test cases are quarantined".into());
+                note(format!(
+                    "junit: the attempt succeeds, because all failed test cases are quarantined. That nothing else went wrong \
+                     was inferred from the report and the output; {EXACT_WAY}"
+                ));
                 return excused(end);
             } else if counts.passed > 0
                 || !evidence.coverage.has_other_names

@@ -27,6 +27,8 @@ pub(super) const TEXT_BYTES_MAX: usize = 8 * 1024;
 const DECLARATION_BYTES_MAX: u64 = 1_024;
 /// The name of the case that stands for a `failure` or `error` of a suite itself.
 pub(super) const SUITE_CASE: &str = "(suite)";
+/// Bytes of the path in a `file` attribute.
+const FILE_BYTES_MAX: usize = 500;
 /// The name of a case that has none.
 const UNNAMED_CASE: &str = "(unnamed)";
 
@@ -65,6 +67,9 @@ pub(super) struct Entry {
     pub(super) runner: Runner,
     /// Its Playwright project, if its full name starts with that.
     pub(super) project: Option<String>,
+    /// The file that it or its suite names.
+    pub(super) file: Option<String>,
+    pub(super) is_jest: bool,
     /// Whether it is written as jest-junit writes a `todo`.
     pub(super) may_be_todo: bool,
     /// Whether it crashed, or failed in a hook.
@@ -169,6 +174,7 @@ impl Document {
                     collector.add(entry);
                 }
                 if let Some((declared, listed)) = self.suites.totals_at(depth) {
+                    collector.suite_times.push(self.suites.millis());
                     self.suites.close(depth, collector.end_suite(declared, listed));
                 }
                 self.depth = depth.saturating_sub(1);
@@ -287,8 +293,9 @@ impl Document {
 }
 
 fn entry(element: &BytesStart<'_>, suites: &Suites) -> Result<Entry, String> {
-    let [class, own, time, status, result] =
-        attributes(element, ["classname", "name", "time", "status", "result"])?;
+    let [class, own, time, status, result, file] =
+        attributes(element, ["classname", "name", "time", "status", "result", "file"])?;
+    let file = Some(&*file).filter(|file| !file.is_empty()).or(suites.file());
     let (class, own) = (class.trim(), own.trim());
     // jest-junit repeats the name as the class name.
     let name = match (class, own) {
@@ -317,6 +324,8 @@ fn entry(element: &BytesStart<'_>, suites: &Suites) -> Result<Entry, String> {
     Ok(Entry {
         full_name: project.map(|project| format!("[{project}] > {full_name}")).unwrap_or(full_name),
         project: project.map(str::to_owned),
+        file: file.filter(|file| file.len() <= FILE_BYTES_MAX).map(str::to_owned),
+        is_jest: suites.is_jest_report(),
         may_be_todo: time == "0" && suites.is_jest(class, own),
         is_abnormal: false,
         name,
@@ -337,6 +346,8 @@ fn suite_failure(suite: &str, element: &BytesStart<'_>, suites: &Suites) -> Resu
         name,
         runner: Runner::UniqueNames,
         project: None,
+        file: None,
+        is_jest: false,
         may_be_todo: false,
         is_abnormal: true,
         is_todo: false,
@@ -371,7 +382,7 @@ fn resolved(reference: &BytesRef<'_>) -> String {
 }
 
 /// Converts seconds to milliseconds. Surefire groups thousands with commas; other writers use a decimal comma.
-fn millis(seconds: &str) -> Option<u64> {
+pub(super) fn millis(seconds: &str) -> Option<u64> {
     let seconds = seconds.trim().replace(',', if seconds.contains('.') { "" } else { "." });
     let duration = std::time::Duration::try_from_secs_f64(seconds.parse::<f64>().ok()? + 0.000_5).ok()?;
     u64::try_from(duration.as_millis()).ok()

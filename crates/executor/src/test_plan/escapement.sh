@@ -1,4 +1,28 @@
-# `escapement tests split` for one attempt. The executor sets $channel, and divides the list.
+# `escapement tests split` and `tests quarantined --for` for one attempt. The executor sets $channel, and divides the list.
+
+case "$*" in "tests quarantined --for"* | "tests quarantined --only --for"*)
+    shift 2
+    mode=without runner=
+    while [ $# -gt 0 ]; do
+        case $1 in
+            --only) mode=only ;;
+            --for=*) runner=${1#--for=} ;;
+            --for) runner=${2-}; [ $# -eq 1 ] || shift ;;
+            *) printf 'error: in a job, `tests quarantined` takes only --for and --only, not `%s`\n' "$1" >&2; exit 2 ;;
+        esac
+        shift
+    done
+    if ! [ -p "$channel/calls" ]; then
+        echo 'error: the step itself must name `escapement tests quarantined --for`, not only a script that it calls' >&2
+        exit 2
+    fi
+    if ! [ -f "$channel/$mode-$runner.warnings" ]; then
+        printf 'error: --for: unknown runner `%s`; expected pytest, jest, mocha, playwright, maven or go\n' "$runner" >&2
+        exit 2
+    fi
+    echo "$mode" >"$channel/calls" && cat "$channel/$mode-$runner.warnings" >&2 || exit
+    exec cat "$channel/$mode-$runner"
+esac
 
 if [ "${1-} ${2-}" != "tests split" ]; then
     IFS=:
@@ -7,7 +31,7 @@ if [ "${1-} ${2-}" != "tests split" ]; then
             exec "$directory/escapement" "$@"
         fi
     done
-    echo 'error: only `escapement tests split` is available: Escapement is not installed on the PATH of this job' >&2
+    echo 'error: only `escapement tests split` and `tests quarantined --for` are available: Escapement is not installed on the PATH of this job' >&2
     exit 127
 fi
 shift 2

@@ -1,7 +1,9 @@
 //! Compares the cases that a shard reports with the names that it was given.
 
+use std::collections::BTreeMap;
+
 use super::owners::Owners;
-use crate::junit::{CaseResult, Expectations, listed};
+use crate::junit::{CaseResult, Expectations, Origins, listed};
 
 /// A name of the divided list.
 struct Name {
@@ -45,7 +47,9 @@ impl Part {
                 was_reported_earlier: false,
             });
         }
-        for case in expectations.expected.iter().chain(&expectations.formerly) {
+        // The runner may have been told to leave out a quarantined case.
+        let recorded = expectations.expected.iter().chain(&expectations.formerly);
+        for case in recorded.filter(|case| !expectations.quarantined.contains(case)) {
             if let Some(name) = owners.of(case) {
                 names[name].has_recorded_cases = true;
             }
@@ -60,6 +64,38 @@ impl Part {
 
     pub(super) fn contains(&self, full_name: &str) -> bool {
         self.owners.of(full_name).is_some_and(|name| self.names[name].is_own)
+    }
+
+    /// The milliseconds of its names that the durations of their cases do not show: the rest of a suite's own time, which
+    /// its fixtures take, and the cases that only a report's `file` connects with a name.
+    pub(crate) fn hidden_times(&self, cases: &[CaseResult], origins: &Origins) -> Vec<(String, u64)> {
+        let mut hidden = BTreeMap::<usize, u64>::new();
+        // For each suite: the name that has all of its cases, and their time.
+        let mut suites = BTreeMap::<usize, (Option<usize>, u64)>::new();
+        for (case, (suite, file)) in cases.iter().zip(&origins.cases) {
+            let millis = case.duration_ms.unwrap_or(0);
+            let by_name = self.owners.of(case.full_name());
+            let owner = by_name.or_else(|| self.owners.of(file.as_ref()?));
+            if let Some(name) = owner.filter(|_| by_name.is_none()) {
+                let sum = hidden.entry(name).or_default();
+                *sum = sum.saturating_add(millis.max(1));
+            }
+            let (common, sum) = suites.entry(*suite).or_insert((owner, 0));
+            *common = common.filter(|_| *common == owner);
+            *sum = sum.saturating_add(millis);
+        }
+
+        for (suite, (owner, sum)) in suites {
+            if let Some((name, whole)) = owner.zip(origins.suite_times.get(suite).copied().flatten()) {
+                let total = hidden.entry(name).or_default();
+                *total = total.saturating_add(whole.saturating_sub(sum));
+            }
+        }
+        hidden
+            .into_iter()
+            .filter(|(_, millis)| *millis > 0)
+            .map(|(name, millis)| (self.names[name].text.clone(), millis))
+            .collect()
     }
 
     /// An attempt that `has_items` need not repeat what earlier ones have reported. Each of the `deselected` cases may

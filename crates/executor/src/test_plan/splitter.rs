@@ -26,7 +26,10 @@ use tokio::net::unix::pipe;
 
 use super::owners::Owners;
 use super::part::Part;
+use super::quarantine_files::{Calls, names_command};
 use super::{TestPlan, balance, must_split, shard_of};
+use crate::container::ATTEMPT_FILES;
+use crate::junit::Selection;
 use crate::output::Transcript;
 use crate::{AttemptFiles, failure, run_for_tenant};
 
@@ -42,6 +45,7 @@ const NEVER_CALLED: &str = "this shard did not call `escapement tests split`, so
 /// Whether an action gets the command. A script keeps working when its `split` is removed.
 pub(crate) fn is_offered(action: &Action) -> bool {
     shard_of(action).is_some()
+        || names_command(action)
         || action.script().is_some_and(|script| script.text.contains("escapement tests split"))
 }
 
@@ -213,6 +217,9 @@ impl Channel {
 pub(crate) struct Splitter {
     plan: TestPlan,
     channel: Option<Channel>,
+    calls: Option<Calls>,
+    /// What the program has asked `tests quarantined` for, once it has ended.
+    selection: Option<Selection>,
     division: Option<Division>,
     /// Why a call has failed.
     refusal: Option<String>,
@@ -221,9 +228,25 @@ pub(crate) struct Splitter {
 impl Splitter {
     /// Call it before the program's user can enter the attempt's directory.
     pub(crate) fn new(plan: TestPlan, action: &Action, directory: &Path) -> Result<Self, String> {
+        let own = channel(directory);
+        let seen_as = channel(if matches!(action, Action::Container(..)) {
+            Path::new(ATTEMPT_FILES)
+        } else {
+            directory
+        });
         let channel = is_offered(action).then(|| Channel::create(directory)).transpose();
         let channel = channel.map_err(|error| format!("cannot prepare `escapement tests split`: {error}"))?;
-        Ok(Self { plan, channel, division: None, refusal: None })
+        let calls =
+            names_command(action).then(|| Calls::prepare(&own, &seen_as, &plan.expectations)).transpose();
+        let calls =
+            calls.map_err(|error| format!("cannot prepare `escapement tests quarantined`: {error}"))?;
+        Ok(Self { plan, channel, calls, selection: None, division: None, refusal: None })
+    }
+
+    /// Notes what the program has asked `tests quarantined` for. Call it when the program has ended.
+    pub(crate) fn note_selection(&mut self, transcript: &Transcript) {
+        self.selection = self.calls.take().and_then(Calls::selection);
+        transcript.note_selection(self.selection);
     }
 
     /// Responds to calls until it is dropped.
@@ -264,6 +287,10 @@ impl Splitter {
 
     /// Whether the program got no test to run, and so needs no report.
     pub(crate) fn is_idle(&self) -> bool {
+        if self.selection == Some(Selection::OnlyQuarantined) && self.plan.expectations.quarantined.is_empty()
+        {
+            return true;
+        }
         self.division.as_ref().map_or(self.refusal.is_some(), |division| division.part.is_empty())
     }
 

@@ -86,6 +86,9 @@ pub(super) struct RunDetails {
     pub(super) joins_shards: bool,
     /// The execution and the matrix item of each shard in which a case has failed.
     pub(super) shards: Vec<(ExecutionId, Arc<str>)>,
+    /// For each name that a step has split: the step, the name, and the milliseconds that its cases do not show.
+    #[serde(with = "Since::<25>")]
+    pub(super) hidden_times: Vec<(Option<Arc<str>>, String, u64)>,
 }
 
 /// The record of one run. Places and cases are numbered in the order in which they appear since the base.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use escapement_actors::ports::ArtifactReadError;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::test_history::has_results;
 use escapement_domain::workflow::split::receipt;
-use escapement_executor::junit::{AttemptResults, projects_of};
+use escapement_executor::junit::{AttemptResults, hidden_times_of, projects_of};
 use futures::future::join_all;
 
 use super::TestResultService;
@@ -212,8 +213,21 @@ impl<'a> TestResultService<'a> {
             for content in contents.iter().flatten() {
                 add_projects(&mut projects, &projects_of(content));
             }
+            // A retry may have run only some cases of a name.
+            let mut longest = BTreeMap::new();
+            for (file, content) in files.iter().zip(&contents) {
+                for (name, millis) in content.as_deref().map(hidden_times_of).unwrap_or_default() {
+                    let known = longest.entry((file.source.step.clone(), name)).or_insert(0);
+                    *known = millis.max(*known);
+                }
+            }
+
             let tests = merged(&row, &groups, recorded, &files, contents, unreported);
-            let details = service.test_result_service().details_of(&row, &groups, &tests, projects);
+            let mut details = service.test_result_service().details_of(&row, &groups, &tests, projects);
+            if service.deps.machine.supports(Capability::SuiteTimes) {
+                details.hidden_times =
+                    longest.into_iter().map(|((step, name), millis)| (step, name, millis)).collect();
+            }
             Loaded { tests, details }
         };
         Ok(Some(self.offload(tenant, merge).await))

@@ -15,6 +15,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::split::{RECEIPT_PATH, without_shard};
 use escapement_executor::InputArtifact;
 use escapement_executor::junit::{CaseResult, CaseStatus, FAILED_SETUP, failed_in_setup, is_stand_in};
+use escapement_executor::test_plan::quarantine_files::names_command;
 use escapement_executor::test_plan::{PLAN_PATH, TestPlan};
 use futures::StreamExt as _;
 
@@ -37,7 +38,9 @@ impl<'a> TestResultService<'a> {
     pub(crate) fn announce_plan(self, state: &Replica, open: &Execution, action: &mut Action) {
         let is_shard = open.options().shard.is_some();
         if is_shard
-            || action.junit().is_some() && (is_retry(open) || !self.quarantined_in(state, open).is_empty())
+            || action.junit().is_some() && is_retry(open)
+            || !self.quarantined_in(state, open).is_empty()
+                && (action.junit().is_some() || names_command(action))
         {
             TestPlan::announce(action, is_shard);
         }
@@ -227,10 +230,7 @@ fn add_history(plan: &mut TestPlan, history: &History, place: &Place, is_shard: 
         let Some(latest) = recent.iter().find_map(|record| case.outcome(*record)) else { continue };
         if is_shard {
             let results = records.iter().filter_map(|record| case.outcome(*record)?.duration_ms);
-            let mut samples: Vec<u64> = results.take(DURATION_SAMPLES).collect();
-            samples.sort_unstable();
-            let median = samples.get(samples.len().saturating_sub(1) / 2).copied().unwrap_or(0);
-            durations.insert(case.full_name.to_string(), median);
+            durations.insert(case.full_name.to_string(), median(results.take(DURATION_SAMPLES).collect()));
         }
 
         if expects_cases && !is_stand_in(case.name(), latest.message.as_deref()) {
@@ -247,4 +247,20 @@ fn add_history(plan: &mut TestPlan, history: &History, place: &Place, is_shard: 
         }
     }
     plan.durations = durations.into_iter().collect();
+
+    // They are passed on like cases, so that hosts of all releases divide a list alike.
+    let mut hidden = BTreeMap::<&str, Vec<u64>>::new();
+    for record in records.iter().take(DURATION_SAMPLES).filter(|_| is_shard) {
+        for (_, name, millis) in
+            history.runs[*record].details.hidden_times.iter().filter(|it| it.0 == place.0)
+        {
+            hidden.entry(name).or_default().push(*millis);
+        }
+    }
+    plan.durations.extend(hidden.into_iter().map(|(name, samples)| (name.to_owned(), median(samples))));
+}
+
+fn median(mut samples: Vec<u64>) -> u64 {
+    samples.sort_unstable();
+    samples.get(samples.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }

@@ -212,7 +212,7 @@ impl<'a> TestResultService<'a> {
             quarantined,
             projects,
             joins_shards: true,
-            shards: Vec::new(),
+            ..RunDetails::default()
         }
     }
 

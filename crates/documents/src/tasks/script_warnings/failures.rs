@@ -233,7 +233,12 @@ impl<'a> Search<'a> {
         };
         for substitution in words.into_iter().flat_map(substitutions) {
             let Some(inner) = substitution.named_child(0).map(|inner| self.links(inner)) else { continue };
-            let failing = Self::fallible(&inner).find(|link| self.does_work(link));
+            // Without these arguments, a runner only runs more cases.
+            let is_harmless = |link: &Link<'_>| {
+                let command = self.source.text.get(link.node.byte_range());
+                command.is_some_and(|it| it.starts_with("escapement tests quarantined"))
+            };
+            let failing = Self::fallible(&inner).find(|link| self.does_work(link) && !is_harmless(link));
             if let Some(link) = failing.filter(|_| inner.iter().all(|link| link.operator != "||")) {
                 let effect = "the script goes on, because its `$(…)` is inside an argument; assign that to a variable first";
                 self.report(link, effect, false);

@@ -70,7 +70,7 @@ fn a_playwright_case_is_named_after_its_project_but_no_case_after_its_host() {
     assert!(is_settled(&first, &all(&[file("hostname='phone'", "")])));
     assert!(!is_settled(&first, &all(&[file("hostname='tv'", "")])));
 
-    let stored = read(&first).stored(vec!["tv".into(), "phone".into()]);
+    let stored = read(&first).stored(vec!["tv".into(), "phone".into()], &[]);
     assert_eq!(projects_of(&stored), ["tv", "phone"]);
     assert_eq!(serde_json::from_slice::<AttemptResults>(&stored).expect("JSON"), read(&first));
 

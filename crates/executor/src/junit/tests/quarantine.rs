@@ -222,3 +222,18 @@ fn the_summary_of_pytest_tells_removed_cases_and_new_parameters_from_a_stop() {
     assert!(!objects(&evidence, "c::p[1]", "c::z"));
     assert!(objects(&evidence, "c::z", "c::q"));
 }
+
+#[test]
+fn what_the_output_cannot_show_is_not_excused() {
+    let is_excused = |change: fn(&mut Evidence), line: &str| {
+        let mut evidence = Evidence { failed_reports: 1, ..Evidence::default() };
+        change(&mut evidence);
+        evidence.observed.read_line(line);
+        succeeds(&["!c::q"], 1, &evidence)
+    };
+    let summary = "Tests:       1 failed, 1 total";
+    assert!(is_excused(|_| {}, "") && is_excused(|it| it.is_jest = true, summary));
+    assert!(!is_excused(|it| it.is_jest = true, ""));
+    assert!(!is_excused(|it| it.observed.has_build_file = true, ""));
+    assert!(!is_excused(|_| {}, r#"Jest: Coverage for lines (50%) does not meet "global" threshold (90%)"#));
+}
