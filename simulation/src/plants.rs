@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 96] = [
+    pub const ALL: [(&str, Self); 100] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -120,6 +120,10 @@ impl Plant {
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),
         ("overlapping-call", Self::Defect(Defect::OverlappingCall)),
         ("ignored-hold", Self::Defect(Defect::IgnoredHold)),
+        ("unheld-retry", Self::Defect(Defect::UnheldRetry)),
+        ("unchecked-approval", Self::Defect(Defect::UncheckedApproval)),
+        ("overlapping-retry", Self::Defect(Defect::OverlappingRetry)),
+        ("overlapping-loads", Self::Defect(Defect::OverlappingLoads)),
         ("ignored-calendar", Self::Defect(Defect::IgnoredCalendar)),
         ("shared-suspect", Self::Defect(Defect::SharedSuspect)),
         ("withheld-offer", Self::Defect(Defect::WithheldOffer)),

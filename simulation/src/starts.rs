@@ -11,7 +11,7 @@ use escapement_domain::task::definition::{Definition, Overlap, Retry};
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Axis, Call, Step, StepWork};
+use escapement_domain::workflow::{Approval, Axis, Call, Step, StepWork};
 
 use crate::definitions::{Behaviour, CALENDAR, EVENT, POOL, QUEUE, call};
 use crate::rng::SimRng;
@@ -41,6 +41,9 @@ pub enum StartCall {
     },
     /// Retry all its failed executions, or cancel all its open ones.
     Bulk(escapement_domain::bulk_operation::BulkAction),
+    /// Give its waiting jobs its current definition, and resume it.
+    #[doc(hidden)]
+    ResumeWithLatest,
 }
 
 /// The options of a job.
@@ -79,11 +82,13 @@ pub(crate) enum GuardedTask {
     Scheduled,
     /// Has a queue timeout, and workers that hand it back.
     Leased,
+    /// Its work comes after an approval.
+    Approved,
     Timed,
 }
 
 impl GuardedTask {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Job,
         Self::Serial,
         Self::Pooled,
@@ -92,6 +97,7 @@ impl GuardedTask {
         Self::Follower,
         Self::Scheduled,
         Self::Leased,
+        Self::Approved,
         Self::Timed,
     ];
 
@@ -124,6 +130,13 @@ impl GuardedTask {
                     task(Trigger::Manual, Action::Queue { queue: QUEUE.into(), payload }, Overlap::Allow);
                 Definition { queue_timeout: Some(Span::seconds(4)), retry: Retry::NONE, ..base }
             }
+            Self::Approved => {
+                let approval = Approval { expires: Some(Span::seconds(5)), ..Approval::default() };
+                let deploy =
+                    Step { needs: vec!["gate".into()], ..Step::new("deploy", StepWork::Action(work(100))) };
+                let steps = vec![Step::new("gate", StepWork::Approval(approval)), deploy];
+                task(every(1), Action::Workflow { steps, since: Since }, Overlap::Allow)
+            }
             Self::Timed => {
                 let [_, timed, _] = timer_tasks();
                 timed
@@ -136,6 +149,22 @@ impl GuardedTask {
 /// The task that is deleted and restored.
 pub(crate) fn restored_task() -> Definition {
     Definition { name: "restored".into(), ..task(every(1), work(200), Overlap::Skip) }
+}
+
+/// A task that queues its runs and has a watermark, or the version to which it is rolled back.
+pub(crate) fn rolled_back_task(is_load: bool) -> Definition {
+    let mut definition =
+        task(Trigger::Manual, work(400), if is_load { Overlap::QueueAll } else { Overlap::Allow });
+    if is_load {
+        let since = Parameter {
+            schema: "{}".into(),
+            default: Some("0".into()),
+            from: Some("/previous/result/last".into()),
+        };
+        definition.parameters.insert("since".into(), since);
+        definition.extension.change(|extension| extension.reads_previous = true);
+    }
+    definition
 }
 
 /// One level of nested calls. It holds nothing, so under a quota it leads only by its caller's choice.

@@ -513,6 +513,15 @@ fn a_call_beside_its_task_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn a_second_try_that_ignores_its_turn_or_a_hold_is_found() {
+    check_found(Plant::Defect(Defect::OverlappingRetry), Profile::Starts, 1, &["alone"]);
+    check_found(Plant::Defect(Defect::OverlappingLoads), Profile::Starts, 1, &["alone"]);
+    check_found(Plant::Defect(Defect::UnheldRetry), Profile::Starts, 1, &["held"]);
+    check_found(Plant::Defect(Defect::UncheckedApproval), Profile::Starts, 1, &["held", "enforced"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn work_under_a_hold_is_found() {
     check_found(Plant::Defect(Defect::IgnoredHold), Profile::Starts, 1, &["held"]);
 }

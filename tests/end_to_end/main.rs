@@ -99,6 +99,7 @@ mod s3_archive;
 mod sandbox;
 mod schedules;
 mod scripts;
+mod second_tries;
 mod secret_scopes;
 mod secrets;
 mod settings_as_code;

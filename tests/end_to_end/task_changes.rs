@@ -1,7 +1,7 @@
 //! What the command line keeps, replaces and reports when a task changes, and how it shows scripts and output.
 
 use std::fs::{self, File};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::agents::{fleet, on_web};
 use crate::harness::api::{items, text};
 use crate::harness::definitions::{await_status, executions, manual, noop, replace, run, script};
 use crate::harness::development::Development;
-use crate::harness::program::{PROGRAM, command_to, run_cli, run_to_completion};
+use crate::harness::program::{command_to, run_cli};
 
 #[test]
 fn one_schedule_replaces_several_in_their_zone_and_with_a_warning() {
@@ -36,7 +36,7 @@ fn one_schedule_replaces_several_in_their_zone_and_with_a_warning() {
 }
 
 #[test]
-fn a_retry_of_a_changed_workflow_prints_the_command_for_the_new_version() {
+fn a_retry_of_a_changed_workflow_says_how_to_run_the_new_version() {
     let development = Development::start();
     let api = development.api();
     let workflow = |line: &str| {
@@ -59,12 +59,9 @@ fn a_retry_of_a_changed_workflow_prints_the_command_for_the_new_version() {
     assert_eq!(retry("execution"), notice);
 
     await_status(&api, &id, "failed");
-    let (_, words) = notice.split_once("  escapement ").expect("a command");
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", &format!("\"$0\" {words}"), PROGRAM.as_str()]);
-    shell.envs(command_to(&api, &[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    run_to_completion(shell, None).expect(0);
-    let new = executions(&api, &task).into_iter().find(|it| it["task_version"] == 2).expect("a new run");
+    assert!(notice.contains("--latest"), "{notice}");
+    run_cli(&api, &["run", "retry", &id, "--latest", "--wait"], None).expect(0);
+    let new = executions(&api, &task).into_iter().find(|it| it["task_version"] == 2).expect("the run");
     assert_eq!(new["parameters"], values);
 
     let plain = api.create_id(&script("plain", &manual(), "false"));

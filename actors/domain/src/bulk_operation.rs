@@ -98,6 +98,10 @@ pub struct BulkOperation {
     pub reasons: Vec<RefusalGroup>,
     /// How it ended.
     pub end: Option<BulkEnd>,
+    /// What its retries change, as the JSON object of their request.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub correction: Option<crate::task::sealed::Sealed>,
 }
 
 impl BulkOperation {
@@ -129,6 +133,7 @@ impl BulkOperation {
             done: 0,
             reasons: Vec::new(),
             end: None,
+            correction: None,
         }
     }
 

@@ -214,6 +214,12 @@ capabilities! {
     /// The usual duration of a workflow counts only the time in which one of its steps runs.
     #[doc(hidden)]
     BusyDurations = 25,
+    /// A manual retry takes its turn and keeps its values, jobs can be corrected, and holds apply after a wait.
+    #[doc(hidden)]
+    RetryRules = 25,
+    /// The test history has the time that the names of a split spend outside of their cases.
+    #[doc(hidden)]
+    SuiteTimes = 25,
 }
 
 impl Capability {

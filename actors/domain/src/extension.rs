@@ -54,6 +54,9 @@ pub enum RequestExtension {
     /// A request about dates.
     #[doc(hidden)]
     Date(Box<crate::by_date::DateRequest>, Since<25>),
+    /// Gives a task's waiting jobs its definition, if it still has this version.
+    #[doc(hidden)]
+    Redefine(crate::identifier::TaskId, u32, Vec<ExecutionId>, Since<25>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -81,6 +84,12 @@ pub enum EventExtension {
     /// An event about dates.
     #[doc(hidden)]
     Date(Box<crate::by_date::DateEvent>, Since<25>),
+    /// A waiting job got this version of its task, and the defaults of new parameters.
+    #[doc(hidden)]
+    ExecutionRedefined(crate::identifier::TaskId, ExecutionId, u32, Option<Arc<Binding>>, Since<25>),
+    /// After an approval or a wait, a run waits for the end of a hold or an enforced calendar.
+    #[doc(hidden)]
+    RunHeld(crate::identifier::TaskId, ExecutionId, Since<25>),
 }
 
 impl EventExtension {
@@ -95,6 +104,8 @@ impl EventExtension {
             Self::DrainTerms(..) => "AgentDrainTermsSet",
             Self::Resolved(..) => "OccurrenceResolved",
             Self::OwnerChanged(..) => "TaskOwnerChanged",
+            Self::ExecutionRedefined(..) => "ExecutionRedefined",
+            Self::RunHeld(..) => "RunHeld",
         }
     }
 }
@@ -118,6 +129,13 @@ pub enum RejectionExtension {
     #[doc(hidden)]
     #[error("{0}")]
     Rerun(crate::by_date::RerunRejection, Since<25>),
+    /// A job has a value of this parameter, which its task no longer declares.
+    #[doc(hidden)]
+    #[error(
+        "the job has a value for `{0}`, which its task no longer declares; retry it with `--unset {0}`, and pass the \
+         value under its new name with `--param`"
+    )]
+    LostValue(Arc<str>, Since<25>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -336,6 +354,7 @@ sparse! {
         overrun_token: None,
         shard: None,
         is_whole_task: false,
+        is_corrected: false,
     }
 }
 
@@ -397,6 +416,10 @@ pub struct BindingExtension {
     pub overrun_token: Option<u64>,
     /// Its shard, if its step has `split`.
     pub shard: Option<Box<crate::workflow::split::TestShard>>,
+    /// Whether its latest manual retry changed its values, or gave its workflow the current definition.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub is_corrected: bool,
 }
 
 impl BindingExtension {

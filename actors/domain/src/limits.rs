@@ -168,6 +168,9 @@ pub const CALENDAR_DAYS_MAX: usize = 5_000;
 pub const CALENDAR_WINDOWS_MAX: usize = 200;
 /// Future occurrences of one task that are manually skipped or moved.
 pub const OVERRIDES_PER_TASK_MAX: usize = 1_000;
+/// Bytes of definitions and values that one command reads to give jobs the current definition, apart from its first job.
+#[doc(hidden)]
+pub const REDEFINED_BYTES_MAX: usize = 256 * 1024;
 /// Instants of one backfill.
 pub const BACKFILL_INSTANTS_MAX: usize = 10_000;
 /// Concurrent executions of one backfill.

@@ -218,6 +218,18 @@ pub enum Defect {
     /// Any event with its name ends a wait.
     #[doc(hidden)]
     UnfilteredWait,
+    /// A manual retry runs beside its task, whatever the overlap policy is.
+    #[doc(hidden)]
+    OverlappingRetry,
+    /// Queued runs with a watermark all start when their task begins to allow overlap.
+    #[doc(hidden)]
+    OverlappingLoads,
+    /// A run goes on after an approval, whatever holds its task.
+    #[doc(hidden)]
+    UncheckedApproval,
+    /// The automatic retries of a held task run.
+    #[doc(hidden)]
+    UnheldRetry,
 }
 
 impl Defect {

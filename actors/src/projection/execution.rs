@@ -431,6 +431,9 @@ impl ExecutionRow {
             Event::Workflow(event, _) => self.evolve_workflow(event),
             Event::Extension(EventExtension::Lease(event, ..)) => self.evolve_lease(event),
             Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(event, &record.header),
+            Event::Extension(EventExtension::ExecutionRedefined(_, _, version, binding, _)) => {
+                self.redefine(*version, binding.as_deref());
+            }
             Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => self.correct_start(Some(at)),
             Event::Agent(event, _) => {
                 if let Some(attempt) = self.running() {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -93,7 +94,9 @@ struct Entry {
 impl Entry {
     fn evolve(&mut self, record: &Record) {
         // The record that created it no longer has all of its parameters.
-        if let Some(StartEvent::PreviousRead(..)) = record.event.start_event() {
+        if matches!(record.event.start_event(), Some(StartEvent::PreviousRead(..)))
+            || matches!(record.event, Event::Extension(EventExtension::ExecutionRedefined(..)))
+        {
             self.parameters_record = None;
         }
         Arc::make_mut(&mut self.row).evolve(record);

@@ -72,6 +72,21 @@ impl ExecutionRow {
         }
     }
 
+    /// Takes what another version of its task has changed. The row keeps its own record of the start.
+    pub(super) fn redefine(&mut self, version: u32, binding: Option<&Binding>) {
+        self.task_version = version;
+        let Some(new) = binding else { return };
+        let own = self.binding_mut();
+        own.parameters.clone_from(&new.parameters);
+        own.title.clone_from(&new.title);
+        own.requesters.clone_from(&new.requesters);
+        own.extension.change(|options| {
+            options.is_exclusive = new.extension.is_exclusive;
+            options.awaits_watermarks = new.extension.awaits_watermarks;
+            options.moves_watermarks = new.extension.moves_watermarks;
+        });
+    }
+
     pub(super) fn evolve_lease(&mut self, event: &LeaseEvent) {
         if let LeaseEvent::HandedBack(_, Some(error)) = event
             && let Some(attempt) = self.running()

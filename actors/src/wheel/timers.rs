@@ -12,6 +12,7 @@ use escapement_domain::agent::loan::LoanEvent;
 use escapement_domain::event::{CorrectionEvent, Event};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::execution::waits::Wait;
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::replica::Replica;
@@ -249,9 +250,9 @@ pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId,
         {
             None
         }
-        Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } => {
-            Some((*execution, true))
-        }
+        Event::TaskScheduled { execution, .. }
+        | Event::TaskReopened { execution, .. }
+        | Event::Extension(EventExtension::ExecutionRedefined(_, execution, ..)) => Some((*execution, true)),
         Event::Extension(_) if let Some(StartEvent::DelayEnded(_, execution)) = event.start_event() => {
             Some((*execution, true))
         }

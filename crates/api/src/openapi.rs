@@ -16,6 +16,7 @@ use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::{CalendarState, TaskHold};
 use escapement_responses::limits::queue::{QueueExtension, QueueTraffic, QueueWorker};
 use escapement_responses::workflows::run::RunExtension;
+use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::tasks::holds::PauseEffect;
 use serde_json::{Value, json};
 pub use tasks_schema::tasks_schema;
@@ -83,6 +84,8 @@ fn add_extensions(schemas: &mut Value) {
         ("/List_Queue/properties/items/items", QueueExtension::schema()),
         ("/RunRequest", RunRequestExtension::schema()),
         ("/Run", RunExtension::schema()),
+        ("/RunRetry", RetryCorrection::schema()),
+        ("/ExecutionRetry", RetryCorrection::schema()),
         ("/Execution", ExecutionExtension::schema()),
         ("/List_Execution/properties/items/items", ExecutionExtension::schema()),
     ] {
@@ -122,6 +125,11 @@ fn add_hold_fields(schemas: &mut Value) {
         "type": "string",
         "description": "`failed` or `missing`, if the latest verdict makes the task unhealthy. Only reads have it, and not while the ledger is catching up.",
     });
+
+    for approval in ["Approval", "ApprovalDecision"] {
+        schemas[approval]["properties"]["hold"] =
+            field("TaskHold", "Present if the run would wait for it after the approval. Lists omit it.");
+    }
 
     for place in ["/Calendar", "/List_Calendar/properties/items/items"] {
         let Some(calendar) = schemas.pointer_mut(&format!("{place}/allOf/1/properties")) else { continue };

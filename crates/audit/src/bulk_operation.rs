@@ -20,12 +20,18 @@ pub fn filter_data(filter: &ExecutionFilter) -> Value {
 
 pub(crate) fn bulk_data(event: &BulkEvent) -> Value {
     match event {
-        BulkEvent::Started(operation) => json!({
-            "operation_id": operation.id.to_string(),
-            "action": operation.action.name(),
-            "filter": filter_data(&operation.filter),
-            "total": operation.total,
-        }),
+        BulkEvent::Started(operation) => {
+            let mut data = json!({
+                "operation_id": operation.id.to_string(),
+                "action": operation.action.name(),
+                "filter": filter_data(&operation.filter),
+                "total": operation.total,
+            });
+            if let Some(correction) = &operation.correction {
+                data["correction"] = super::definition::sealed_text(correction);
+            }
+            data
+        }
         BulkEvent::Advanced(id, outcome, _) => {
             let mut refused = Vec::new();
             for (execution, refusal) in &outcome.refused {

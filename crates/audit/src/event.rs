@@ -292,6 +292,9 @@ fn lifecycle_data(event: &Event) -> Value {
             "retry_at": until.to_string(),
             "retry_after": retry_after.map(|delay| delay.to_string()),
         }),
+        Event::Extension(EventExtension::ExecutionRedefined(_, _, version, ..)) => {
+            json!({ "task_version": version })
+        }
         Event::TaskReleased { cause, .. } => release_cause(*cause),
         Event::Extension(EventExtension::Lease(event, ..)) => super::start::lease_data(event),
         Event::Extension(EventExtension::Start(event, _)) => super::start::start_data(event),

@@ -1,6 +1,7 @@
 //! The events of workflows, and the values that are bound to an execution, as readable JSON.
 
 use escapement_domain::event::Event;
+use escapement_domain::extension::EventExtension;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::{KeptStep, WorkflowEvent};
 use serde_json::{Map, Value, json};
@@ -73,7 +74,8 @@ fn kept_data(kept: &KeptStep, name: Option<&str>) -> Value {
 pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
     if let Event::TaskScheduled { binding, .. }
     | Event::TaskSkipped { binding, .. }
-    | Event::TaskReopened { binding, .. } = event
+    | Event::TaskReopened { binding, .. }
+    | Event::Extension(EventExtension::ExecutionRedefined(_, _, _, binding, _)) = event
         && let Some((binding, fields)) = binding.as_ref().zip(data.as_object_mut())
     {
         let bound = [
@@ -88,6 +90,7 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("delay", binding.extension.delay.map(|delay| delay.to_string().into())),
             ("priority", binding.extension.priority.map(Value::from)),
             ("is_catch_up", binding.extension.is_catch_up.then_some(true.into())),
+            ("is_corrected", binding.extension.is_corrected.then_some(true.into())),
             ("title", binding.title.as_deref().map(Value::from)),
             ("calling_run_id", binding.caller.as_ref().map(|caller| caller.run.to_string().into())),
             ("called_execution_id", binding.callee.as_ref().map(|callee| callee.to_string().into())),

@@ -8,6 +8,7 @@ use escapement_domain::response::Rejection;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json;
+use escapement_responses::holds::TaskWithHold;
 use escapement_service::workflows::approval_input::decision;
 use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact, WaitingApproval};
 use escapement_service::{Caller, Consistency, ServiceError};
@@ -49,6 +50,8 @@ struct ApprovalPage {
     run: String,
     narrowed_to: Option<String>,
     later_steps: String,
+    /// What the run would wait for, and what it may undo.
+    notes: Vec<String>,
     parameters: Vec<(String, String)>,
     artifacts: Vec<ReviewedArtifact>,
     artifact_count: usize,
@@ -148,6 +151,13 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
             + if results.problems.is_empty() { "" } else { "; may be incomplete" };
     }
 
+    let workflows = visitor.call.service.workflow_service();
+    let hold = TaskWithHold::new(visitor.call.service.task_service().hold_after_approval(run.id), ()).hold;
+    let mut notes = Vec::from_iter(hold.map(|hold| visitor.zone.localize(&hold.approval_note())));
+    if let Some(view) = workflows.workflow_run(&visitor.caller, run.id).await? {
+        notes.extend(workflows.later_run_of(&view).await.map(|later| later.sentence()));
+    }
+
     let artifact_count = artifacts.len();
     let parameters: std::collections::BTreeMap<String, &RawValue> =
         serde_json::from_str(&approval.parameters).unwrap_or_default();
@@ -163,6 +173,7 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
             run: approval.run.to_string(),
             narrowed_to: narrowed_hosts(&run),
             later_steps: approval.later_steps().collect::<Vec<_>>().join(", "),
+            notes,
             parameters: parameters.into_iter().map(|(name, value)| (name, value.get().to_owned())).collect(),
             artifacts: artifacts.into_iter().skip(start).take(ROWS_MAX).collect(),
             artifact_count,

@@ -287,13 +287,15 @@ async fn failure(
         });
     };
     let causes = match row.workflow {
-        Some(_) => service.execution_service().failure_causes(&visitor.caller, row.id).await?,
-        None => Vec::new(),
+        None if row.attempt <= 1 => Vec::new(),
+        _ => service.execution_service().failure_causes(&visitor.caller, row.id).await?,
     };
     let first = causes.first().map_or(row, |cause| &cause.rows[0]);
     let lines = last_lines(visitor, first, LINES).await?;
     // The run's error names the first failure.
     let is_news = causes.len() > 1 || causes.iter().any(|cause| cause.rows.len() > 1);
+    let headings = causes.iter().filter(|_| is_news).map(|cause| cause.heading());
+    let first_causes = causes.iter().filter_map(|cause| cause.first_cause.clone());
     Ok(FailedExecution {
         path: format!("/executions/{}", row.id),
         has_execution: true,
@@ -303,7 +305,7 @@ async fn failure(
         icon: StatusIcon::of(row.status),
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
         reason: excerpt(visitor.zone.localize(&error_of(row))),
-        causes: causes.iter().take(LINES).filter(|_| is_news).map(|cause| excerpt(cause.heading())).collect(),
+        causes: headings.chain(first_causes).take(LINES).map(excerpt).collect(),
         lines: lines.iter().map(|line| Line::of(line, visitor.zone)).collect(),
         may_retry: may_operate
             && row.calling_run().is_none()

@@ -21,6 +21,7 @@ use escapement_service::LargeRead;
 use escapement_service::executions::causes::allows_failure;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::clean_up::CleanUp;
+use escapement_service::workflows::later_runs::LaterRun;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
 
 use self::grid::Grid;
@@ -67,6 +68,7 @@ struct RunPage {
     /// The label of the button that retries the run.
     retry: Option<String>,
     clean_up: Option<CleanUp>,
+    later_run: Option<LaterRun>,
     needs_force: bool,
     may_cancel: bool,
     may_edit: bool,
@@ -250,6 +252,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
             .collect(),
         retry: (may_retry && row.status != Status::Succeeded).then(|| run.retry_label()),
         clean_up: service.workflow_service().clean_up_of(caller, &run.view).await.filter(|_| may_retry),
+        later_run: service.workflow_service().later_run_of(&run.view).await,
         needs_force,
         may_cancel: may_operate && !row.status.is_final(),
         may_edit: task.is_some_and(|task| caller.may_change_task(&task).is_ok()),

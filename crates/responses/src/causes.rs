@@ -31,6 +31,10 @@ pub struct FailureCause {
     /// Present and true if the step, or one that called it, has `allow_failure`. Such failures are listed last.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_allowed: bool,
+    /// How the first attempt of that execution failed, if its error or its last line differs.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_cause: Option<String>,
 }
 
 impl From<causes::FailureCause> for FailureCause {
@@ -44,6 +48,7 @@ impl From<causes::FailureCause> for FailureCause {
             error: cause.error,
             output: cause.output,
             is_allowed: cause.is_allowed,
+            first_cause: cause.first_cause,
         }
     }
 }

@@ -46,6 +46,10 @@ pub struct ExecutionExtension {
     /// If `task_name` is null: the name that the task had when it last ran, while that definition's event is retained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_task_name: Option<String>,
+    /// In the response to a start: that it was skipped, or that it moves a watermark, with the remedy.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl ExecutionExtension {

@@ -36,6 +36,22 @@ pub struct TaskHold {
     pub until: Option<String>,
 }
 
+impl TaskHold {
+    /// What an approver should know.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn approval_note(&self) -> String {
+        match self.calendar.as_ref().zip(self.until.as_ref()) {
+            Some((name, until)) => {
+                format!(
+                    "the calendar `{name}` freezes the task until at least {until}; once approved, the run waits for its end"
+                )
+            }
+            None => "the task is held; once approved, the run waits until it is resumed".into(),
+        }
+    }
+}
+
 impl<Task> TaskWithHold<Task> {
     /// Adds a hold to a task.
     pub fn new(hold: Option<Hold>, task: Task) -> Self {

@@ -200,6 +200,8 @@ pub struct Service {
     result_copies: Arc<test_results::ResultCopies>,
     /// Set only in the copy that [`Service::overriding_calendars`] returns.
     override_reason: Option<Arc<str>>,
+    /// Set only in the copy that [`Service::correcting`] returns.
+    correction: Option<Arc<executions::corrections::RetryCorrection>>,
     /// Whether validation may use other threads.
     has_threads: Arc<std::sync::atomic::AtomicBool>,
 }
@@ -230,6 +232,7 @@ impl Service {
             shards: Arc::default(),
             result_copies: Arc::default(),
             override_reason: None,
+            correction: None,
             has_threads: Arc::default(),
         }
     }

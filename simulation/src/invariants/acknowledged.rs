@@ -322,7 +322,8 @@ fn check_present(
         | (ClientRequest::Start(task, StartCall::Hold), ClientResponse::Changed) => {
             !effects.is_empty() || held_during(phases(task), operation, &true)
         }
-        (ClientRequest::Resume(task), ClientResponse::Task(_)) => {
+        (ClientRequest::Resume(task), ClientResponse::Task(_))
+        | (ClientRequest::Start(task, StartCall::ResumeWithLatest), ClientResponse::Changed) => {
             !effects.is_empty() || held_during(phases(task), operation, &false)
         }
         // Other invariants check reads and timers against the log.

@@ -1,12 +1,13 @@
 //! A task that forbids overlap has at most one execution running, because its author relies on that.
 //!
 //! The records show which execution started too early, and the witness shows whether two overlapped.
-//! Exceptions: manual retries and backfills never wait, executions created while overlap was allowed
+//! Exceptions: timers and backfills never wait, executions created while overlap was allowed
 //! continue, and held executions are released once it is allowed. The recorded cause of each release is
 //! checked too. A host reports lent occurrences in its own time, so *lent-alone* checks those by the witness alone.
 //!
 //! From format 24, calls and catch-ups take turns too. Turns go by priority and arrival, and only a call, an execution with an
-//! override, or one that has begun may overtake.
+//! override, or one that has begun may overtake. From format 25, manual retries take turns, and so do the runs with a watermark,
+//! whatever their task has become.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -35,7 +36,10 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                 let open = models.of(record).and_then(|model| model.open.get(execution)).cloned();
                 let Some(open) = open else { continue };
                 let beside = running.entry(*task).or_default();
-                for (other, held) in beside.iter().filter(|(_, held)| exclude(&open, held)) {
+                let are_loads =
+                    |other: &OpenExecution| models.has_retry_rules() && open.is_load() && other.is_load();
+                for (other, held) in beside.iter().filter(|(_, held)| exclude(&open, held) || are_loads(held))
+                {
                     found.push(format!(
                         "execution {execution} of task {task} started while {other} was running: {open:?}, {held:?}"
                     ));
@@ -122,8 +126,11 @@ fn wrong_turns(evidence: &Evidence) -> Vec<String> {
             (Event::TaskReopened { execution, .. }, _) if *execution == id => {
                 task.with_key_of(&open.options).any(is_ahead)
                     || is_exclusive
-                        && (open.is_call() || open.options.is_exclusive)
+                        && (open.is_call()
+                            || open.options.is_exclusive
+                            || models.has_retry_rules() && open.takes_turns())
                         && task.competing().any(is_ahead)
+                    || open.is_load() && task.competing().any(|other| other.is_load() && is_ahead(other))
             }
             _ => is_exclusive && task.competing().any(|other| other.held && may_overtake(other)),
         };

@@ -187,6 +187,7 @@ fn start_may_cause(task: TaskId, call: &StartCall, event: &Event) -> bool {
     match (call, event.start_event()) {
         (StartCall::Run { .. }, None) => may_cause(&ClientRequest::Run(task), event),
         (StartCall::Undo { backfills: true, .. }, None) => matches!(event, Event::BackfillStarted { .. }),
+        (StartCall::ResumeWithLatest, None) => may_cause(&ClientRequest::Resume(task), event),
         (StartCall::Hold, None) => may_cause(&ClientRequest::Pause(task), event),
         (StartCall::Run { .. }, Some(StartEvent::Joined(..)))
         | (StartCall::Hold, Some(StartEvent::Held(_))) => true,

@@ -32,7 +32,7 @@ struct HostTask {
     runs: BTreeMap<ExecutionId, BTreeSet<Arc<str>>>,
     /// The open executions on hosts, each with its run and its host.
     open: BTreeMap<ExecutionId, (ExecutionId, Arc<str>)>,
-    /// Those of them that are held, or belong to a retry, which never waits.
+    /// Those of them that are held.
     exempt: BTreeSet<ExecutionId>,
 }
 
@@ -50,16 +50,15 @@ impl HostTask {
         match event {
             Event::TaskScheduled {
                 execution,
-                occurrence: Occurrence::Step { run, round, .. },
+                occurrence: Occurrence::Step { run, .. },
                 binding,
                 held,
                 ..
             } => {
                 let host = binding.as_ref()?.host.clone()?;
-                let is_wrong =
-                    if *held { !self.is_busy(&host) } else { *round == 1 && self.is_running(&host) };
+                let is_wrong = if *held { !self.is_busy(&host) } else { self.is_running(&host) };
                 self.open.insert(*execution, (*run, host.clone()));
-                self.exempt.extend((*held || *round > 1).then_some(execution));
+                self.exempt.extend(held.then_some(execution));
                 is_wrong.then(|| format!("{execution} on {host} has held = {held}"))
             }
             Event::TaskSkipped { occurrence: Occurrence::Step { run, .. }, binding, reason, .. } => {

@@ -40,7 +40,7 @@ pub(super) struct OpenExecution {
     pub(super) occurrence: Occurrence,
     /// Its key, priority and override, and its delay until that ends.
     pub(super) options: BindingExtension,
-    is_running: bool,
+    pub(super) is_running: bool,
     /// Whether an attempt has failed or was lost.
     was_tried: bool,
 }
@@ -70,6 +70,16 @@ impl OpenExecution {
 
     pub(super) fn is_call(&self) -> bool {
         matches!(self.occurrence, Occurrence::Called { .. })
+    }
+
+    /// Whether its manual retry waits for its turn, if the format has that rule. A timer never waits.
+    pub(super) fn takes_turns(&self) -> bool {
+        !self.backfill && !matches!(self.occurrence, Occurrence::Timer { .. })
+    }
+
+    /// Whether it has a watermark.
+    pub(super) fn is_load(&self) -> bool {
+        self.options.awaits_watermarks || self.options.moves_watermarks
     }
 
     /// Whether an enforced calendar applies to it.
@@ -172,6 +182,10 @@ impl TaskModels {
         Capability::StartRules.is_in(self.format)
     }
 
+    pub(super) fn has_retry_rules(&self) -> bool {
+        Capability::RetryRules.is_in(self.format)
+    }
+
     /// Whether one of a task's enforced calendars is not recorded as open.
     pub(super) fn is_frozen(&self, tenant: TenantId, task: &TaskModel) -> bool {
         task.rules.calendars.iter().any(|name| self.closed.contains(&(tenant, name.clone())))
@@ -238,10 +252,9 @@ impl TaskModels {
             Event::TaskDeleted { .. } => drop(self.tasks.remove(&key)),
             event => {
                 self.opened += 1;
-                let has_start_rules = self.has_start_rules();
                 if let Some(model) = self.tasks.get_mut(&key) {
                     let until = model.paused_until.filter(|_| Capability::PunctualPauses.is_in(self.format));
-                    model.change(event, self.opened, has_start_rules);
+                    model.change(event, self.opened, self.format);
                     if matches!(event, Event::TaskResumed { .. })
                         && Capability::HistoryFields.is_in(self.format)
                     {
@@ -254,7 +267,8 @@ impl TaskModels {
 }
 
 impl TaskModel {
-    fn change(&mut self, event: &Event, turn: usize, has_start_rules: bool) {
+    fn change(&mut self, event: &Event, turn: usize, format: u8) {
+        let has_start_rules = Capability::StartRules.is_in(format);
         let is_exclusive = self.rules.overlap != Overlap::Allow && !has_independent_hosts(&self.definition);
         if let Some(open) = event.execution().and_then(|id| self.open.get_mut(&id)) {
             open.change(event, turn, is_exclusive);
@@ -305,10 +319,11 @@ impl TaskModel {
                     self.drop_moves_if_exhausted();
                 }
             }
-            // A manual retry does not wait for its turn, but the calls of a retried run do.
             Event::TaskReopened { execution, occurrence, binding, .. } => {
                 let open = OpenExecution::new(turn, *occurrence, BindingExtension::of(binding.as_deref()));
-                let alone = is_exclusive && has_start_rules && open.is_call();
+                let alone = is_exclusive
+                    && (has_start_rules && open.is_call()
+                        || Capability::RetryRules.is_in(format) && open.takes_turns());
                 self.open.insert(*execution, OpenExecution { alone, ..open });
             }
             Event::TaskCompleted { execution, .. }

@@ -25,7 +25,9 @@ use super::{World, workflow_clients};
 use crate::definitions::POOL;
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome};
 use crate::rng::SimRng;
-use crate::starts::{GuardedTask, RequestedJob, StartCall, freeze, nested_task, restored_task};
+use crate::starts::{
+    GuardedTask, RequestedJob, StartCall, freeze, nested_task, restored_task, rolled_back_task,
+};
 use crate::timers::draw_call;
 
 const GUARDED_TENANT: &str = TENANTS[0];
@@ -45,6 +47,8 @@ pub(super) fn start(world: &Rc<World>) {
     spawn_local(lift_holds(world.clone()));
     spawn_local(delete_and_restore(world.clone()));
     spawn_local(nest_calls(world.clone()));
+    spawn_local(roll_back(world.clone()));
+    spawn_local(workflow_clients::approve_in(world.clone(), GUARDED_TENANT));
     spawn_local(workflow_clients::set_quotas(world.clone()));
 }
 
@@ -69,7 +73,34 @@ async fn operate(world: Rc<World>) -> Option<()> {
         join_all(held.map(|task| send(&world, GUARDED_TENANT, ClientRequest::Start(task, StartCall::Hold))))
             .await;
         world.pause(world.context.draw(|rng| rng.between(1_000, 6_000))).await;
+        redefine(&world, world.context.draw(|rng| rng.pick(&[held[0], tasks[GuardedTask::Job as usize]])))
+            .await;
         resume_held(&world).await;
+    }
+    Some(())
+}
+
+/// Makes another version of a task without steps, and gives that to its waiting jobs.
+async fn redefine(world: &Rc<World>, task: TaskId) -> Option<()> {
+    let stored = {
+        let ledger = world.home(GUARDED_TENANT).ledger.borrow();
+        ledger.state().task(ledger.state().tenant_number(GUARDED_TENANT)?, task)?.clone()
+    };
+    let mut definition = stored.definition.open_definition().ok().filter(|it| !it.has_steps())?;
+    definition.description = format!("after version {}", stored.version);
+    send(world, GUARDED_TENANT, ClientRequest::Update(task, Box::new(definition))).await;
+    send(world, GUARDED_TENANT, ClientRequest::Start(task, StartCall::ResumeWithLatest)).await;
+    Some(())
+}
+
+/// Queues loads, and then rolls their task back to a version that allows overlap.
+async fn roll_back(world: Rc<World>) -> Option<()> {
+    let task = create(&world, GUARDED_TENANT, rolled_back_task(false)).await?;
+    while world.healed().is_none() {
+        send(&world, GUARDED_TENANT, ClientRequest::Update(task, Box::new(rolled_back_task(true)))).await;
+        join_all((0..3).map(|_| send(&world, GUARDED_TENANT, ClientRequest::Run(task)))).await;
+        send(&world, GUARDED_TENANT, ClientRequest::Update(task, Box::new(rolled_back_task(false)))).await;
+        world.pause(world.context.draw(|rng| rng.between(1_000, 5_000))).await;
     }
     Some(())
 }
@@ -312,6 +343,7 @@ pub(super) async fn serve(
             service.execution_service().start_bulk(caller, action, &filter).await?;
         }
         StartCall::Hold => drop(tasks.hold_task(caller, task, PauseTerms::NONE).await?),
+        StartCall::ResumeWithLatest => drop(tasks.resume_with_latest(caller, task).await?),
         StartCall::Undo { change, backfills } => {
             let mut options = UndoOptions::default();
             options.backfills = backfills;

@@ -79,15 +79,21 @@ pub(super) async fn run_loads(world: Rc<World>) {
 
 /// Decides approvals until the run ends, because some of them never expire.
 pub(super) async fn approve(world: Rc<World>) {
+    approve_in(world, TENANT).await;
+}
+
+/// As [`approve`], for any tenant.
+pub(super) async fn approve_in(world: Rc<World>, tenant: &'static str) {
     while !world.over.get() {
         let decision = world.context.draw(|rng| {
-            let execution = world
-                .random_open(rng, |open| matches!(open.rules.requirement, Requirement::Approval { .. }))?;
+            let execution = world.random_open_in(tenant, rng, |open| {
+                matches!(open.rules.requirement, Requirement::Approval { .. })
+            })?;
             let (is_granted, is_requester) = (rng.per_mille(700), rng.per_mille(300));
             rng.per_mille(500).then_some(WorkflowChange::Decide { execution, is_granted, is_requester })
         });
         match decision {
-            Some(decision) => drop(perform(&world, ClientRequest::Workflow(decision)).await),
+            Some(decision) => drop(perform_in(&world, tenant, ClientRequest::Workflow(decision)).await),
             None => world.pause(2 * PAUSE_MS).await,
         }
     }
@@ -168,7 +174,11 @@ async fn set_memory_limit(world: &Rc<World>, bytes: Option<u64>) -> bool {
 
 /// Sends a request, and pauses.
 async fn perform(world: &Rc<World>, request: ClientRequest) -> OperationOutcome {
-    let number = world.issue(TENANT, request, None);
+    perform_in(world, TENANT, request).await
+}
+
+async fn perform_in(world: &Rc<World>, tenant: &'static str, request: ClientRequest) -> OperationOutcome {
+    let number = world.issue(tenant, request, None);
     world.execute(number).await;
     world.pause(world.context.draw(|rng| rng.between(1, 2 * PAUSE_MS))).await;
     world.outcome(number)
@@ -225,8 +235,17 @@ impl World {
     }
 
     fn random_open(&self, rng: &mut SimRng, is_wanted: impl Fn(&Execution) -> bool) -> Option<ExecutionId> {
-        let ledger = self.home(TENANT).ledger.borrow();
-        let tenant = ledger.state().tenant_number(TENANT)?;
+        self.random_open_in(TENANT, rng, is_wanted)
+    }
+
+    fn random_open_in(
+        &self,
+        tenant: &'static str,
+        rng: &mut SimRng,
+        is_wanted: impl Fn(&Execution) -> bool,
+    ) -> Option<ExecutionId> {
+        let ledger = self.home(tenant).ledger.borrow();
+        let tenant = ledger.state().tenant_number(tenant)?;
         let open =
             ledger.state().executions().values().filter(|open| open.tenant == tenant && is_wanted(open));
         let open: Vec<ExecutionId> = open.map(|open| open.id).collect();

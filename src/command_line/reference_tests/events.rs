@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 68] = [
+const DESCRIPTIONS: [(&str, &str); 70] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
@@ -79,6 +79,8 @@ const DESCRIPTIONS: [(&str, &str); 68] = [
     ("TenantTakenOver", "The target of a move decides for the tenant from here on."),
     ("OccurrenceResolved", "The actor closed a failed or missing occurrence, with a reason."),
     ("TaskOwnerChanged", "A task was given to another owner."),
+    ("ExecutionRedefined", "The actor gave a waiting job the current version of its task."),
+    ("RunHeld", "After an approval or a wait, a run waits for the end of a hold or of an enforced calendar."),
     ("AwaitedEventReceived", "A published event is the first that matches a `wait` of a run."),
     (
         "BusinessDatePlanned",

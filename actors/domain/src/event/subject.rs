@@ -123,7 +123,9 @@ impl Event {
             Self::Extension(
                 EventExtension::Exemption(_, task, _)
                 | EventExtension::Resolved(task, ..)
-                | EventExtension::OwnerChanged(task, ..),
+                | EventExtension::OwnerChanged(task, ..)
+                | EventExtension::ExecutionRedefined(task, ..)
+                | EventExtension::RunHeld(task, ..),
             ) => Some(*task),
             Self::Extension(EventExtension::Date(event, _)) => event.task(),
             Self::Extension(_) if let Some((_, task, _)) = self.lease_event() => Some(task),
@@ -172,6 +174,10 @@ impl Event {
             | Self::TaskPriorityChanged { execution, .. }
             | Self::TaskReopened { execution, .. } => Some(*execution),
             Self::Placement(placement) => placement.execution(),
+            Self::Extension(
+                EventExtension::ExecutionRedefined(_, execution, ..)
+                | EventExtension::RunHeld(_, execution, _),
+            ) => Some(*execution),
             Self::Extension(_) if let Some((.., execution)) = self.lease_event() => Some(execution),
             Self::Extension(_) => self.start_event()?.subject()?.1,
             Self::Chain(run_event) => Some(run_event.run()),

@@ -305,6 +305,16 @@ impl Execution {
         self.status() == Status::Running || self.failures > 0 || self.losses > 0
     }
 
+    /// Whether it has had an attempt since it was last opened, and waits for the next.
+    pub(crate) fn awaits_retry(&self) -> bool {
+        self.has_begun() && self.status() != Status::Running
+    }
+
+    /// Whether it reads or moves a watermark.
+    pub(crate) fn is_load(&self) -> bool {
+        self.options().awaits_watermarks || self.options().moves_watermarks
+    }
+
     /// Whether the overlap policy counts it. A backfill has its own concurrency.
     #[must_use]
     pub fn takes_turns(&self) -> bool {

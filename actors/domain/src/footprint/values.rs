@@ -110,7 +110,7 @@ footprint! {
     BindingExtension, 152 {
         heap: key, override_reason, hosts, rollout_host, headers, given_defaults, hand_backs, shard;
         flat: delay, priority, is_catch_up, is_returned, number, is_exclusive, awaits_watermarks,
-            moves_watermarks, is_whole_task, overrun_token;
+            moves_watermarks, is_whole_task, overrun_token, is_corrected;
     }
     BackfillExtension, 64 {
         heap: given, of_schedules, positions;
@@ -250,8 +250,8 @@ footprint! {
         heap: timezone;
         flat: weekly, from, to;
     }
-    BulkOperation, 416 {
-        heap: filter, roles, groups, requested_by, correlation_id, reasons, end;
+    BulkOperation, 432 {
+        heap: filter, roles, groups, requested_by, correlation_id, reasons, end, correction;
         flat: id, action, counted_at, total, api_key, started_at, cursor, last_batch, done;
     }
     BulkEnd, 24 {

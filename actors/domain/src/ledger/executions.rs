@@ -133,7 +133,9 @@ impl Fold<'_> {
         at: Timestamp,
         reason: &SkipReason,
     ) {
-        if let Some(cause) = Cause::of_skip(reason).filter(|_| occurrence.counts_for_date() && self.has_task(task)) {
+        if let Some(cause) =
+            Cause::of_skip(reason).filter(|_| occurrence.counts_for_date() && self.has_task(task))
+        {
             self.follow_rerun(task, execution, Some(Outcome::NotRun(cause)));
         }
         let Some(mut entry) = self.due_entry(task, occurrence, at, false) else { return };

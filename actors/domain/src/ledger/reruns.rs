@@ -52,7 +52,8 @@ impl Fold<'_> {
         let at = execution.scheduled_at();
         let own = self.reader().listed(task, at);
         let reruns = &mut self.task(task).reruns;
-        let found = reruns.iter().find(|(date, it)| own.as_ref().map_or(it.at == at, |own| own.day == **date));
+        let found =
+            reruns.iter().find(|(date, it)| own.as_ref().map_or(it.at == at, |own| own.day == **date));
         let Some((date, later)) = found.map(|(date, it)| (*date, it.later.clone())) else { return };
         let Some(failure) = failure else { return drop(reruns.remove(&date)) };
 

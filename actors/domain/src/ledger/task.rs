@@ -215,7 +215,8 @@ impl TaskRow {
     pub(super) fn needs_attention(&self) -> bool {
         let has_problem = self.latest.as_ref().is_some_and(Entry::is_problem);
         let is_stopped = matches!(self.current_pause(), Some(Outcome::NotRun(_)));
-        let may_be_overdue = self.deadline.is_some() && !self.open.is_empty() || self.may_be_overdue_unstarted();
+        let may_be_overdue =
+            self.deadline.is_some() && !self.open.is_empty() || self.may_be_overdue_unstarted();
         self.deleted_at.is_none() && (has_problem || is_stopped || may_be_overdue || self.late.is_some())
     }
 

@@ -504,6 +504,7 @@ impl<'a> ApplyContext<'a> {
                 self.change_owner(*task, owner, *version)
             }
             RequestExtension::Date(request, _) => self.date_request(request),
+            RequestExtension::Redefine(task, version, jobs, _) => self.redefine(*task, *version, jobs),
             RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
         }
     }

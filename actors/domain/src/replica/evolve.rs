@@ -77,6 +77,7 @@ impl Replica {
                 }
                 self.format = *version;
                 self.queue.adopt_format(*version);
+                self.review_holds_for_retries();
             }
             Event::Corrected(what) => self.evolve_correction(record, what),
             Event::Security(event) => self.evolve_security(record, event),
@@ -138,6 +139,10 @@ impl Replica {
             EventExtension::Exemption(it, id, _) => self.evolve_exemption(record, *id, it),
             EventExtension::OwnerChanged(task, _, owner, _) => self.set_owner(header.tenant, *task, owner),
             EventExtension::Date(event, _) => self.evolve_dates(record, event),
+            EventExtension::ExecutionRedefined(_, id, _, binding, _) => {
+                self.evolve_redefined(*id, binding.as_ref())
+            }
+            EventExtension::RunHeld(_, run, _) => self.workflows.set_held(*run, true),
             // Only the ledger and notifications read it.
             EventExtension::Resolved(..) => {}
             EventExtension::DrainTerms(name, terms, _) => {

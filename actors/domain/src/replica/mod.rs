@@ -72,6 +72,7 @@ pub mod placement;
 mod publications;
 pub mod queue_counts;
 mod quotas;
+mod redefinition;
 mod reencryption;
 mod resolutions;
 mod responses;

@@ -79,18 +79,7 @@ impl Replica {
         {
             task.activity.change(|activity| activity.last_number = number);
         }
-        let caller = match &whole {
-            Some(whole) => whole.caller(),
-            None => binding.as_ref().and_then(|binding| binding.caller.as_deref()),
-        };
-        let rules = match caller {
-            Some(caller) => self.without_shared_claims(rules, caller, whole.as_deref()),
-            None => rules,
-        };
-        let rules = match &BindingExtension::of(binding.as_deref()).hosts {
-            Some(names) => Arc::new(rules.for_narrowed_start(names)),
-            None => rules,
-        };
+        let rules = self.rules_of_start(rules, binding.as_deref(), whole.as_deref());
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
         let actor = requester.or_else(|| Some(actor.clone()));
         let actor = actor.filter(|actor| self.supports(Capability::Requesters) && !actor.is_empty());
@@ -147,6 +136,27 @@ impl Replica {
         self.accounts.queues.opened(&execution, &self.queue);
         self.executions.insert(id, Arc::new(execution));
         self.update_parking(id);
+    }
+
+    /// The rules of an execution, without what its caller holds and narrowed to its hosts. `whole` is the run of a step.
+    pub(super) fn rules_of_start(
+        &self,
+        rules: Arc<Rules>,
+        binding: Option<&Binding>,
+        whole: Option<&Execution>,
+    ) -> Arc<Rules> {
+        let caller = match whole {
+            Some(whole) => whole.caller(),
+            None => binding.and_then(|binding| binding.caller.as_deref()),
+        };
+        let rules = match caller {
+            Some(caller) => self.without_shared_claims(rules, caller, whole),
+            None => rules,
+        };
+        match &BindingExtension::of(binding).hosts {
+            Some(names) => Arc::new(rules.for_narrowed_start(names)),
+            None => rules,
+        }
     }
 
     fn source_of_step(

@@ -34,11 +34,11 @@ impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
     /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.
     pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) -> usize {
+        let resumed = event.execution().and_then(|id| self.workflow_run(id));
         let occurrence = match &*event {
+            Event::TaskReopened { binding: Some(binding), .. } if binding.extension.is_corrected => None,
             // A step uses the values of its run, and a resumed run keeps its own.
-            event if event.execution().is_some_and(|id| id.is_step() || self.workflow_run(id).is_some()) => {
-                return 0;
-            }
+            event if resumed.is_some() || event.execution().is_some_and(|id| id.is_step()) => return 0,
             // It was lent under an earlier definition.
             event if event.lent().is_some() => return 0,
             Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
@@ -48,10 +48,12 @@ impl Replica {
             _ => return 0,
         };
         let may_be_rollout = task.rules.is_workflow() && task.definition.may_use(Capability::Scripts);
-        let definition = (task.rules.has_parameters || task.rules.has_title || may_be_rollout)
-            .then(|| task.definition.open_definition());
+        let sealed = resumed.map_or(&task.definition, |run| &run.definition);
+        let definition =
+            (task.rules.has_parameters || task.rules.has_title || may_be_rollout || resumed.is_some())
+                .then(|| sealed.open_definition());
         let Ok(definition) = definition.transpose() else { return 0 };
-        let mut work = definition.as_ref().map_or(0, |_| task.definition.size());
+        let mut work = definition.as_ref().map_or(0, |_| sealed.size());
         let reads_previous = definition.as_ref().is_some_and(|it| it.extension.reads_previous);
         let is_exclusive = definition.as_ref().is_some_and(|it| it.is_exclusive());
         let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
@@ -81,7 +83,7 @@ impl Replica {
         let (values, bytes) = parameters::values_and_cost(&parameters, given.as_ref(), &cause);
         let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
         let mut requesters = BTreeSet::new();
-        if task.rules.is_workflow() {
+        if task.rules.is_workflow() || resumed.is_some() {
             requesters.extend(client.map(|client| client.subject.clone()));
             if let Some(occurrence) = occurrence {
                 requesters.extend(self.indirect_requesters(task.id, occurrence));

@@ -161,6 +161,7 @@ impl Replica {
         self.accounts.closed(&open);
         self.accounts.sources.closed(&open);
         self.accounts.queues.closed(&open, &self.queue, status, record.header.at);
+        self.queue.forget_parked(&open);
         if id.is_step() {
             // For its run, a host that went offline in the queue is the same as one that was offline before.
             let is_skip = matches!(
@@ -177,7 +178,6 @@ impl Replica {
         if open.rules.is_workflow() {
             self.workflows.forget(id);
         }
-        self.queue.forget_parked(&open);
         self.timers.closed(&open);
         self.backlogs.closed(&open);
         self.backfill_execution_ended(open.occurrence);

@@ -110,7 +110,7 @@ impl Way {
             Self::Schedule => &[Unfired, Unfired, Skip,   Unfired, Skip,     Skip,     Skip,   Policy],
             Self::Manual   => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Refuse, Policy],
             Self::Bulk     => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Refuse, Refuse],
-            Self::Retry    => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Open,   Open],
+            Self::Retry    => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Open,   Wait],
             Self::Event    => &[Ignore,  Wait,    Skip,   Wait,    Skip,     Refuse,   Skip,   Policy],
             Self::Timer    => &[Defer,   Defer,   Defer,  Defer,   Defer,    Defer,    Defer,  Open],
             Self::Call     => &[Open,    Wait,    Refuse, Wait,    Throttle, Throttle, Open,   Wait],

@@ -48,7 +48,8 @@ impl Timetable {
         let date = source(self, at)?;
 
         let nearest_first = (0..=COMPARED_DAYS).flat_map(|days| [days, -days]);
-        let moved = nearest_first.map(|days| clock.shifted(at, days)).find(|it| source(new, *it) == Some(date))?;
+        let moved =
+            nearest_first.map(|days| clock.shifted(at, days)).find(|it| source(new, *it) == Some(date))?;
         source(self, moved).is_none().then_some(moved)
     }
 

@@ -120,6 +120,19 @@ pub struct KeptStep {
     pub matrix: Option<crate::record::Hash>,
 }
 
+impl KeptStep {
+    /// Makes a retry ask for this approval again, and keep the steps after it that have succeeded.
+    #[doc(hidden)]
+    pub fn ask_again(&mut self) {
+        self.status = Some(Status::Queued);
+        self.results.clear();
+    }
+
+    pub(crate) fn is_asked_again(&self) -> bool {
+        self.status == Some(Status::Queued)
+    }
+}
+
 /// A fact about a run of a workflow. Its steps have the events of ordinary executions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WorkflowEvent {

@@ -133,6 +133,9 @@ impl Problem {
             RejectionExtension::Rerun(..) => {
                 Self::new(StatusCode::CONFLICT, "rerun_refused", "Rerun refused", detail)
             }
+            RejectionExtension::LostValue(..) => {
+                Self::new(StatusCode::CONFLICT, "value_not_declared", "Value not declared", detail)
+            }
             RejectionExtension::Start(rejection, _) => Self::of_start(rejection, detail),
             _ => unprocessable("rejected", "Request rejected"),
         }

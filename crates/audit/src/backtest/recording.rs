@@ -248,6 +248,9 @@ impl Recording {
                 return self.take_start(event, record.header.at);
             }
             Event::TaskReopened { .. } => return self.omit("manual retries"),
+            Event::Extension(EventExtension::ExecutionRedefined(..)) => {
+                return self.omit("new definitions for waiting jobs");
+            }
             Event::TaskPriorityChanged { .. } => return self.omit("manual changes of priority"),
             _ => return,
         };

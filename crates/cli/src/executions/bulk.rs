@@ -20,6 +20,7 @@ use escapement_responses::executions::NotRetried;
 use escapement_responses::failure_groups::ExecutionCount;
 use serde_json::json;
 
+use super::correction::{Fields, with_fields};
 use super::filter::SearchOptions;
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
@@ -30,15 +31,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_PER_LINE: u64 = 10;
 
 /// The options that a single execution excludes.
-pub(super) const BULK_OPTIONS: [&str; 10] =
-    ["all", "task", "status", "from", "to", "param", "error", "cause", "dry_run", "detach"];
+pub(super) const BULK_OPTIONS: [&str; 9] =
+    ["all", "task", "status", "from", "to", "error", "cause", "dry_run", "detach"];
 
 /// The options of `--all`, except for the status.
 #[derive(Debug, Args)]
 pub(super) struct BulkOptions {
     /// Only executions of this task
     #[arg(long, value_name = "TASK", add = task_names())]
-    task: Option<TaskRef>,
+    pub(super) task: Option<TaskRef>,
     /// Only from this time on
     #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
@@ -84,8 +85,10 @@ impl BulkOptions {
         client: &Client,
         action: BulkAction,
         status: Option<&str>,
+        fields: Fields,
     ) -> Result<ApiResponse, Failure> {
-        let request = Request::post(["api", "bulk-operations"]).query("action", Some(action.name()));
+        let request = with_fields(Request::post(["api", "bulk-operations"]), fields)
+            .query("action", Some(action.name()));
         client.execute(&self.narrow(client, request, status).await?.slow().with_fresh_key()?).await
     }
 }

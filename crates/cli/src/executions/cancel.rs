@@ -8,6 +8,7 @@ use escapement_domain::bulk_operation::BulkAction::Cancel;
 use escapement_responses::bulk_operations::BulkOperation;
 
 use super::bulk::{self, BULK_OPTIONS, BulkOptions, executions};
+use super::correction::Fields;
 use super::execution_ref::ExecutionRef;
 use crate::arguments::completion::task_names;
 use crate::arguments::confirmation::confirm;
@@ -21,7 +22,7 @@ pub(super) const CANCEL_EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub(crate) struct CancelOptions {
     /// The execution: its id or the beginning of it, TASK#NUMBER, or a task for its latest run
-    #[arg(value_name = "ID", add = task_names(), required_unless_present = "all", conflicts_with_all = BULK_OPTIONS)]
+    #[arg(value_name = "ID", add = task_names(), required_unless_present = "all", conflicts_with_all = BULK_OPTIONS, conflicts_with = "param")]
     id: Option<ExecutionRef>,
     /// End its attempts on hosts at once, although a silent host may still be running one; requires the role admin
     #[arg(long, conflicts_with = "all")]
@@ -61,7 +62,8 @@ impl CancelOptions {
             confirm(&format!("Cancel {all}?"), &format!("cancelling {all}"), "nothing was cancelled")?;
         }
 
-        let started = self.bulk.start(client, Cancel, status).await.map_err(bulk::explain_older_node)?;
+        let started =
+            self.bulk.start(client, Cancel, status, Fields::new()).await.map_err(bulk::explain_older_node)?;
         if self.bulk.detach {
             return screen.response(&started, bulk::sheet);
         }

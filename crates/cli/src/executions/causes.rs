@@ -64,6 +64,7 @@ fn render(causes: &[FailureCause], execution: &str, causes_max: usize, lines_max
             text += &renderer.push(&Default::default(), "    | ", line);
             text += &renderer.finish();
         }
+        text.extend(cause.first_cause.iter().map(|first| format!("    {}\n", visible(first))));
     }
     if causes.len() > causes_max {
         text += &format!("  and {} more kinds of failure\n", causes.len() - causes_max);

@@ -1,8 +1,10 @@
 //! Notes on standard error about starts that are skipped, held or frozen, and about overrides.
 
 use escapement_client::client::{Client, Request};
+use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status};
 use serde_json::Value;
 
@@ -10,10 +12,16 @@ use serde_json::Value;
 const EXPLAINED_MAX: usize = 100;
 
 /// Says why a start will not run soon. Ordinary queueing gets no note, so that scripts stay quiet.
-pub(crate) fn note_obstacle(started: &Execution) {
+pub(crate) fn note_obstacle(response: &ApiResponse) {
+    let Ok(started) = response.parse::<Execution>() else { return };
+    let warnings = response.parse::<ExecutionExtension>().unwrap_or_default().warnings;
+    for warning in &warnings {
+        note(&visible(&format!("warning: {}: {warning}", started.run_label())));
+    }
+
     // An execution's response has no code for its wait.
     let is_lasting = |wait: &&String| wait.contains("held until") || wait.contains("frozen by");
-    let skip = started.reason.as_ref().filter(|_| started.status == Status::Skipped);
+    let skip = started.reason.as_ref().filter(|_| started.status == Status::Skipped && warnings.is_empty());
     if let Some(reason) = skip.or(started.waiting_for.as_ref().filter(is_lasting)) {
         note(&visible(&format!("{}: {reason}", started.run_label())));
     }

@@ -25,6 +25,7 @@ use crate::ledger::view::health_sections;
 use crate::limits::memory;
 use crate::notifications::notification_view::{FailingDestination, failing_destinations, failing_section};
 use crate::schedules::ending_calendars;
+use crate::workflows::approval::blocking_approvals;
 
 /// Rows per section.
 const ROWS: u32 = 8;
@@ -67,11 +68,13 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         fetched => Some(fetched?),
     };
     let (health, health_text) = fetch_health(client).await?;
+    let (approvals, blocking): (Vec<_>, String) =
+        blocking_approvals(client, screen.zone).await.into_iter().unzip();
     if screen.output == Output::Json {
         let output = json!({
             "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
             "failing_destinations": failing, "memory": memory, "skipped": skipped,
-            "partial_successes": partial, "health": health,
+            "partial_successes": partial, "health": health, "blocking_approvals": approvals,
         });
         return screen.line(&output.to_string());
     }
@@ -85,6 +88,7 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         summary_line(&cluster, &counts) + &memory.as_deref().map(memory::summary).unwrap_or_default(),
         health_text,
         failing_section(&failing, screen.zone),
+        if blocking.is_empty() { blocking } else { format!("approvals that block later runs\n{blocking}") },
         table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
         causes,
@@ -221,6 +225,7 @@ fn table(
     for execution in executions {
         let why =
             execution.error.as_deref().filter(|error| !error.is_empty()).or(execution.reason.as_deref());
+        let why = why.or(execution.waiting_for.as_deref());
         table.row([
             shortened(&label(execution)),
             short_time(time(execution).as_ref().unwrap_or(&execution.scheduled_at), zone),

@@ -34,7 +34,7 @@ pub(crate) struct PauseOptions {
     /// The reason, for the record
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Also keep queued and newly started work from running; work that has begun goes on
+    /// Also keep queued jobs, their retries, and the work after an approval or a wait from running
     #[arg(long)]
     hold: bool,
 }

@@ -145,7 +145,13 @@ pub(crate) enum TaskCommand {
     Rerun(RerunOptions),
     Pause(PauseOptions),
     /// Resume a paused task; its misfire policy decides about missed fires
-    Resume(TaskSelection),
+    Resume {
+        #[command(flatten)]
+        tasks: TaskSelection,
+        /// First give its waiting jobs its current definition; they keep their values
+        #[arg(long)]
+        latest: bool,
+    },
     /// Show when a task fires next
     #[command(after_long_help = NEXT_EXAMPLES)]
     Next {
@@ -283,7 +289,9 @@ impl TaskCommand {
             Self::Delete(tasks) => tasks.run(&TaskOperation::Delete, client, screen).await,
             Self::Run(options) => options.run(client, screen).await,
             Self::Pause(options) => options.run(client, screen).await,
-            Self::Resume(tasks) => tasks.run(&TaskOperation::Resume, client, screen).await,
+            Self::Resume { tasks, latest } => {
+                tasks.run(&TaskOperation::Resume { is_latest: latest }, client, screen).await
+            }
             Self::Next { task, count } => {
                 let response = client
                     .execute(

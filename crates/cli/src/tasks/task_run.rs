@@ -25,6 +25,7 @@ use super::task::ResolvedTask;
 use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
 use crate::executions::causes::causes_of;
+use crate::executions::correction::with_fields;
 use crate::executions::execution::with_summary;
 use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
@@ -148,11 +149,7 @@ impl RunOptions {
         if !given.is_empty() {
             fields.insert("parameters".into(), typed_values(declared, given));
         }
-        let mut request = Request::post(task.path(&["run"])).with_fresh_key()?;
-        if !fields.is_empty() {
-            request = request.body(Json::Object(fields).to_string());
-        }
-        client.execute(&request).await
+        client.execute(&with_fields(Request::post(task.path(&["run"])).with_fresh_key()?, fields)).await
     }
 
     async fn note_start(
@@ -166,7 +163,7 @@ impl RunOptions {
         if !self.on.is_empty() {
             warn_of_other_hosts(&execution.task_id, client).await;
         }
-        note_obstacle(&execution);
+        note_obstacle(started);
         if self.override_calendar.is_some() && execution.status != Status::Skipped {
             warn_of_older(&execution, client).await;
         }

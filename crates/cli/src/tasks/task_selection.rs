@@ -44,7 +44,7 @@ fn parse_selector(text: &str) -> Result<String, String> {
 pub(crate) enum TaskOperation {
     Run,
     Pause { body: serde_json::Value, holds: bool },
-    Resume,
+    Resume { is_latest: bool },
     Delete,
 }
 
@@ -77,7 +77,9 @@ impl TaskOperation {
         let request = match self {
             Self::Run => Request::post(task.path(&["run"])),
             Self::Pause { body, .. } => Request::post(task.path(&["pause"])).json(body)?,
-            Self::Resume => Request::post(task.path(&["resume"])),
+            Self::Resume { is_latest } => {
+                Request::post(task.path(&["resume"])).query("latest", is_latest.then_some(true))
+            }
             Self::Delete => {
                 warn_of_loan(task, client).await;
                 warn_of_timers(task, client).await;
@@ -85,10 +87,15 @@ impl TaskOperation {
             }
         };
         let response = client.execute(&request.with_fresh_key()?).await?;
-        if matches!(self, Self::Run)
-            && let Ok(started) = response.parse::<Execution>()
-        {
-            note_obstacle(&started);
+        match self {
+            Self::Run => note_obstacle(&response),
+            Self::Resume { .. } => {
+                let Ok(task) = response.parse::<Task>() else { return Ok(response) };
+                for warning in &task.warnings {
+                    note(&visible(&format!("warning: `{}`: {warning}", task.definition.name)));
+                }
+            }
+            _ => {}
         }
         Ok(response)
     }
@@ -106,7 +113,7 @@ impl TaskOperation {
                 format!("execution {}{of} is {}\n", execution.id, execution.status)
             }),
             Self::Pause { .. } => screen.response(response, paused),
-            Self::Resume => screen.response(response, |task, zone| changed("resumed", task, zone)),
+            Self::Resume { .. } => screen.response(response, |task, zone| changed("resumed", task, zone)),
             Self::Delete => {
                 note(&format!("deleted task {}{of}", task.0));
                 Ok(())
@@ -123,7 +130,7 @@ impl TaskOperation {
             Self::Pause { holds, .. } => {
                 task.definition.state == "active" || *holds && task.definition.state == "paused"
             }
-            Self::Resume => task.definition.state == "paused" || listed.is_held(),
+            Self::Resume { .. } => task.definition.state == "paused" || listed.is_held(),
             Self::Run => {
                 predecessors.is_empty() || !predecessors.iter().all(|id| labelled.contains(id.as_str()))
             }
@@ -182,7 +189,7 @@ pub(crate) async fn labelled_tasks(
     tasks.retain(|task| operation.applies_to(task, &ids));
     if tasks.len() < labelled {
         let reason = match operation {
-            TaskOperation::Resume => "not paused, and left unchanged",
+            TaskOperation::Resume { .. } => "not paused, and left unchanged",
             TaskOperation::Pause { .. } => "not active, and left unchanged",
             TaskOperation::Run | TaskOperation::Delete => "will run after their predecessors",
         };

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, exact_time, note, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, visible};
 use escapement_client::terminal::escaped;
@@ -15,16 +16,23 @@ use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Hash;
 use escapement_domain::test_history::RESULTS_PATH;
+use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
+use escapement_responses::holds::TaskWithHold;
+use escapement_responses::received::Task;
 use escapement_responses::test_results::TestResults;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::arguments::listing::ListOptions;
+use crate::executions::changed_task::note_later_run;
 use crate::executions::execution_ref::{ExecutionRef, execution_instead_of_task};
 use crate::tasks::task_ref::{TaskRef, find_any};
 use crate::test_results::summary;
+
+/// The oldest approvals that `status` examines, with a request each.
+const CHECKED_APPROVALS_MAX: u32 = 20;
 
 const EXAMPLES: &str = "Examples:
   escapement approval list
@@ -197,6 +205,8 @@ impl ApprovalCommand {
                         let approval: Approval = response.parse()?;
                         let tests = test_summary(&approval, client).await;
                         let hosts = narrowed_hosts(&approval.run_id, client).await;
+                        note_hold(&response);
+                        note_later_run(&approval.run_id, client).await;
                         return screen
                             .response(&response, |approval, zone| sheet(approval, &tests, &hosts, zone));
                     }
@@ -244,7 +254,12 @@ impl Decision {
         };
         let body = json!({ "comment": self.comment, "digest": digest });
         let request = Request::post(["api", "executions", &id, verb]).idempotent().json(&body)?;
-        screen.response(&client.execute(&request).await?, |decided: &ApprovalDecision, _| {
+        let response = client.execute(&request).await?;
+        // A review has shown it already.
+        if self.digest.is_some() {
+            note_hold(&response);
+        }
+        screen.response(&response, |decided: &ApprovalDecision, _| {
             let ApprovalDecision { decision, approver, audit_seq, .. } = decided;
             format!("{id} was {decision} by {approver}; an auditor proves it with `escapement audit prove {audit_seq}`\n")
         })
@@ -257,11 +272,14 @@ impl Decision {
         if let Some(digest) = execution["result"]["digest"].as_str().filter(|_| execution["attempt"] == 0) {
             return Ok(digest.to_owned());
         }
-        let approval: Approval = client.fetch(&Request::get(["api", "approvals", id])).await?;
+        let response = client.execute(&Request::get(["api", "approvals", id])).await?;
+        let approval: Approval = response.parse()?;
         let tests = test_summary(&approval, client).await;
         let hosts = narrowed_hosts(&approval.run_id, client).await;
         let mut errors = io::stderr();
         writeln!(errors, "{}", escaped(&sheet(&approval, &tests, &hosts, zone)))?;
+        note_hold(&response);
+        note_later_run(&approval.run_id, client).await;
         if !self.yes && io::stdin().is_terminal() {
             note(&format!("type `yes` to {verb} it"));
             let mut reply = String::new();
@@ -272,6 +290,38 @@ impl Decision {
         }
         Ok(approval.digest)
     }
+}
+
+/// Says that the run would not go on at once.
+fn note_hold(response: &ApiResponse) {
+    if let Some(hold) = response.parse::<TaskWithHold<Value>>().ok().and_then(|it| it.hold) {
+        note(&format!("warning: {}", visible(&hold.approval_note())));
+    }
+}
+
+/// The waiting approvals whose runs keep later ones from running, each with a line about it.
+pub(crate) async fn blocking_approvals(client: &Client, zone: Zone) -> Vec<(String, String)> {
+    let request = Request::get(["api", "approvals"]).query("limit", Some(CHECKED_APPROVALS_MAX));
+    let waiting = client.fetch::<List<Approval>>(&request).await.map(|list| list.items).unwrap_or_default();
+
+    let mut blocking = Vec::new();
+    for approval in waiting {
+        let task = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", &approval.task_id])).await;
+        let effect = match task.as_ref().map(|task| task.definition.overlap.as_str()) {
+            Ok("skip") => "are skipped",
+            Ok("queue_one" | "queue_all") => "wait",
+            _ => continue,
+        };
+        let line = format!(
+            "  {} has waited at step `{}` since {}, and its later runs {effect}: escapement approval show {}",
+            approval.task_name,
+            approval.step,
+            short_time(&approval.requested_at, zone),
+            approval.id
+        );
+        blocking.push((approval.id, format!("{}\n", visible(&line))));
+    }
+    blocking
 }
 
 fn table(approvals: &[Approval], zone: Zone) -> String {

@@ -6,29 +6,33 @@ use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::json::Json;
 use escapement_domain::workflow::Workspace;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, RunExtension, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
 use escapement_service::workflows::step_summary::StepSummary;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::host_grid::{NAMES_IN_LINE_MAX, host_grid, host_names};
 use crate::arguments::completion::task_names;
 use crate::executions::causes::{causes_of, causes_section};
 use crate::executions::changed_task::note_changes_of_run;
 use crate::executions::clean_up::{clean_up_note, note_clean_up};
+use crate::executions::correction::{CorrectionOptions, Fields, with_fields};
 use crate::executions::execution::{Status, label, with_summary};
 use crate::executions::execution_ref::ExecutionRef;
 use crate::executions::logs::LogsOptions;
+use crate::executions::retry::{lasting_wait, note_retry};
 use crate::tasks::task::ResolvedTask;
-use crate::tasks::task_run::{POLL_INTERVAL_MAX, wait_for};
+use crate::tasks::task_run::{POLL_INTERVAL_MAX, parse_assignment, wait_for};
 use crate::tasks::versions::version;
 use crate::test_results::remarks::tests_section;
 
@@ -38,6 +42,7 @@ const EXAMPLES: &str = "Examples:
   escapement run retry ID                 resume from the failed steps; successful steps do not run again
   escapement run retry ID --from deploy   repeat a step of a workflow, and those that follow it
   escapement run retry ID --failed-cases  repeat only the test cases that failed
+  escapement run retry ID --latest --param region=eu    continue with the current definition and another value
   escapement run cancel ID                cancel unfinished steps and start no more, except `always` and `finally` steps
   escapement execution list --run ID
 
@@ -66,6 +71,11 @@ pub(crate) enum RunCommand {
         /// Repeat only the test cases that failed, in only the steps and matrix items in which they failed
         #[arg(long)]
         failed_cases: bool,
+        /// Replace the run's value of a parameter; can be repeated. Steps that have succeeded are kept
+        #[arg(long = "param", visible_alias = "set", value_name = "NAME=VALUE", value_parser = parse_assignment)]
+        values: Vec<(String, String)>,
+        #[command(flatten)]
+        correction: CorrectionOptions,
         /// Run despite enforced calendars, and record this reason; requires the role admin
         #[arg(long, value_name = "REASON")]
         override_calendar: Option<String>,
@@ -120,21 +130,15 @@ pub(crate) struct RunName {
 }
 
 impl RunName {
-    async fn send_action(
-        &self,
-        action: &str,
-        body: Option<Value>,
-        outcome: &str,
-        client: &Client,
-        screen: &mut Screen<'_>,
-    ) -> Result<(), Failure> {
-        let request = action_request(&self.id.find(client).await?.to_string(), action, body)?;
-        screen.confirmation(&client.execute(&request).await?, &format!("run {} {outcome}", self.id))
+    async fn cancel(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let request = Request::post(["api", "runs", &self.id.find(client).await?.to_string(), "cancel"]);
+        let response = client.execute(&request.with_fresh_key()?).await?;
+        screen.confirmation(&response, &format!("run {} is being cancelled", self.id))
     }
 
     async fn retry_and_wait(
         &self,
-        body: Option<Value>,
+        fields: Fields,
         follow: bool,
         client: &Client,
         screen: &mut Screen<'_>,
@@ -142,7 +146,7 @@ impl RunName {
         let id = self.id.find(client).await?;
         let own = Request::get(["api", "executions", &id.to_string()]);
         let before: Execution = client.fetch(&own).await?;
-        let mut run: Run = client.fetch(&action_request(&id.to_string(), "retry", body)?).await?;
+        let mut run: Run = retry(&id.to_string(), fields, client).await?.parse()?;
         if run.steps.iter().filter(|step| step.name.is_none()).count() <= 1 {
             let logs = follow.then(|| LogsOptions::following(id).of_attempt(before.attempt + 1));
             return wait_for(client.execute(&own).await?, logs, client, screen).await;
@@ -169,12 +173,11 @@ impl RunName {
     }
 }
 
-fn action_request(run: &str, action: &str, body: Option<Value>) -> Result<Request, Failure> {
-    let request = Request::post(["api", "runs", run, action]).with_fresh_key()?;
-    match body {
-        Some(body) => request.json(&body),
-        None => Ok(request),
-    }
+async fn retry(run: &str, fields: Fields, client: &Client) -> Result<ApiResponse, Failure> {
+    let request = Request::post(["api", "runs", run, "retry"]).with_fresh_key()?;
+    let response = client.execute(&with_fields(request, fields)).await?;
+    note_retry(run, client).await;
+    Ok(response)
 }
 
 /// Prints a run, with the causes of its failures before its steps.
@@ -201,7 +204,10 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
 
     let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
     name_what_is_awaited(&mut run.steps, &defined, client).await;
-    let advice = clean_up_note(id, &extension).map(|note| format!("\n{note}\n")).unwrap_or_default();
+    let mut advice = clean_up_note(id, &extension).map(|note| format!("\n{note}\n")).unwrap_or_default();
+    for note in extension.later_run.iter().chain(first.as_ref().and_then(lasting_wait)) {
+        advice += &format!("\nnote: {}\n", visible(note));
+    }
     let set_up = set_up_of(&run, client).await;
     let sheet = sheet(&run, first.as_ref(), set_up.as_ref(), &options, screen.zone);
     let tables = tables(&run, &extension, &defined, screen.zone);
@@ -241,26 +247,29 @@ impl RunCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::Show(options) => options.run(client, screen).await,
-            Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
-            Self::Retry { run, from, failed_cases, override_calendar, wait, follow } => {
+            Self::Cancel(run) => run.cancel(client, screen).await,
+            Self::Retry { run, from, failed_cases, values, correction, override_calendar, wait, follow } => {
                 let id = run.id.find(client).await?.to_string();
                 // The notes come first, because they also help if the retry is refused.
-                note_changes_of_run(&id, client).await;
+                note_changes_of_run(&id, correction.latest, client).await;
                 if from.is_none() {
                     note_clean_up(&id, client).await;
                 }
 
-                let mut body = match from {
-                    from if failed_cases => Some(json!({ "from": from, "failed_cases": true })),
-                    from => from.map(|step| json!({ "from": step })),
-                };
-                if let Some(reason) = override_calendar {
-                    body.get_or_insert_default()["override_calendar"] = reason.into();
-                }
+                let mut fields = correction.of_execution(&values, &id, client).await?;
+                let options = [
+                    ("from", from.map(Json::Text)),
+                    ("failed_cases", failed_cases.then(|| Json::Plain("true".into()))),
+                    ("override_calendar", override_calendar.map(Json::Text)),
+                ];
+                fields.extend(options.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
                 if wait || follow {
-                    return run.retry_and_wait(body, follow, client, screen).await;
+                    return run.retry_and_wait(fields, follow, client, screen).await;
                 }
-                run.send_action("retry", body, "is being retried", client, screen).await
+                screen.confirmation(
+                    &retry(&id, fields, client).await?,
+                    &format!("run {} is being retried", run.id),
+                )
             }
         }
     }
@@ -478,6 +487,7 @@ fn steps(steps: &[Step], zone: Zone) -> String {
 mod tests {
     use chrono_tz::Tz;
     use escapement_client::fixtures::read;
+    use serde_json::json;
 
     use super::*;
 

@@ -5,6 +5,7 @@
 
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -151,9 +152,20 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
                     _ => continue,
                 }
             }
-            Event::TaskReopened { .. } if is_own => {
+            Event::TaskReopened { binding, task_version, .. } if is_own => {
                 is_cancelling = false;
-                ("Retried", String::new())
+                let is_corrected = binding.as_ref().is_some_and(|it| it.extension.is_corrected);
+                (
+                    "Retried",
+                    if is_corrected {
+                        format!(", with a correction and version {task_version}")
+                    } else {
+                        String::new()
+                    },
+                )
+            }
+            Event::Extension(EventExtension::ExecutionRedefined(_, _, version, ..)) if is_own => {
+                ("Definition changed", format!(" to version {version}"))
             }
             event if is_own && let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => {
                 ("Calendars overridden", format!(": {reason}"))

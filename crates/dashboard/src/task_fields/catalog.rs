@@ -76,7 +76,8 @@ pub(super) fn sections(placements: &[Placement], schema: &'static Value) -> Vec<
     let mut sections = Vec::new();
     for &Placement { title, selector, kinds, main, folded_title, folded } in placements {
         let main = main.iter().filter_map(|label| labelled(label, &declared)).collect();
-        let folded = folded.iter().copied().flatten().filter_map(|label| labelled(label, &declared)).collect();
+        let folded =
+            folded.iter().copied().flatten().filter_map(|label| labelled(label, &declared)).collect();
         sections.push(Section { title, selector, kinds, main, folded_title, folded });
     }
 

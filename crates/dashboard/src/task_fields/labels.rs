@@ -131,7 +131,13 @@ const ACTION: &[Label] = &[
     label("action.payload", "Payload", "JSON or YAML"),
     label("action.image", "Image", "As in the host's allow list"),
     label("action.command", "Container command", "One argument per line; or write a script"),
-    label("action.script", "Script", "Runs in `bash -eo pipefail`, unless it has a shebang or an interpreter").with(Script).of("script container"),
+    label(
+        "action.script",
+        "Script",
+        "Runs in `bash -eo pipefail`, unless it has a shebang or an interpreter",
+    )
+    .with(Script)
+    .of("script container"),
     label("action.operation", "Operation", ""),
     label("action.parameters", "Operation settings", "YAML, such as `directory: /backups`"),
     label("call.task", "Called task", "Its name or id"),
@@ -154,7 +160,8 @@ const ACTION_OPTIONS: &[Label] = &[
     label("action.completion", "An attempt ends with the", ""),
     label("action.heartbeat_timeout", "Heartbeat timeout", "Only with a callback"),
     label("action.env", "Environment variables", "One `NAME=value` per line"),
-    label("action.interpreter", "Interpreter of the script", "Such as `python3`; one argument per line").of("script container"),
+    label("action.interpreter", "Interpreter of the script", "Such as `python3`; one argument per line")
+        .of("script container"),
     label("action.directory", "Working directory", "Default: a temporary one"),
     label("action.user", "Run as user", ""),
     label("action.stdin", "Standard input", "").with(Script),
@@ -184,10 +191,16 @@ const TRIGGER: &[Label] = &[
     label("trigger.anchor", "Counted from", "Default: the task's creation").with(Time),
     label("trigger.at", "Time", "`in 30m`, `tomorrow at 9:00` or `2027-01-31 08:00`").with(Time),
     label("trigger.if_past", "If the time has passed", ""),
-    label("trigger.schedules", "Schedules and events", "One per line: `- {type: cron, expression: \"0 8 * * 1-5\"}`"),
+    label(
+        "trigger.schedules",
+        "Schedules and events",
+        "One per line: `- {type: cron, expression: \"0 8 * * 1-5\"}`",
+    ),
     label("trigger.name", "Event name", "Such as `order.paid`"),
     label("trigger.filter", "Payload filter", "YAML, such as `/branch: main`"),
-    label("trigger.expression", "Filter expression", "Such as `event.payload.ref.startsWith('v')`").with(Script).of("event"),
+    label("trigger.expression", "Filter expression", "Such as `event.payload.ref.startsWith('v')`")
+        .with(Script)
+        .of("event"),
     label("trigger.tasks", "Preceding tasks", "One name or id per line"),
     label("trigger.by", "Join by", "By date, it runs once for each business date"),
     label("trigger.condition", "Required outcome", ""),
@@ -225,7 +238,12 @@ const RETRY: &[Label] = &[
     label("retry.max_delay", "Longest retry delay", "Default: `5m`"),
     label("retry.multiplier", "Delay multiplier", "Default: 2"),
     label("retry.jitter", "Delay jitter", "A fraction. Default: 0.2"),
-    label("retry.retry_on.exit_codes", "Retry on exit codes", "`75, 1-5`. With no condition, all are retried").with(Words),
+    label(
+        "retry.retry_on.exit_codes",
+        "Retry on exit codes",
+        "`75, 1-5`. With no condition, all are retried",
+    )
+    .with(Words),
     label("retry.retry_on.http_status", "Retry on HTTP statuses", "Such as `429, 5xx`").with(Words),
     label("retry.retry_on.connection", "Retry on connection failures", ""),
     label("retry.retry_on.timeout", "Retry on timeouts", ""),
@@ -249,7 +267,11 @@ const PARAMETERS: &[Label] = &[
     label("inputs", "Inputs from the cause", "One `/target=/source` pair of JSON Pointers per line"),
 ];
 
-const ENVIRONMENT: &[Label] = &[label("env", "Shared environment variables", "One `NAME=value` per line. Those of an action take precedence")];
+const ENVIRONMENT: &[Label] = &[label(
+    "env",
+    "Shared environment variables",
+    "One `NAME=value` per line. Those of an action take precedence",
+)];
 
 const WORKSPACE: &[Label] = &[
     label("workspace", "The steps of a run share a directory", "Implied by the fields below").with(Presence),
@@ -299,7 +321,11 @@ const STEP_ORDER: &[Label] = &[
 
 const STEP_OPTIONS: &[Label] = &[
     label("expression", "Condition", "An expression, such as `parameters.target == 'production'`"),
-    label("if", "Values that must match", "In place of a condition. YAML, such as `/parameters/target: production`"),
+    label(
+        "if",
+        "Values that must match",
+        "In place of a condition. YAML, such as `/parameters/target: production`",
+    ),
     label("poll.every", "Poll every", "Repeats the action until it succeeds"),
     label("poll.within", "Stop polling after", "The step then fails"),
     label("poll.until", "Poll until", "Such as `result.body.status == 'done'`"),

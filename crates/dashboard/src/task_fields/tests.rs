@@ -36,7 +36,8 @@ fn a_declared_field_has_a_control_without_a_label() {
     let sections = catalog::sections(labels::TASK, Box::leak(Box::new(schema)));
 
     let section = sections.iter().find(|it| it.title == "On failure").expect("a section");
-    let field = section.fields().find(|it| it.path == "retry.pace").expect("beside the other fields of `retry`");
+    let field =
+        section.fields().find(|it| it.path == "retry.pace").expect("beside the other fields of `retry`");
     assert!(field.control == control::Control::Choice("fast slow"));
     assert_eq!(field.hint, "How fast. Default: `fast`.");
 }
@@ -53,7 +54,9 @@ fn every_label_has_a_field_and_every_choice_begins_with_its_default() {
     let defaults = escapement_documents::tasks::defaults();
     let mut count = 0;
     for field in TASK.iter().flat_map(Section::fields) {
-        if let (control::Control::Choice(words), Some(default)) = (field.control, defaults.pointer(&field.pointer())) {
+        if let (control::Control::Choice(words), Some(default)) =
+            (field.control, defaults.pointer(&field.pointer()))
+        {
             assert_eq!(words.split(' ').next(), default.as_str(), "{}", field.path);
             count += 1;
         }

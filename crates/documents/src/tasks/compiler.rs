@@ -191,7 +191,8 @@ fn check_whole(
         );
     }
     // A task whose `trigger` is misspelt counts as manual, and clients expect the errors of such a task.
-    if !(unread.has(&["trigger"]) && task.has("trigger")) && !is_placeholder(&definition.action) {
+    let has_invalid_trigger = unread.has(&["trigger"]) && task.has("trigger");
+    if !has_invalid_trigger && !is_placeholder(&definition.action) {
         inputs::check_compatibility(definition, task, errors);
     }
     http_call::check_heartbeat_timeout(

@@ -55,6 +55,14 @@ pub struct RunExtension {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(inline)]
     pub host_grid: Vec<HostGridRow>,
+    /// For a run that is unsuccessful or being retried: a later run whose work a retry may undo.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later_run_id: Option<String>,
+    /// With `later_run_id`: a sentence that names that run, and the step that it has passed.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later_run: Option<String>,
 }
 
 /// The hosts of a run that have the same status in every step.

@@ -15,6 +15,9 @@ use super::{DELAY_MIN, Period};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionRow, Mark};
 
+/// The reason and the detail of a time in which a run had no open step.
+pub(super) const BETWEEN_STEPS: (&str, &str) = ("quota", "waited to start its next step");
+
 /// Explains a part of a wait in which no hold applied.
 type ExplainRest<'f, 'a> =
     &'f dyn Fn(&mut Tracer<'a>, Timestamp, Timestamp) -> Result<Vec<Period>, ServiceError>;
@@ -49,6 +52,26 @@ impl<'a> Tracer<'a> {
         }
         if from < wait.end {
             periods.extend(rest(self, from, wait.end)?);
+        }
+        Ok(periods)
+    }
+
+    /// The critical path of a run, with the holds that kept its next steps from starting.
+    pub(super) fn with_holds_between_steps(
+        &mut self,
+        run: &ExecutionRow,
+        rules: Option<&Rules>,
+        path: Vec<Period>,
+    ) -> Result<Vec<Period>, ServiceError> {
+        let mut periods = Vec::new();
+        for period in path {
+            if period.step.is_some() {
+                periods.push(period);
+                continue;
+            }
+            periods.extend(self.with_holds(run, rules, period.from..period.end(), &|_, from, to| {
+                Ok(vec![Period::new(BETWEEN_STEPS.0, BETWEEN_STEPS.1, from, to)])
+            })?);
         }
         Ok(periods)
     }

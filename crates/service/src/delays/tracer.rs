@@ -14,6 +14,7 @@ use escapement_domain::task::rules::{Requirement, Rules, Timing};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{Plan, Wait, item_label};
 
+use super::holds::BETWEEN_STEPS;
 use super::phases::Phase;
 use super::{DELAY_MIN, DelayExplanation, Period, condensed};
 use crate::Service;
@@ -360,7 +361,8 @@ impl<'a> Tracer<'a> {
                         rows.retain(
                             |it| matches!(it.occurrence, Occurrence::Step { run, .. } if run == row.id),
                         );
-                        self.along(rows, from, to, ("quota", "waited to start its next step"))?
+                        let path = self.along(rows, from, to, BETWEEN_STEPS)?;
+                        self.with_holds_between_steps(row, rules.as_deref(), path)?
                     }
                     None => period("running", "ran more steps than can be followed"),
                 },

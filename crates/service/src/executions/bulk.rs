@@ -53,7 +53,22 @@ impl<'a> ExecutionService<'a> {
         action: BulkAction,
         filter: &ExecutionFilter,
     ) -> Result<Arc<BulkOperation>, ServiceError> {
+        if let Some(correction) = &self.correction {
+            let misuse = match action {
+                BulkAction::Retry if filter.task.is_none() && correction.changes_values() => {
+                    Some("a correction of values needs a filter by task")
+                }
+                BulkAction::Retry => None,
+                _ => Some("only a retry accepts fields"),
+            };
+            if let Some(detail) = misuse {
+                return Err(ServiceError::Invalid {
+                    faults: vec![ValidationError { pointer: String::new(), detail: detail.into() }],
+                });
+            }
+        }
         let mut operation = self.counted_operation(caller, action, filter).await?;
+        operation.correction = self.correction.as_ref().map(|correction| correction.sealed());
         for role in &caller.principal.roles {
             match role {
                 Role::Granted(grant) => {

@@ -20,6 +20,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_security::{Keys, Permission, Principal};
 
 use super::ExecutionService;
+use super::corrections::RetryCorrection;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionPage, ExecutionRow, HistoryError};
@@ -180,15 +181,21 @@ impl<'a> ExecutionService<'a> {
             return self.execute(&caller, Intent::Shared(request.into())).await.map(drop);
         }
 
+        let correction = operation.correction.as_ref().map(RetryCorrection::of_sealed);
+        let correction =
+            correction.map(|read| read.ok_or_else(|| ServiceError::internal("unreadable correction")));
+        let service = self.correcting(correction.transpose()?.unwrap_or_default()).await?;
+
         let page = self.next_candidates(&caller, &operation).await?;
         let mut handled = usize::try_from(operation.done + operation.refused()).unwrap_or(BATCH_MAX);
         let mut batch = Batch::default();
         for row in &page.items {
-            let (step, bytes) = match self.step_for(&caller, &operation, row, as_of).await {
-                Ok(Some(step)) => step,
-                Ok(None) => continue,
-                Err(error) => (BulkStep::Refuse(row.id, refusal_of(error)?), 2 * REASON_BYTES_MAX),
-            };
+            let (step, bytes) =
+                match service.execution_service().step_for(&caller, &operation, row, as_of).await {
+                    Ok(Some(step)) => step,
+                    Ok(None) => continue,
+                    Err(error) => (BulkStep::Refuse(row.id, refusal_of(error)?), 2 * REASON_BYTES_MAX),
+                };
 
             // The steps of a chain share their scheduled time, and are ordered only within a batch.
             let continues_run = batch.scheduled_at == Some(row.scheduled_at);

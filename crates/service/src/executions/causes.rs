@@ -53,6 +53,9 @@ pub struct FailureCause {
     pub output: Vec<String>,
     /// Whether the step, or one that called it, has `allow_failure`. It is then not why the run failed.
     pub is_allowed: bool,
+    /// How an earlier attempt of the first failed, if that differs.
+    #[doc(hidden)]
+    pub first_cause: Option<String>,
 }
 
 /// One failed execution, and where it is in its run.
@@ -195,6 +198,7 @@ impl<'a> ExecutionService<'a> {
                 rows: vec![row],
                 places: Some(place).into_iter().filter(|place| !place.is_empty()).collect(),
                 is_allowed,
+                first_cause: None,
             };
             match causes.iter().position(|known| known.is_like(&cause)) {
                 Some(known) => {
@@ -206,7 +210,43 @@ impl<'a> ExecutionService<'a> {
             }
         }
         causes.iter_mut().for_each(|cause| cause.places.sort_unstable());
+        self.add_first_causes(caller, &mut causes).await;
         Ok(causes)
+    }
+
+    /// What a first attempt has left behind may fail all later ones, and hide the cause.
+    #[boxed('a)]
+    async fn add_first_causes(self, caller: &Caller, causes: &mut [FailureCause]) {
+        let mut repeated = Vec::new();
+        let mut firsts = Vec::new();
+        for cause in causes {
+            let row = &cause.rows[0];
+            let failed = row.attempts.iter().find(|it| it.failure.is_some());
+            if let Some(first) = failed.filter(|first| first.number < row.attempt && row.workflow.is_none()) {
+                firsts.push(Arc::new(ExecutionRow {
+                    attempt: first.number,
+                    error: first.error.clone(),
+                    ..(**row).clone()
+                }));
+                repeated.push(cause);
+            }
+        }
+
+        let outputs = self.last_lines_of(caller, &firsts).await;
+        for ((cause, first), output) in repeated.into_iter().zip(firsts).zip(outputs) {
+            let error = error_of(&first);
+            // Without both outputs, only the errors can be compared.
+            let lines = output.last().zip(cause.output.last());
+            let differs = |one: &str, other: &str| pattern_of(one, &first) != pattern_of(other, &first);
+            if differs(&error, &cause.error) || lines.is_some_and(|(one, other)| differs(one, other)) {
+                let line = output.last().map(|line| format!(": {line}")).unwrap_or_default();
+                cause.first_cause = Some(format!(
+                    "attempt {} failed for another reason: {}{line}",
+                    first.attempt,
+                    first_line(&error, LINE_BYTES_MAX)
+                ));
+            }
+        }
     }
 
     /// The matrix items and hosts that have failed a run, each after its step.

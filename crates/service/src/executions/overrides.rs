@@ -12,6 +12,7 @@ use escapement_formats::json::{read, request_body};
 use utoipa::ToSchema;
 
 use super::ExecutionService;
+use super::corrections::CORRECTION_FIELDS;
 use crate::Service;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -21,7 +22,7 @@ request_body! {
     /// The options of a retry.
     #[derive(Debug, ToSchema)]
     #[non_exhaustive]
-    pub struct ExecutionRetry("a retry") {
+    pub struct ExecutionRetry("a retry") ignoring CORRECTION_FIELDS {
         /// The reason for running despite enforced calendars. It requires the role `admin`, and is recorded.
         #[schema(max_length = 1024)]
         override_calendar: Option<String> = optional(read::line(REASON_BYTES_MAX)),

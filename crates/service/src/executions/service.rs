@@ -359,17 +359,8 @@ impl<'a> ExecutionService<'a> {
         if !allowed && caller.idempotency.is_none() {
             return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
         }
-        let reopening = self.prepare_retry(caller, &row, is_forced, as_of).await?;
-        let committed = self
-            .execute(
-                caller,
-                Intent::OfTask(
-                    reopening.task,
-                    self.with_override(Request::RetryExecution(Box::new(reopening))),
-                ),
-            )
-            .await?;
-        self.task_service().recorded_execution(caller, committed.index, id).await
+        let prepared = self.prepare_retry(caller, &row, is_forced, as_of).await;
+        self.workflow_service().reopen(caller, &row, prepared, as_of).await
     }
 
     /// Loads what the state no longer holds of an ended execution.
@@ -385,8 +376,7 @@ impl<'a> ExecutionService<'a> {
             cause: self.workflow_service().cause_of(row)?,
             run: self.workflow_service().recalled_run_of(caller, row, as_of).await?.map(Box::new),
             skip: self.workflow_service().recalled_skip(row, is_forced),
-            workflow: self.workflow_service().recalled_workflow(caller, row, None).await?,
-            ..reopening(row, as_of)?
+            ..self.workflow_service().recalled_execution(caller, row, None, as_of).await?
         })
     }
 

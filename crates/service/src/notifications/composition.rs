@@ -302,6 +302,7 @@ impl NotificationService<'_> {
                     .iter()
                     .map(|it| if has_headings { format!("  {it}") } else { it.clone() }),
             );
+            subject.output.extend(cause.first_cause.clone());
         }
     }
 }

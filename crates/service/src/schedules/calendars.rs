@@ -98,10 +98,16 @@ impl<'a> ScheduleService<'a> {
 
     /// A manual skip or move names a time, so its occurrence would run at the new time that a calendar gives it. That time is
     /// skipped first, and so is never due without its skip.
-    async fn skip_new_times(self, caller: &Caller, before: &CalendarView, new: &Calendar) -> Result<(), ServiceError> {
+    async fn skip_new_times(
+        self,
+        caller: &Caller,
+        before: &CalendarView,
+        new: &Calendar,
+    ) -> Result<(), ServiceError> {
         let now = self.now();
         let new = Arc::new(new.without_edits().replacing(&before.calendar, now));
-        for task in self.business_tasks(caller, before).iter().filter(|it| !it.activity.overrides.is_empty()) {
+        for task in self.business_tasks(caller, before).iter().filter(|it| !it.activity.overrides.is_empty())
+        {
             let definition = task.definition.open_definition()?;
             let timetable = |calendar: &Arc<Calendar>| {
                 let find = |name: &str| match *name == *before.name {

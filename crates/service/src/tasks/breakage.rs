@@ -22,6 +22,7 @@ use escapement_executor::ParameterSchema;
 use escapement_formats::json::shown;
 
 use super::TaskService;
+use super::waiting_jobs::older_version_warning;
 use crate::caller::Caller;
 
 /// The callers, the timers and the open executions of one task that are checked.
@@ -43,6 +44,8 @@ struct Dependents {
     timer_count: usize,
     open: Vec<Arc<Execution>>,
     open_count: usize,
+    /// How many jobs would keep their definition although no attempt of theirs is running.
+    waiting_count: usize,
 }
 
 impl Dependents {
@@ -50,6 +53,7 @@ impl Dependents {
         let task = replica.task(replica.tenant_number(tenant)?, id)?;
         let timers = replica.pending_timers(task.tenant, id);
         let open = replica.open_executions_of(task).take(CHECKED_MAX);
+        let all = replica.open_executions_of(task).filter_map(|id| replica.execution(*id));
         Some(Self {
             task: task.clone(),
             callers: replica.calling_tasks(task.tenant, id).take(CHECKED_MAX + 1).cloned().collect(),
@@ -57,6 +61,7 @@ impl Dependents {
             timer_count: timers.map_or(0, |all| all.count()),
             open: open.filter_map(|id| replica.executions().get(id)).cloned().collect(),
             open_count: replica.open_count(task),
+            waiting_count: all.filter(|open| replica.is_waiting_job(open)).count(),
         })
     }
 
@@ -397,6 +402,15 @@ impl<'a> TaskService<'a> {
                     None => dependents.deletion_warnings(),
                 };
                 found.extend(warnings.iter().map(|it| (old.name.clone(), format!("{BREAKING_CHANGE}{it}"))));
+
+                // The code of a queue's jobs is in their worker, and changes without their task.
+                let is_redefined = replacements[&id].as_ref().is_some_and(|new| {
+                    let is_same_queue =
+                        matches!(new.action, Action::Queue { .. }) && new.action == old.action;
+                    *new != old && !is_same_queue
+                });
+                let older = older_version_warning(dependents.waiting_count).filter(|_| is_redefined);
+                found.extend(older.map(|warning| (old.name.clone(), warning)));
             }
             found
         };

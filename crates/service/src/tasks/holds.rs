@@ -6,7 +6,8 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{RequestedState, ValidatedTask};
 use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::execution::state::Execution;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::start::{Hold, StartRequest};
 use escapement_domain::task::definition::Definition;
@@ -82,6 +83,13 @@ impl<'a> TaskService<'a> {
             .read(|replica| hold_of(replica.task(replica.tenant_number(&view.tenant)?, view.id)?, replica))
     }
 
+    /// What the work of an open run would wait for after an approval.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hold_after_approval(self, run: ExecutionId) -> Option<Hold> {
+        self.deps.machine.read(|replica| replica.hold_after_wait(replica.execution(run)?))
+    }
+
     /// The effect of a task's pause; `None` if it has none, or if more than `visits_max` executions would have to be read.
     #[must_use]
     pub fn pause_effect(self, view: &TaskView, visits_max: usize) -> Option<PauseEffect> {
@@ -94,7 +102,10 @@ impl<'a> TaskService<'a> {
             }
 
             let open = replica.open_executions_of(task).filter_map(|id| replica.execution(*id));
-            let continuing = (count <= visits_max).then(|| open.filter(|open| open.has_begun()).count())?;
+            let continues = |open: &&Arc<Execution>| {
+                open.has_begun() && replica.hold_on(open).or(replica.hold_on_run(open)).is_none()
+            };
+            let continuing = (count <= visits_max).then(|| open.filter(continues).count())?;
             Some(PauseEffect { held: count - continuing, continuing })
         })
     }

@@ -8,6 +8,7 @@ use escapement_documents::tasks::ManualStart;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
+use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::extension::AcceptedExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -22,6 +23,7 @@ use escapement_formats::json::{Node, ValidationError};
 use super::TaskService;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::executions::causes::error_of;
 use crate::offloading::are_slow_values;
 use crate::read_models::ExecutionRow;
 
@@ -35,6 +37,26 @@ pub struct StartedJobs {
     pub ids: Vec<ExecutionId>,
     /// Whether each was already waiting with its key. Empty for a start without options.
     pub joined: Vec<bool>,
+}
+
+impl StartedJobs {
+    /// What the requester of a single start may not expect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let Some(reason) = self.first.skip_reason() else {
+            let text = "if this run succeeds, it moves the task's watermark, and later runs continue from its result; `task backfill` \
+                        loads without moving it";
+            return self.first.options().moves_watermarks.then(|| text.to_owned());
+        };
+        let remedy = match reason {
+            SkipReason::Overlap | SkipReason::OverlapQueueFull => {
+                "Start it again when the earlier run has ended, or give the task `overlap: queue_all`"
+            }
+            _ => "Start it again when that has changed",
+        };
+        Some(format!("this start was skipped, and will not run: {}. {remedy}", error_of(&self.first)))
+    }
 }
 
 impl<'a> TaskService<'a> {

@@ -31,6 +31,7 @@ pub mod survey;
 pub(crate) mod versions;
 pub mod view;
 pub(crate) mod wait_reasons;
+mod waiting_jobs;
 
 pub use self::calls::call_mismatches;
 

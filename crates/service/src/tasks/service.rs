@@ -19,6 +19,7 @@ use escapement_security::Permission;
 use super::TaskService;
 use super::references::TaskReferences;
 use super::view::{TaskState, TaskView};
+use super::waiting_jobs::older_version_warning;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
@@ -169,8 +170,10 @@ impl<'a> TaskService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn resume_task(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
+        // They may begin as soon as it is resumed.
+        let older = self.older_jobs(&self.require_task(caller, id).await?).len();
         self.operate(caller, id, Intent::OfTask(id, Request::ResumeTask { task: id })).await?;
-        self.view(caller, id)
+        Ok(TaskView { warnings: Vec::from_iter(older_version_warning(older)), ..self.view(caller, id)? })
     }
 
     /// Starts a task manually. Its overlap policy decides whether it starts, waits or is skipped.

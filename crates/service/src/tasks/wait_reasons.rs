@@ -214,19 +214,25 @@ fn frozen(calendar: &str, until: Timestamp) -> String {
     format!("frozen by the calendar `{calendar}` until at least {until}")
 }
 
+/// The hold that keeps an execution from beginning, from its next attempt, or from its next steps.
+fn hold_on(open: &Execution, replica: &Replica) -> Option<Hold> {
+    replica.hold_on(open).or_else(|| replica.hold_on_run(open))
+}
+
 fn parked(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
-    Some(match replica.hold_on(open)? {
+    Some(match hold_on(open, replica)? {
         Hold::Calendar(name, until) => ("calendar", frozen(&name, until)),
         _ => ("held", HELD.into()),
     })
 }
 
-/// The first execution that a run has called, at any depth, and that a hold or a calendar keeps from beginning.
-fn parked_call(run: ExecutionId, replica: &Replica) -> Option<(ExecutionId, Hold)> {
+/// The first part of a run, at any depth of calls, that waits for an approval, a hold or a calendar.
+fn stalled_part(run: ExecutionId, replica: &Replica) -> Option<(ExecutionId, Option<Hold>)> {
     let mut pending = vec![run];
     for _ in 0..EXECUTIONS_MAX {
         let Some(open) = replica.execution(pending.pop()?) else { continue };
-        if let Some(hold) = replica.hold_on(open) {
+        let hold = hold_on(open, replica);
+        if hold.is_some() || replica.approval_of(open).is_some() {
             return Some((open.id, hold));
         }
         let steps = replica.workflow_run(open.id).into_iter().flat_map(WorkflowRun::open_steps);
@@ -235,7 +241,7 @@ fn parked_call(run: ExecutionId, replica: &Replica) -> Option<(ExecutionId, Hold
     None
 }
 
-/// Explains the wait for an earlier run whose call is parked. That run has begun, so no override overtakes it.
+/// Explains the wait for an earlier run that is stalled. That run has begun, so no override overtakes it.
 pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<String> {
     if open.stage != Stage::Held || open.id.is_step() || open.is_delayed() {
         return None;
@@ -247,16 +253,21 @@ pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<
         .find(|other| other.takes_turns() && matches!(other.stage, Stage::RunningSteps { .. }))?
         .id;
 
-    let (call, hold) = parked_call(run, replica)?;
+    let (part, hold) = stalled_part(run, replica)?;
+    let Some(hold) = hold else {
+        return Some(format!(
+            "waiting for the earlier run {run}, which waits for an approval; decide it with `approve {part}` or `reject {part}`, or cancel that run"
+        ));
+    };
+    let is_own = replica.execution(part)?.task == task.id;
     let (state, remedy) = match hold {
         Hold::Calendar(name, until) => {
-            (frozen(&name, until), format!("use `execution override-calendar {call} --reason REASON`"))
+            (frozen(&name, until), format!("use `execution override-calendar {part} --reason REASON`"))
         }
-        _ => (HELD.to_owned(), "resume the called task".to_owned()),
+        _ => (HELD.to_owned(), format!("resume the {}task", if is_own { "" } else { "called " })),
     };
-    Some(format!(
-        "waiting for the earlier run {run}, whose call {call} is {state}; cancel that run, or {remedy}"
-    ))
+    let subject = if is_own { "which".to_owned() } else { format!("whose call {part}") };
+    Some(format!("waiting for the earlier run {run}, {subject} is {state}; cancel that run, or {remedy}"))
 }
 
 /// The waits that the stage does not show: for a hold, a calendar, a delay or a key, and after a worker handed it back.

@@ -5,8 +5,11 @@ pub mod approvals;
 pub mod clean_up;
 mod failed_cases;
 pub mod host_grid;
+#[doc(hidden)]
+pub mod later_runs;
 pub mod publication_input;
 pub(crate) mod publications;
+mod redefined_runs;
 mod rollout_retries;
 pub mod runs;
 pub mod step_retries;

@@ -142,6 +142,10 @@ impl<'a> WorkflowService<'a> {
                 return Err(ServiceError::Rejected(Rejection::NothingToRetry));
             }
         }
+        if rows.last.len() > 1 && self.correction.as_ref().is_some_and(|it| it.changes_values()) {
+            let reason = "each task of a chain has its own values: correct them with `execution retry` on the one that failed";
+            return Err(ServiceError::Unprepared { reason: reason.into() });
+        }
         self.execution_service().refuse_other_date(caller, &rows.first).await?;
         let mut recalled = self.recalled(&rows, as_of)?;
         // A retried first step takes its inputs from its original trigger. The other steps take theirs from
@@ -151,9 +155,16 @@ impl<'a> WorkflowService<'a> {
         if let Some(step) = recalled.steps.iter_mut().find(is_first) {
             step.ended.cause = self.cause_of(&rows.first)?;
         }
-        for step in recalled.steps.iter_mut().filter(|step| step.ended.status != Status::Succeeded) {
+        for step in recalled
+            .steps
+            .iter_mut()
+            .filter(|step| !matches!(step.ended.status, Status::Succeeded | Status::Skipped))
+        {
             if let Some(row) = rows.last.get(&step.ended.task) {
-                step.ended.workflow = self.recalled_workflow(caller, row, None).await?;
+                let Reopening { workflow, binding, .. } =
+                    self.recalled_execution(caller, row, None, as_of).await?;
+                step.ended.workflow = workflow;
+                step.ended.binding = binding;
             }
         }
         let committed = self

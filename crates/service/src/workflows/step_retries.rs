@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::Rejection;
@@ -21,12 +23,14 @@ use escapement_formats::json::{Field, ValidationError, read, request_body, shown
 use utoipa::ToSchema;
 
 use super::WorkflowService;
+use super::redefined_runs::Redefinition;
 use super::steps::{HostsByStep, WholeRun, WorkflowStep};
 use crate::access::steps::StepUse;
 use crate::access::task_rights::OwnedTask;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::executions::causes::{lacked_host, lacked_inputs};
+use crate::executions::corrections::CORRECTION_FIELDS;
 use crate::executions::service::reopening;
 use crate::read_models::ExecutionRow;
 
@@ -40,7 +44,7 @@ request_body! {
     #[derive(Debug, Default, ToSchema)]
     #[schema(as = RunRetry)]
     #[non_exhaustive]
-    pub struct RunRetryBody("a retry of a run") {
+    pub struct RunRetryBody("a retry of a run") ignoring CORRECTION_FIELDS {
         /// The step to repeat, with all that follow it. Without it, the run continues from what failed.
         from: Option<String> = optional(read::line(NAME_BYTES_MAX)),
         /// Whether each step and matrix item that failed repeats only its failed test cases. Default: false.
@@ -127,7 +131,14 @@ impl<'a> WorkflowService<'a> {
         let is_allowed =
             row.status.is_failure() && planned.is_some_and(|it| it.step.extension.allows_failure);
         let continues = item.is_some() && !is_allowed || is_skipped && !is_forced;
-        Ok((!continues).then_some(RetryFrom { step: position, is_forced: is_skipped }))
+        if continues {
+            return Ok(None);
+        }
+        let step = match row.step_name().filter(|_| self.wants_latest()) {
+            Some(name) => self.step_named(run, name).await?.step,
+            None => position,
+        };
+        Ok(Some(RetryFrom { step, is_forced: is_skipped }))
     }
 
     pub(super) async fn step_named(self, run: &ExecutionRow, name: &str) -> Result<RetryFrom, ServiceError> {
@@ -137,7 +148,8 @@ impl<'a> WorkflowService<'a> {
         if !self.is_workflow(run) {
             return Err(invalid("only a run of a workflow can be retried from a step".into()));
         }
-        let plan = self.plan_of(run).await?.ok_or_else(|| definition_is_gone(run))?;
+        let (_, definition) = self.definition_of_retry(run).await?.ok_or_else(|| definition_is_gone(run))?;
+        let plan = Plan::of_sealed(&definition);
         let Some(step) = plan.position(name).and_then(|position| u16::try_from(position).ok()) else {
             let names: Vec<&str> = plan.steps.iter().map(|step| &*step.name).collect();
             return Err(invalid(format!(
@@ -166,7 +178,7 @@ impl<'a> WorkflowService<'a> {
     }
 
     #[boxed('a)]
-    pub(super) async fn reopen(
+    pub(crate) async fn reopen(
         self,
         caller: &Caller,
         run: &ExecutionRow,
@@ -184,7 +196,12 @@ impl<'a> WorkflowService<'a> {
         };
         let intent = Intent::OfTask(run.task, self.with_override(Request::RetryExecution(Box::new(request))));
         match (self.execute(caller, intent).await, refusal) {
-            (Err(ServiceError::Rejected(Rejection::WrongStatus { .. })), Some(refusal)) => Err(refusal),
+            (
+                Err(ServiceError::Rejected(
+                    Rejection::WrongStatus { .. } | Rejection::Extension(RejectionExtension::LostValue(..)),
+                )),
+                Some(refusal),
+            ) => Err(refusal),
             (committed, _) => self.task_service().recorded_execution(caller, committed?.index, run.id).await,
         }
     }
@@ -203,19 +220,18 @@ impl<'a> WorkflowService<'a> {
         let request = Reopening {
             cause: self.cause_of(run)?,
             run: self.recalled_run_of(caller, run, as_of).await?.map(Box::new),
-            workflow: self.recalled_workflow(caller, run, from).await?,
-            ..reopening(run, as_of)?
+            ..self.recalled_execution(caller, run, from, as_of).await?
         };
         check_size(codec::encode(&request).len())?;
         Ok(request)
     }
 
-    /// A retry runs the definition with which the run started, whatever the task has become since.
+    /// A retry may run the definition with which the run started, whatever the task has become since.
     fn may_run_again(
         self,
         caller: &Caller,
         run: &ExecutionRow,
-        definition: &Sealed,
+        (version, definition): &(u32, Sealed),
     ) -> Result<(), ServiceError> {
         let Some(task) = self.task_service().find_task(caller.tenant(), run.task) else { return Ok(()) };
         let definition = definition.open_definition()?;
@@ -225,28 +241,46 @@ impl<'a> WorkflowService<'a> {
         let Some(detail) = detail.or(ungranted.map(|_| "your grants do not cover its labels".into())) else {
             return Ok(());
         };
-        let version = run.task_version;
         let reason = format!(
             "a retry would run version {version} of the task, which you may not use ({detail}); start a new run"
         );
         Err(ServiceError::Forbidden { reason })
     }
 
-    /// The value of [`Reopening::workflow`] for an execution; `None` unless it ran as a workflow and has ended.
-    pub(crate) async fn recalled_workflow(
+    /// The retry of an execution with its values and its steps, but without its cause and its chain.
+    #[boxed('a)]
+    pub(crate) async fn recalled_execution(
+        self,
+        caller: &Caller,
+        row: &ExecutionRow,
+        from: Option<RetryFrom>,
+        as_of: u64,
+    ) -> Result<Reopening, ServiceError> {
+        let plain = reopening(row, as_of)?;
+        if !row.status.is_final() {
+            return Ok(plain);
+        }
+        let Some(used) = self.definition_of_retry(row).await? else {
+            return match row.workflow {
+                Some(_) if self.wants_latest() => Err(ServiceError::NoSuchTask),
+                Some(_) => Err(definition_is_gone(row)),
+                None => Ok(plain),
+            };
+        };
+        let corrected = self.execution_service().corrected_binding(caller, row, (used.0, &used.1)).await?;
+        let workflow = self.recalled_workflow(caller, row, from, used, &corrected.changed).await?;
+        Ok(Reopening { workflow, binding: corrected.binding, ..plain })
+    }
+
+    /// The steps of an ended run, and the hosts of those that ran on each host.
+    async fn complete_steps(
         self,
         caller: &Caller,
         run: &ExecutionRow,
-        from: Option<RetryFrom>,
-    ) -> Result<Option<Box<RecalledWorkflow>>, ServiceError> {
-        let Some(workflow) = run.workflow.as_ref().filter(|_| run.status.is_final()) else { return Ok(None) };
-        let definition = self.definition_of_run(run).await?.ok_or_else(|| definition_is_gone(run))?;
-        // The author of a call has allowed it.
-        if run.calling_run().is_none() {
-            self.may_run_again(caller, run, &definition)?;
-        }
-        let plan = Plan::of_sealed(&definition);
-        let steps = self.steps_of(caller, run, Some(&plan)).await?;
+        plan: &Plan,
+    ) -> Result<(Vec<WorkflowStep>, HostsByStep), ServiceError> {
+        let Some(workflow) = &run.workflow else { return Ok(Default::default()) };
+        let steps = self.steps_of(caller, run, Some(plan)).await?;
         // A round that has started decides every step before it ends.
         let is_decided = run.attempt == workflow.round;
         let was_stopped = matches!(run.status, Status::Cancelled | Status::TimedOut);
@@ -258,8 +292,7 @@ impl<'a> WorkflowService<'a> {
             }
             Some(_) => step.rows().next().is_none(),
         };
-        let is_rollout = plan.rollout().is_some();
-        let has_hosts = !is_rollout && plan.steps.iter().any(|step| step.each_host.is_some());
+        let has_hosts = plan.rollout().is_none() && plan.steps.iter().any(|step| step.each_host.is_some());
         let own = run.clone();
         let hosts = if has_hosts {
             self.offload(caller.tenant(), move |it| it.workflow_service().hosts_by_step(&own)).await?
@@ -275,8 +308,45 @@ impl<'a> WorkflowService<'a> {
         if let Some(step) = steps.iter().find(|step| is_gone(step) || lacks_hosts(step)) {
             return Err(history_is_gone(step));
         }
+        Ok((steps, hosts))
+    }
 
-        let mut ended = ended_steps(run, &plan, &steps, &hosts, from);
+    /// The value of [`Reopening::workflow`] for an ended execution that continues with the `used` version and definition.
+    async fn recalled_workflow(
+        self,
+        caller: &Caller,
+        run: &ExecutionRow,
+        from: Option<RetryFrom>,
+        used: (u32, Sealed),
+        changed: &BTreeSet<String>,
+    ) -> Result<Option<Box<RecalledWorkflow>>, ServiceError> {
+        let Some(workflow) = &run.workflow else { return Ok(None) };
+        // The author of a call has allowed it.
+        if run.calling_run().is_none() {
+            self.may_run_again(caller, run, &used)?;
+        }
+        let (version, definition) = used;
+        let plan = Plan::of_sealed(&definition);
+        let mut former = None;
+        if version != run.task_version {
+            former = Some(Plan::of_sealed(
+                &self.definition_of_run(run).await?.ok_or_else(|| definition_is_gone(run))?,
+            ));
+        }
+        let change = Redefinition { before: former.as_ref().unwrap_or(&plan), after: &plan, changed, from };
+        let (steps, mut hosts) = self.complete_steps(caller, run, change.before).await?;
+        let steps = change.align(&steps)?;
+        hosts.retain(|position, _| change.keeps_hosts(usize::from(*position)));
+
+        let is_rollout = plan.rollout().is_some();
+        let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from);
+        if self.deps.machine.supports(Capability::RetryRules) {
+            // The workflows that it calls get their current definitions too.
+            let renews_call =
+                self.wants_latest() && repeated.iter().any(|step| plan.steps[*step].step.call().is_some());
+            let has_other_subject = !changed.is_empty() || former.is_some() || renews_call;
+            self.renew_approvals((run, &plan, &steps), &repeated, has_other_subject, &mut ended).await?;
+        }
         if is_rollout {
             ended.retain(|kept| !plan.steps[usize::from(kept.step)].is_by_host());
             let (run, plan, steps) = (run.clone(), plan.clone(), steps.clone());
@@ -288,16 +358,17 @@ impl<'a> WorkflowService<'a> {
         let is_repeated = |kept: &&mut KeptStep| {
             from.is_none() && kept.status.is_none_or(|status| !is_rollout && status != Status::Succeeded)
         };
-        for kept in ended.iter_mut().filter(is_repeated) {
+        for kept in ended.iter_mut().filter(is_repeated).filter(|kept| change.keeps_call(kept.step.into())) {
             kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
         }
         if plan.has_workspace() {
             check_workspace(run, &plan, &ended)?;
             ended.insert(0, self.recalled_set_up(run, &steps[0])?);
         }
+        let current = self.deps.machine.read(|replica| Some(replica.task(run.tenant, run.task)?.version));
         let recalled = RecalledWorkflow {
-            version: run.task_version,
-            definition: self.unchanged_definition(run).is_none().then_some(definition),
+            version,
+            definition: (current != Some(version)).then_some(definition),
             steps: ended,
             from,
             requesters: workflow.requesters.clone(),
@@ -352,8 +423,7 @@ impl<'a> WorkflowService<'a> {
             let Some(callee) = row.callee().filter(|_| row.status != Status::Succeeded) else { continue };
             let Some(callee) = self.deps.read_models.execution(row.tenant, callee)? else { continue };
             if callee.status.is_final() && callee.status != Status::Succeeded {
-                let workflow = self.recalled_workflow(caller, &callee, None).await?;
-                calls.push((*item, Reopening { workflow, ..reopening(&callee, as_of)? }));
+                calls.push((*item, self.recalled_execution(caller, &callee, None, as_of).await?));
             }
         }
         Ok(calls)
@@ -410,14 +480,14 @@ fn recalled_status(planned: &PlannedStep, step: &WorkflowStep, has_hosts: bool) 
 }
 
 /// What a retry needs to know of each step. The state machine decides what it keeps; this anticipates that, so
-/// that the command has only the results that a repeated step reads.
+/// that the command has only the results that a repeated step reads. Also returns the repeated steps.
 fn ended_steps(
     run: &ExecutionRow,
     plan: &Plan,
     steps: &[WorkflowStep],
     hosts: &HostsByStep,
     from: Option<RetryFrom>,
-) -> Vec<KeptStep> {
+) -> (Vec<KeptStep>, BTreeSet<usize>) {
     let keeps_all_results = plan.rollout().is_some() || run.calling_run().is_some();
     // Keeping the skips of a run that found no host would make its retry succeed without any work.
     let awaits_hosts = from.is_none() && plan.rollout().is_none() && lacked_host(run);
@@ -464,7 +534,7 @@ fn ended_steps(
             matrix: None,
         }
     };
-    ended.into_iter().map(recalled).collect()
+    (ended.into_iter().map(recalled).collect(), repeated)
 }
 
 /// What the shards of a step have agreed on, according to those whose work a retry may keep.

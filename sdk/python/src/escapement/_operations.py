@@ -220,13 +220,14 @@ class Operations:
         return Call("GET", "/api/bulk-operations", query={"consistency": consistency})
 
     @Operation
-    def start_bulk_operation(self, *, action: str, task_id: str | None = None, status: str | None = None,
-        from_: str | None = None, to: str | None = None, param: list[str] | None = None, error: str | None = None,
-        cause: str | None = None, idempotency_key: str | None = None) -> Call[m.BulkOperation]:
+    def start_bulk_operation(self, body: m.RetryCorrection | None = None, *, action: str, task_id: str | None = None,
+        status: str | None = None, from_: str | None = None, to: str | None = None, param: list[str] | None = None,
+        error: str | None = None, cause: str | None = None,
+        idempotency_key: str | None = None) -> Call[m.BulkOperation]:
         """Starts to retry or cancel all executions that match a filter. The cluster continues after the response."""
         return Call("POST", "/api/bulk-operations", query={"action": action, "task_id": task_id, "status": status,
             "from": from_, "to": to, "param": param, "error": error, "cause": cause},
-            headers={"Idempotency-Key": idempotency_key})
+            headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
     def get_bulk_operation(self, id: str, *, consistency: str | None = None) -> Call[m.BulkOperation]:
@@ -1108,9 +1109,9 @@ class Operations:
             headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
-    def resume_task(self, id: str) -> Call[m.Task]:
+    def resume_task(self, id: str, *, latest: bool | None = None) -> Call[m.Task]:
         """Resumes a paused task. Its misfire policy handles the missed occurrences."""
-        return Call("POST", "/api/scheduled-tasks/{id}/resume", {"id": id})
+        return Call("POST", "/api/scheduled-tasks/{id}/resume", {"id": id}, query={"latest": latest})
 
     @Operation
     def roll_back_task(self, id: str, body: m.Rollback, *, if_match: str | None = None,

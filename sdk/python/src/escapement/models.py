@@ -36,13 +36,13 @@ ApiKey = TypedDict("ApiKey", {"calls": list[str], "created_at": str, "created_by
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
     "queues": list[str], "roles": list[str]})
 Approval = TypedDict("Approval", {"artifacts": "list[ApprovalArtifact]", "digest": str, "digests": "ApprovalDigests",
-    "expires_at": str | None, "id": str, "later_steps": list[str], "not_requester": bool, "parameters": dict[str, Any],
-    "requested_at": str, "requesters": list[str], "role": str | None, "run_id": str, "step": str, "task_id": str,
-    "task_name": str, "task_version": int})
+    "expires_at": str | None, "hold": NotRequired["TaskHold"], "id": str, "later_steps": list[str],
+    "not_requester": bool, "parameters": dict[str, Any], "requested_at": str, "requesters": list[str],
+    "role": str | None, "run_id": str, "step": str, "task_id": str, "task_name": str, "task_version": int})
 ApprovalArtifact = TypedDict("ApprovalArtifact", {"execution_id": str, "item": int | None, "path": str, "sha256": str,
     "step": str})
 ApprovalDecision = TypedDict("ApprovalDecision", {"approver": str, "audit_seq": int, "comment": str | None,
-    "decided_at": str, "decision": str, "digest": str, "execution_id": str})
+    "decided_at": str, "decision": str, "digest": str, "execution_id": str, "hold": NotRequired["TaskHold"]})
 ApprovalDigests = TypedDict("ApprovalDigests", {"artifacts": str, "definition": str, "parameters": str})
 Artifact = TypedDict("Artifact", {"attempt": int, "bytes": int, "executable": bool, "execution_id": str,
     "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None],
@@ -167,17 +167,20 @@ Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
     "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
     "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None})
+    "waiting_for": str | None, "warnings": NotRequired[list[str]]})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 ExecutionCount = TypedDict("ExecutionCount", {"count": int})
-ExecutionRetry = TypedDict("ExecutionRetry", {"override_calendar": NotRequired[str | None]})
+ExecutionRetry = TypedDict("ExecutionRetry", {"latest": NotRequired[bool | None],
+    "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
+    "unset": NotRequired[list[str] | None]})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
     "state": str, "task_id": str, "timezone": str, "waits_for": "list[Wait]"})
 FailingTask = TypedDict("FailingTask", {"acknowledged_by": str | None, "acknowledged_until": str | None,
     "failures": int, "since": str, "task_id": str, "task_name": str | None})
 Failure = TypedDict("Failure", {"class": str, "code": int | None})
 FailureCause = TypedDict("FailureCause", {"count": int, "error": str, "execution_id": str,
-    "is_allowed": NotRequired[bool], "output": list[str], "places": list[str], "step": str | None, "summary": str})
+    "first_cause": NotRequired[str | None], "is_allowed": NotRequired[bool], "output": list[str], "places": list[str],
+    "step": str | None, "summary": str})
 FailureGroup = TypedDict("FailureGroup", {"buckets": list[int], "cause": str, "count": int, "error": str,
     "execution_id": str, "first_at": str, "last_at": str, "pattern": str, "traceback": str | None})
 FailureGroups = TypedDict("FailureGroups", {"bucket_ms": int, "chart_from": str, "groups": "list[FailureGroup]",
@@ -250,8 +253,9 @@ Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
     "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
     "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None, "explicit_parameters": NotRequired[list[str]], "headers": NotRequired[dict[str, str]],
-    "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
+    "waiting_for": str | None, "warnings": NotRequired[list[str]], "explicit_parameters": NotRequired[list[str]],
+    "headers": NotRequired[dict[str, str]], "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
+    "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"],
     "explicit_parameters": NotRequired[list[str]], "headers": NotRequired[dict[str, str]], "id": str, "lease_ms": int,
     "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
@@ -283,7 +287,11 @@ ListAgentInput = TypedDict("ListAgentInput", {"items": "list[AgentInput]",
     "next_cursor": NotRequired[ReadOnly[str | None]]})
 ListAlert = TypedDict("ListAlert", {"items": "list[Alert]", "next_cursor": NotRequired[str | None]})
 ListApiKey = TypedDict("ListApiKey", {"items": "list[ApiKey]", "next_cursor": NotRequired[str | None]})
-ListApproval = TypedDict("ListApproval", {"items": "list[Approval]", "next_cursor": NotRequired[str | None]})
+ListApproval = TypedDict("ListApproval", {"items": "list[ListApprovalItems]", "next_cursor": NotRequired[str | None]})
+ListApprovalItems = TypedDict("ListApprovalItems", {"artifacts": "list[ApprovalArtifact]", "digest": str,
+    "digests": "ApprovalDigests", "expires_at": str | None, "id": str, "later_steps": list[str], "not_requester": bool,
+    "parameters": dict[str, Any], "requested_at": str, "requesters": list[str], "role": str | None, "run_id": str,
+    "step": str, "task_id": str, "task_name": str, "task_version": int})
 ListArtifact = TypedDict("ListArtifact", {"items": "list[Artifact]", "next_cursor": NotRequired[str | None]})
 ListBackfill = TypedDict("ListBackfill", {"items": "list[Backfill]", "next_cursor": NotRequired[str | None]})
 ListBreaker = TypedDict("ListBreaker", {"items": "list[Breaker]", "next_cursor": NotRequired[str | None]})
@@ -458,6 +466,8 @@ ResumedTenant = TypedDict("ResumedTenant", {"name": str, "was_paused": bool})
 Retry = TypedDict("Retry", {"initial_delay": NotRequired[str], "jitter": NotRequired[float],
     "max_attempts": NotRequired[int], "max_delay": NotRequired[str], "max_losses": NotRequired[int],
     "multiplier": NotRequired[float], "retry_on": NotRequired["RetryOn | None"]})
+RetryCorrection = TypedDict("RetryCorrection", {"latest": NotRequired[bool | None],
+    "parameters": NotRequired[dict[str, Any] | None], "unset": NotRequired[list[str] | None]})
 RetryOn = TypedDict("RetryOn", {"connection": NotRequired[bool], "exit_codes": NotRequired[list[str]],
     "http_status": NotRequired[list[str]], "other": NotRequired[bool], "signal": NotRequired[bool],
     "timeout": NotRequired[bool]})
@@ -469,6 +479,7 @@ RruleTrigger = TypedDict("RruleTrigger", {"business_days": NotRequired["Business
     "timezone": NotRequired[str], "type": Literal['rrule']})
 Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at": str | None,
     "host_grid": NotRequired["list[RunHostGrid]"], "host_steps": NotRequired[list[str]], "id": str,
+    "later_run": NotRequired[str | None], "later_run_id": NotRequired[str | None],
     "retry_from": NotRequired[str | None], "started_at": str | None, "status": "RunStanding", "steps": "list[Step]",
     "task_id": str})
 RunHostGrid = TypedDict("RunHostGrid", {"hosts": list[str], "reason": NotRequired[str | None], "statuses": list[str]})
@@ -477,7 +488,8 @@ RunRequest = TypedDict("RunRequest", {"date": NotRequired[str | None], "delay": 
     "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
     "priority": NotRequired[int | None]})
 RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None],
-    "override_calendar": NotRequired[str | None]})
+    "latest": NotRequired[bool | None], "override_calendar": NotRequired[str | None],
+    "parameters": NotRequired[dict[str, Any] | None], "unset": NotRequired[list[str] | None]})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
 Secret = TypedDict("Secret", {"allow": NotRequired["SecretScope | None"], "name": str, "updated_at": str,
     "updated_by": str, "version": int})

@@ -4070,6 +4070,8 @@ export interface components {
             digests: components["schemas"]["ApprovalDigests"];
             /** @description When it times out; null if it waits indefinitely. */
             expires_at: string | null;
+            /** @description Present if the run would wait for it after the approval. Lists omit it. */
+            hold?: components["schemas"]["TaskHold"];
             /**
              * Format: uuid
              * @description The step's execution.
@@ -4150,6 +4152,8 @@ export interface components {
              * @description The step's execution, whose `result` has the other fields.
              */
             execution_id: string;
+            /** @description Present if the run would wait for it after the approval. Lists omit it. */
+            hold?: components["schemas"]["TaskHold"];
         };
         /** @description SHA-256 digests of the parts of an approval. */
         ApprovalDigests: {
@@ -5419,6 +5423,8 @@ export interface components {
             trigger: components["schemas"]["TriggeredBy"];
             /** @description What the execution is waiting for; null while it runs and once it has ended. */
             waiting_for: string | null;
+            /** @description In the response to a start: that it was skipped, or that it moves a watermark, with the remedy. */
+            warnings?: string[];
         };
         /** @description A change to a queued execution. */
         ExecutionChange: {
@@ -5438,8 +5444,14 @@ export interface components {
         };
         /** @description The options of a retry. */
         ExecutionRetry: {
+            /** @description Whether a workflow continues with the current definition of its task. Other retries always use it. Default: false. */
+            latest?: boolean | null;
             /** @description The reason for running despite enforced calendars. It requires the role `admin`, and is recorded. */
             override_calendar?: string | null;
+            /** @description Values that replace those of the job, by name. The others stay. */
+            parameters?: Record<string, unknown> | null;
+            /** @description Parameters whose values are removed. They get their defaults, if the task still declares them. */
+            unset?: string[] | null;
         };
         /** @description An explanation of a task's schedule and state. */
         Explanation: {
@@ -5505,6 +5517,8 @@ export interface components {
              * @description The first of them.
              */
             execution_id: string;
+            /** @description How the first attempt of that execution failed, if its error or its last line differs. */
+            first_cause?: string | null;
             /** @description Present and true if the step, or one that called it, has `allow_failure`. Such failures are listed last. */
             is_allowed?: boolean;
             /** @description The last lines of the first. Only the output of a run's first 100 failures is read. */
@@ -6200,7 +6214,7 @@ export interface components {
         LedgerHealth: {
             /** @description Whether there may be more tasks than are listed. */
             is_partial: boolean;
-            /** @description An occurrence of each task that has succeeded late within the last day. */
+            /** @description For each task, an occurrence that is still pending after its deadline, or that has succeeded late within the last day. */
             late: components["schemas"]["LedgerItem"][];
             /** @description The latest occurrence of each task for which it failed or is missing. Excused and pending ones do not count. */
             unhealthy: components["schemas"]["LedgerItem"][];
@@ -7025,6 +7039,8 @@ export interface components {
                 trigger: components["schemas"]["TriggeredBy"];
                 /** @description What the execution is waiting for; null while it runs and once it has ended. */
                 waiting_for: string | null;
+                /** @description In the response to a start: that it was skipped, or that it moves a watermark, with the remedy. */
+                warnings?: string[];
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -7042,6 +7058,8 @@ export interface components {
                  * @description The first of them.
                  */
                 execution_id: string;
+                /** @description How the first attempt of that execution failed, if its error or its last line differs. */
+                first_cause?: string | null;
                 /** @description Present and true if the step, or one that called it, has `allow_failure`. Such failures are listed last. */
                 is_allowed?: boolean;
                 /** @description The last lines of the first. Only the output of a run's first 100 failures is read. */
@@ -7949,7 +7967,7 @@ export interface components {
              *     Default: `1m`.
              */
             grace?: string;
-            /** @description Which missed occurrences are run. */
+            /** @description Which missed occurrences are run. Default: `run_latest`. */
             policy?: components["schemas"]["MisfirePolicy"];
             /**
              * @description A missed occurrence older than this, plus jitter, is never run. Default: 366 days with
@@ -8988,6 +9006,15 @@ export interface components {
             multiplier?: number;
             retry_on?: components["schemas"]["RetryOn"] | null;
         };
+        /** @description What a retry changes. Each field needs the right to start the task, and is recorded. */
+        RetryCorrection: {
+            /** @description Whether a workflow continues with the current definition of its task. Other retries always use it. Default: false. */
+            latest?: boolean | null;
+            /** @description Values that replace those of the job, by name. The others stay. */
+            parameters?: Record<string, unknown> | null;
+            /** @description Parameters whose values are removed. They get their defaults, if the task still declares them. */
+            unset?: string[] | null;
+        };
         /** @description The failure classes that are retried. Any other failure is final. */
         RetryOn: {
             /** @description Connections that failed or broke. */
@@ -9095,6 +9122,10 @@ export interface components {
              * @description The run's id: the `run_id` of all its executions, and the id of the first.
              */
             id: string;
+            /** @description With `later_run_id`: a sentence that names that run, and the step that it has passed. */
+            later_run?: string | null;
+            /** @description For a run that is unsuccessful or being retried: a later run whose work a retry may undo. */
+            later_run_id?: string | null;
             /** @description With `cleaned_up_by`: the `from` of a retry that also repeats the steps that succeeded before the failure. */
             retry_from?: string | null;
             /** @description When its first execution was queued. */
@@ -9163,8 +9194,14 @@ export interface components {
             failed_cases?: boolean | null;
             /** @description The step to repeat, with all that follow it. Without it, the run continues from what failed. */
             from?: string | null;
+            /** @description Whether a workflow continues with the current definition of its task. Other retries always use it. Default: false. */
+            latest?: boolean | null;
             /** @description The reason for running despite enforced calendars. It requires the role `admin`, and is recorded. */
             override_calendar?: string | null;
+            /** @description Values that replace those of the job, by name. The others stay. */
+            parameters?: Record<string, unknown> | null;
+            /** @description Parameters whose values are removed. They get their defaults, if the task still declares them. */
+            unset?: string[] | null;
         };
         /**
          * @description The status of a run.
@@ -12142,7 +12179,11 @@ export interface operations {
             path?: never;
             cookie?: never;
         };
-        requestBody?: never;
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["RetryCorrection"] | null;
+            };
+        };
         responses: {
             /** @description The operation, with the number of its executions */
             202: {
@@ -14154,7 +14195,7 @@ export interface operations {
                     "application/json": components["schemas"]["Execution"];
                 };
             };
-            /** @description The execution succeeded, has not ended, or was skipped by its condition, or an enforced calendar forbids it */
+            /** @description The execution succeeded, has not ended, or was skipped by its condition, an enforced calendar forbids it, or its values do not fit its task */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -18036,7 +18077,10 @@ export interface operations {
     };
     resume_task: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description First gives its waiting jobs its current definition. It needs the right to start the task, and is recorded */
+                latest?: boolean;
+            };
             header?: never;
             path: {
                 /** @description The task's id */
@@ -18055,7 +18099,7 @@ export interface operations {
                     "application/json": components["schemas"]["Task"];
                 };
             };
-            /** @description The task is finished */
+            /** @description The task is finished, or the values of a job do not fit its current definition */
             409: {
                 headers: {
                     [name: string]: unknown;

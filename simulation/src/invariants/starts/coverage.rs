@@ -2,6 +2,7 @@
 
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
+use escapement_domain::extension::EventExtension;
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
 
@@ -20,10 +21,12 @@ enum Case {
     Join,
     Delay,
     Yield,
+    HeldRun,
+    Redefinition,
 }
 
 /// Each case, and how often it must occur.
-const FLOORS: [(Case, usize); 10] = [
+const FLOORS: [(Case, usize); 12] = [
     (Case::StartUnderHold, 5),
     (Case::StartInWindow, 5),
     (Case::OverriddenAttempt, 1),
@@ -34,6 +37,8 @@ const FLOORS: [(Case, usize); 10] = [
     (Case::Join, 5),
     (Case::Delay, 5),
     (Case::Yield, 1),
+    (Case::HeldRun, 1),
+    (Case::Redefinition, 1),
 ];
 
 /// The coverage minimums that the simulation missed.
@@ -67,6 +72,8 @@ fn case_of(models: &TaskModels, record: &Record) -> Option<Case> {
         Event::TaskSkipped { occurrence: Occurrence::Event(_), reason: SkipReason::Overlap, .. } => {
             Case::SkippedEvent
         }
+        Event::Extension(EventExtension::RunHeld(..)) => Case::HeldRun,
+        Event::Extension(EventExtension::ExecutionRedefined(..)) => Case::Redefinition,
         event => match event.start_event()? {
             StartEvent::Joined(..) => Case::Join,
             StartEvent::DelayEnded(..) => Case::Delay,

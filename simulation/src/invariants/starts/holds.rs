@@ -1,4 +1,4 @@
-//! *held*: nothing begins while its task is held.
+//! *held*: nothing begins while its task is held. Nor does the work after an approval, or another attempt of a task without steps.
 //!
 //! *enforced*: without an override, nothing begins and no manual start, retry or timer opens in an enforced window. That is judged from
 //! the calendar's window, not from its recorded state, which must open on time. Only a call inherits an override.
@@ -58,11 +58,18 @@ impl HoldChecker {
         self.check(evidence, models, record)
     }
 
-    fn check(&self, evidence: &Evidence, models: &TaskModels, record: &Record) -> Checked {
+    pub(super) fn check(&self, evidence: &Evidence, models: &TaskModels, record: &Record) -> Checked {
         let Some((task, id)) = models.of(record).zip(record.event.execution()) else { return Ok(()) };
-        let begins = matches!(record.event, Event::TaskStarted { .. })
-            && task.open.get(&id).is_some_and(|open| !open.has_begun());
-        ensure(!begins || !task.is_held, "held", || format!("{id} begins under a hold"))?;
+        let (id, begins) = match record.event {
+            Event::TaskScheduled { occurrence: Occurrence::Step { run, step: 1, .. }, .. } => {
+                (run, task.definition.steps().first().is_some_and(|first| first.approval().is_some()))
+            }
+            _ if id.is_step() => return Ok(()),
+            Event::TaskStarted { .. } => (id, task.open.get(&id).is_some_and(|open| !open.has_begun())),
+            _ => (id, false),
+        };
+        let is_attempt = matches!(record.event, Event::TaskStarted { .. }) && !task.rules.is_workflow();
+        ensure(!(begins || is_attempt) || !task.is_held, "held", || format!("{id} begins under a hold"))?;
 
         let header = &record.header;
         let Some(freeze) = self.freezes.get(&header.tenant).filter(|_| !task.rules.calendars.is_empty())

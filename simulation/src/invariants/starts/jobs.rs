@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::event::{Event, GiveUpCause, RequeueCause, SkipReason};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -123,6 +124,14 @@ impl JobChecker {
         let until = self.delayed_until.get(&id).copied();
         match &record.event {
             Event::TaskReopened { .. } => drop(self.delayed_until.remove(&id)),
+            Event::Extension(EventExtension::ExecutionRedefined(.., binding, _)) => {
+                let values = binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
+                let is_kept = self.requested.get(&id).is_none_or(|job| values == Some(job.parameters));
+                let is_waiting = task.open.get(&id).is_some_and(|open| !open.is_running);
+                ensure(is_kept && is_waiting, "job-key", || {
+                    format!("{id} is redefined while it runs, or with {values:?}")
+                })?;
+            }
             Event::TaskStarted { .. } => {
                 ensure(until <= Some(record.header.at), "job-delay", || {
                     format!("{id} begins before {until:?}")
@@ -149,7 +158,7 @@ impl JobChecker {
             let Some(task) = models.get(wait.tenant, wait.task) else { return false };
             let Some(open) = task.open.get(id) else { return false };
             if open.options.delay.is_some()
-                || task.is_held && !open.has_begun()
+                || task.is_held && !open.is_running
                 || open.obeys_calendars() && models.is_frozen(wait.tenant, task)
             {
                 wait.since = record.header.at;

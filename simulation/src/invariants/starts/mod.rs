@@ -22,13 +22,16 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut bulk = bulk::BulkChecker::default();
 
     let mut found = Vec::new();
-    for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
-        let checked = [
-            holds.read(evidence, &models, record),
-            jobs.read(evidence, &models, record),
-            backfills.read(record),
-            bulk.read(record),
-        ];
+    for record in &evidence.records {
+        let checked = match record.event.is_of_step() {
+            true => vec![holds.check(evidence, &models, record)],
+            false => vec![
+                holds.read(evidence, &models, record),
+                jobs.read(evidence, &models, record),
+                backfills.read(record),
+                bulk.read(record),
+            ],
+        };
         for (invariant, why) in checked.into_iter().filter_map(Result::err) {
             let detail = format!("{} in record {}: {why}", record.event.name(), record.header.sequence);
             found.push(Violation { invariant, detail });

@@ -12,7 +12,7 @@
 //! - *tests-recorded*: see [`test_history`].
 //! - *quarantine-kept*: see [`quarantine`].
 //!
-//! The model takes nothing from what the state machine says that a retry keeps.
+//! Of what the state machine says that a retry keeps, the model takes only which approvals are asked for again.
 
 mod calls;
 mod coverage;
@@ -160,9 +160,14 @@ impl Checker {
 
     fn read_workflow_event(&mut self, record: &Record, event: &WorkflowEvent) -> Checked {
         match event {
-            WorkflowEvent::WorkflowResumed { run, from, .. } => {
-                self.runs.entry(*run).and_modify(|run| run.retry(*from));
-                Ok(())
+            WorkflowEvent::WorkflowResumed { run: id, task, from, kept, .. } => {
+                let has_later_run = self.runs.iter().any(|(other, run)| other > id && run.task == *task);
+                let Some(run) = self.runs.get_mut(id) else { return Ok(()) };
+                run.retry(*from);
+                let asks_again = run.ask_again(|step| kept.iter().all(|it| usize::from(it.step) != step));
+                ensure(!asks_again || has_later_run, "approved", || {
+                    format!("run {id} discards an approval for no reason")
+                })
             }
             WorkflowEvent::MatrixExpanded { run: id, step, matrix, .. } => {
                 let step = usize::from(*step);

@@ -149,6 +149,17 @@ impl RunModel {
         }
     }
 
+    /// Forgets the granted approvals that a retry has dropped, and keeps the steps after them. Returns whether there are any.
+    pub(super) fn ask_again(&mut self, is_dropped: impl Fn(usize) -> bool) -> bool {
+        let is_granted = |step: &usize| {
+            self.step(*step).approval().is_some() && self.status(*step) == Some(Status::Succeeded)
+        };
+        let dropped =
+            Vec::from_iter((0..self.steps.len()).filter(is_granted).filter(|step| is_dropped(*step)));
+        dropped.iter().for_each(|step| self.steps[*step] = StepModel::default());
+        !dropped.is_empty()
+    }
+
     pub(super) fn is_decided(&self, step: usize) -> bool {
         let model = &self.steps[step];
         model.settled.is_some() || model.total.is_some() || model.executions.contains_key(&None)

@@ -1,6 +1,6 @@
 //! Holds and enforced calendars. Both park a task's executions outside the queue, where their timeouts do not run.
 //!
-//! Invariants: an execution is parked exactly while it has not begun and a hold applies to it, unless its task awaits a review.
+//! Invariants: an execution is parked exactly while [`Replica::hold_on`] names a hold, unless its task awaits a review.
 //! Each grant checks that again. A calendar is closed before
 //! anything is granted at or after the time until which it is known to be open.
 
@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::capability::Capability;
 use crate::event::{Event, PauseCause};
 use crate::execution::state::Execution;
 use crate::footprint::account;
@@ -109,7 +110,7 @@ impl Replica {
         task.rules.calendars.iter().filter_map(closed).max_by_key(|(_, until)| *until)
     }
 
-    pub(super) fn hold_on_task(&self, task: &Task, overrides: bool) -> Option<Hold> {
+    pub(in crate::replica) fn hold_on_task(&self, task: &Task, overrides: bool) -> Option<Hold> {
         if self.is_held(task) && !Defect::IgnoredHold.is_planted() {
             return Some(Hold::Paused);
         }
@@ -117,14 +118,28 @@ impl Replica {
         (!Defect::IgnoredCalendar.is_planted()).then(|| Hold::Calendar(name.clone(), until))
     }
 
-    /// Why an open execution may not begin.
+    /// Why an open execution may not begin, or may not have its next attempt.
     #[must_use]
     pub fn hold_on(&self, open: &Execution) -> Option<Hold> {
+        let task = || self.tasks.get(open.slot).filter(|task| task.id == open.task);
+        if open.awaits_retry() {
+            let is_kept = self.supports(Capability::RetryRules)
+                && self.is_held(task()?)
+                && !Defect::UnheldRetry.is_planted()
+                && (!open.id.is_step() || self.workflow_run(open.run())?.has_implicit_steps());
+            return is_kept.then_some(Hold::Paused);
+        }
         if open.id.is_step() || open.has_begun() || open.is_delayed() {
             return None;
         }
-        let task = self.tasks.get(open.slot).filter(|task| task.id == open.task)?;
-        self.hold_on_task(task, open.options().override_reason.is_some())
+        self.hold_on_task(task()?, open.options().override_reason.is_some())
+    }
+
+    /// Applies the present holds to retries, in the format that introduces that rule.
+    pub(in crate::replica) fn review_holds_for_retries(&mut self) {
+        if self.supports(Capability::RetryRules) {
+            self.holds.reviews.extend(self.holds.tasks.iter().map(|task| (*task, None)));
+        }
     }
 
     /// Whether a calendar keeps an execution from beginning.
@@ -181,7 +196,8 @@ impl Replica {
                 self.holds.reviews.range((tenant, TaskId(0))..=(tenant, TaskId(u128::MAX))).next()
         {
             if let Some(task) = self.task(key.0, key.1).filter(|_| after.is_none()) {
-                reviewed.extend(self.open_before_backlog(task));
+                let listed = self.open_before_backlog(task).copied();
+                reviewed.extend(listed.flat_map(|id| self.retrying_actions(id).chain([id])));
             }
             let batch: Vec<_> = self.backlogs.after(key, after).take(REVIEWED_PER_RECORD).collect();
             if batch.len() == REVIEWED_PER_RECORD {
@@ -191,7 +207,10 @@ impl Replica {
             }
             reviewed.extend(batch);
         }
-        reviewed.into_iter().for_each(|id| self.update_parking(id));
+        for id in reviewed {
+            self.update_parking(id);
+            self.review_held_run(id);
+        }
     }
 
     /// Whether a hold keeps the timeouts of an execution from running.

@@ -59,8 +59,10 @@ impl ApplyContext<'_> {
             return;
         }
 
-        let ready =
-            self.replica.with_key(task, key).filter(|open| !open.is_delayed() && !open.waits_for_turn(task));
+        let ready = self
+            .replica
+            .with_key(task, key)
+            .filter(|open| !open.is_delayed() && !self.replica.waits_for_turn(open, task));
         if let Some(next) = ready.min_by_key(|open| open.turn).map(|open| open.id) {
             self.release((job.tenant, job.task), next, cause);
         }

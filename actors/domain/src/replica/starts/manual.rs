@@ -202,7 +202,7 @@ impl ApplyContext<'_> {
         let open = self.replica.executions.get(&execution).filter(|open| open.tenant == self.tenant);
         let open = open.ok_or(Rejection::NoSuchExecution)?;
         let status = open.status();
-        if open.has_begun() || execution.is_step() {
+        if open.has_begun() && self.replica.hold_on_run(open).is_none() || execution.is_step() {
             return Err(Rejection::WrongStatus { status });
         }
         self.record_override(execution, self.override_reason.clone());

@@ -194,6 +194,7 @@ impl Replica {
                     open.change_options(|it| it.override_reason = Some(reason.clone()))
                 });
                 self.update_parking(*id);
+                self.review_held_run(*id);
             }
             StartEvent::Joined(_, id) => {
                 self.change_execution(*id, |open| {

@@ -1,16 +1,19 @@
 //! Where a new execution stands among the others of its task, and which of them runs next.
 //!
 //! Invariant: unless a task allows overlap, a start opens or releases an execution that takes turns only while all others are held.
+//! The runs with a watermark take turns among themselves even if it does.
 
 use std::cmp::Reverse;
 
 use super::{Decision, Start};
+use crate::capability::Capability;
 use crate::event::{Event, ReleaseCause, SkipReason};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::ExecutionId;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::planted::Defect;
+use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backlog::LISTED_JOBS_MAX;
 use crate::replica::budget::VISIT_COST;
@@ -124,7 +127,10 @@ impl ApplyContext<'_> {
         };
         // Most ends have nothing to release.
         let is_independent = task.activity.open.is_empty() || task.rules.overlap == Overlap::Allow;
-        let has_turns = !is_independent || self.replica.backlogs.first_in_line(task).is_some();
+        let is_load = |open: &Execution| self.replica.is_serial_load(open);
+        let frees_load = is_load(ended)
+            || ended.options().key.as_ref().is_some_and(|key| self.replica.with_key(task, key).any(is_load));
+        let has_turns = !is_independent || frees_load || self.replica.backlogs.first_in_line(task).is_some();
 
         let cause = ReleaseCause::Ended { earlier: ended.id };
         self.release_key(ended, cause);
@@ -141,7 +147,7 @@ impl ApplyContext<'_> {
             return;
         }
 
-        if open.waits_for_turn(task) {
+        if self.replica.waits_for_turn(&open, task) {
             self.pass_turn((open.tenant, open.task), ReleaseCause::OverlapAllowed, Some(id));
         } else if open.options().key.is_some() {
             self.release_key(&open, ReleaseCause::OverlapAllowed);
@@ -161,7 +167,8 @@ impl ApplyContext<'_> {
         else {
             return;
         };
-        for id in Vec::from_iter(self.rivals(task).map(|open| open.id)) {
+        let free = self.rivals(task).filter(|open| !self.replica.is_serial_load(open));
+        for id in Vec::from_iter(free.map(|open| open.id)) {
             self.offer_turn(id);
         }
         self.pass_turn(key, ReleaseCause::OverlapAllowed, None);
@@ -178,9 +185,30 @@ impl ApplyContext<'_> {
             }
 
             let has_room = task.activity.open.len() < OPEN_EXECUTIONS_PER_TASK_MAX;
-            let Some(next) = self.replica.backlogs.first_in_line(task).filter(|_| has_room) else { return };
+            let in_line = self.replica.backlogs.first_in_line(task).and_then(|id| self.replica.execution(id));
+            let next = match in_line.filter(|_| has_room) {
+                Some(open) if !self.replica.is_serial_load(open) => Some(open.id),
+                in_line => self.next_load(task, in_line.map(|open| &**open)),
+            };
+            let Some(next) = next else { return };
             self.release(key, next, cause);
         }
+    }
+
+    /// The run with a watermark whose turn it is, in a task that allows overlap.
+    fn next_load(&self, task: &Task, in_line: Option<&Execution>) -> Option<ExecutionId> {
+        if !self.replica.supports(Capability::RetryRules) {
+            return None;
+        }
+        self.charge(VISIT_COST * task.activity.open.len());
+        let loads =
+            Vec::from_iter(self.rivals(task).filter(|it| self.replica.is_serial_load(it)).chain(in_line));
+        let has_free_key = |open: &&&Execution| {
+            let mut jobs = open.options().key.iter().flat_map(|key| self.replica.with_key(task, key));
+            jobs.all(|other| other.stage == Stage::Held)
+        };
+        let next = loads.iter().filter(has_free_key).min_by_key(|open| open.turn)?;
+        loads.iter().all(|open| open.stage == Stage::Held).then_some(next.id)
     }
 
     /// Whether a task's turn is free, or with executions that only wait in the queue.
@@ -238,9 +266,15 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Execution {
-    /// Whether this held execution is released in its task's order. Otherwise only its key or its delay holds it.
-    pub(super) fn waits_for_turn(&self, task: &Task) -> bool {
-        self.is_in_line() || task.rules.overlap != Overlap::Allow && !self.is_backlog()
+impl Replica {
+    /// Whether a held execution is released in its task's order. Otherwise only its key or its delay holds it.
+    pub(super) fn waits_for_turn(&self, open: &Execution, task: &Task) -> bool {
+        open.is_in_line()
+            || (task.rules.overlap != Overlap::Allow || self.is_serial_load(open)) && !open.is_backlog()
+    }
+
+    /// Whether an execution has a watermark, and so takes turns whatever its task has become.
+    pub(super) fn is_serial_load(&self, open: &Execution) -> bool {
+        open.is_load() && self.supports(Capability::RetryRules) && !Defect::OverlappingLoads.is_planted()
     }
 }

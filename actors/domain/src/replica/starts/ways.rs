@@ -11,6 +11,7 @@ use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
+use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backfills::Backfill;
 use crate::replica::backlog::LISTED_JOBS_MAX;
@@ -243,7 +244,7 @@ impl ApplyContext<'_> {
         binding
     }
 
-    /// Holds an execution that was just reopened if it must wait: a call or an incremental load for its turn, and a job for its key.
+    /// Holds an execution that was just reopened if it must wait for its turn or for its key.
     pub(in crate::replica) fn admit_reopened(&mut self, id: ExecutionId) {
         let Some(open) = self.replica.executions.get(&id).filter(|_| self.replica.has_start_rules()) else {
             return;
@@ -253,9 +254,20 @@ impl ApplyContext<'_> {
         let is_ahead = |other: &Execution| other.id != id && other.stage != Stage::Held;
         let follows_key =
             open.options().key.as_ref().is_some_and(|key| self.replica.with_key(task, key).any(is_ahead));
-        let follows_turn = (open.caller().is_some() || open.options().is_exclusive)
-            && task.rules.overlap != Overlap::Allow
-            && self.rivals(task).any(is_ahead);
+        let waited_at_first = self.replica.supports(Capability::RetryRules)
+            && open.takes_turns()
+            && !matches!(open.occurrence, Occurrence::Timer { .. })
+            && !self.takes_turns_by_host(open)
+            && !Defect::OverlappingRetry.is_planted();
+        let follows_turn = match task.rules.overlap {
+            Overlap::Allow => {
+                self.replica.is_serial_load(open) && self.rivals(task).any(|it| it.is_load() && is_ahead(it))
+            }
+            _ => {
+                (waited_at_first || open.caller().is_some() || open.options().is_exclusive)
+                    && self.rivals(task).any(is_ahead)
+            }
+        };
         if follows_key || follows_turn {
             self.record(open.tenant, StartEvent::Yielded(open.task, id).into());
         }

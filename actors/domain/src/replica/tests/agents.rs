@@ -313,6 +313,45 @@ fn a_run_without_a_matching_host_fails() {
 }
 
 #[test]
+fn a_retry_waits_only_for_the_hosts_that_are_busy() {
+    let mut world = World::with_agents("a b", &on(each()));
+    let first = world.run_patch();
+    let before = world.replica.execution(first).expect("open").clone();
+    world.end_on("a", failed());
+    world.end_on("b", failed());
+    world.run_patch();
+    world.end_on("a", succeeded());
+
+    let recalled = RecalledWorkflow {
+        version: 1,
+        definition: None,
+        steps: Vec::new(),
+        from: None,
+        requesters: Vec::new(),
+    };
+    let reopening = Reopening {
+        execution: first,
+        task: TASK,
+        occurrence: before.occurrence,
+        scheduled_at: before.scheduled_at,
+        status: Status::Failed,
+        attempts: 1,
+        retry_items: None,
+        cause: None,
+        as_of: world.index,
+        run: None,
+        binding: None,
+        workflow: Some(Box::new(recalled)),
+        skip: None,
+    };
+    world.client(Request::RetryExecution(Box::new(reopening))).expect("retried");
+    let run_on = |world: &World, host| world.replica.execution(world.attempt_on(host).0).expect("open").run();
+    assert!(run_on(&world, "a") == first && run_on(&world, "b") != first);
+    world.end_on("b", succeeded());
+    assert_eq!(run_on(&world, "b"), first);
+}
+
+#[test]
 fn a_retry_repeats_only_the_failed_hosts_of_the_first_set() {
     let mut world = World::with_agents("a b c", &on(each()));
     let relabel = |to| AgentRequest::Label { name: "a".into(), labels: Arc::new(role(to)) };

@@ -346,20 +346,98 @@ fn a_priority_also_orders_the_executions_that_take_turns() {
 }
 
 #[test]
-fn a_hold_lets_begun_work_finish_and_stops_the_timeouts_of_the_rest() {
-    let retry = Retry { max_attempts: 2, ..Retry::DEFAULT };
-    let mut world = world_of(&[Definition { retry, queue_timeout: Some(Span(100)), ..queued() }]);
-    let begun = run(&mut world, 1, NewJob::default());
-    let attempt = only_lease(&mut world, begun);
-    let waiting = run(&mut world, 1, NewJob::default());
-    hold(&mut world, TASK);
+fn a_hold_stops_the_timeouts_of_waiting_jobs_and_keeps_retries_from_format_25() {
+    for (format, retries_under_hold) in [(24, 1), (25, 0)] {
+        let retry = Retry { max_attempts: 2, ..Retry::DEFAULT };
+        let task = Definition { retry, queue_timeout: Some(Span(100)), ..queued() };
+        let mut world = in_format(format, || world_of(&[task]));
+        let begun = run(&mut world, 1, NewJob::default());
+        let attempt = only_lease(&mut world, begun);
+        run(&mut world, 1, NewJob::default());
+        hold(&mut world, TASK);
 
-    complete(&mut world, attempt, failed()).expect("accepted");
-    pass(&mut world, 3_600_000);
-    only_lease(&mut world, begun);
+        complete(&mut world, attempt, failed()).expect("accepted");
+        pass(&mut world, 3_600_000);
+        assert_eq!(leased(&mut world).len(), retries_under_hold);
+        world.client(Request::ResumeTask { task: TASK }).expect("resumed");
+        pass(&mut world, 99);
+        assert_eq!(leased(&mut world).len(), 2 - retries_under_hold);
+    }
+}
+
+#[test]
+fn a_manual_retry_waits_for_the_running_execution_from_format_25() {
+    for (format, beside) in [(24, 1), (25, 0)] {
+        let mut world = in_format(format, || world_of(&[serial(queued())]));
+        run(&mut world, 1, NewJob::default());
+        let first = world.only_open();
+        world.client(Request::CancelExecution { execution: first.id }).expect("cancelled");
+        let second = run(&mut world, 1, NewJob::default());
+        let attempt = only_lease(&mut world, second);
+
+        world.client(Request::RetryExecution(reopening(&first))).expect("retried");
+        assert_eq!(leased(&mut world).len(), beside);
+        complete(&mut world, attempt, AttemptOutcome::Succeeded(None)).expect("accepted");
+        assert_eq!(leased(&mut world).len(), 1 - beside);
+    }
+}
+
+fn declaring(names: &[&str], base: Definition) -> Definition {
+    let parameter =
+        crate::task::parameters::Parameter { schema: "{}".into(), default: Some("0".into()), from: None };
+    Definition { parameters: names.iter().map(|name| ((*name).into(), parameter.clone())).collect(), ..base }
+}
+
+pub(super) fn replace(world: &mut World, definition: &Definition) {
+    let NewTask { rules, definition, .. } = new_task(1, definition, None);
+    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
+    world.client(update).expect("updated");
+}
+
+fn lost_value(name: &str) -> Result<Accepted, Rejection> {
+    Err(Rejection::Extension(crate::extension::RejectionExtension::LostValue(name.into(), Since)))
+}
+
+#[test]
+fn a_retry_that_would_lose_a_value_is_refused_until_the_task_declares_it_again() {
+    let mut world = world_of(&[declaring(&["dry_run"], queued())]);
+    run(&mut world, 1, NewJob::new(Some(Sealed::in_clear(r#"{"dry_run":true}"#.into()))));
+    let job = world.only_open();
+    world.client(Request::CancelExecution { execution: job.id }).expect("cancelled");
+
+    for names in [&["simulate"][..], &[]] {
+        replace(&mut world, &declaring(names, queued()));
+        assert_eq!(world.client(Request::RetryExecution(reopening(&job))), lost_value("dry_run"));
+    }
+    replace(&mut world, &declaring(&["dry_run"], queued()));
+    world.client(Request::RetryExecution(reopening(&job))).expect("retried");
+    assert_eq!(world.only_open().parameters(), Some(r#"{"dry_run":true}"#));
+}
+
+#[test]
+fn held_jobs_get_the_current_definition_with_their_values_or_none_does() {
+    let old = Definition { action: Action::Queue { queue: "old".into(), payload: None }, ..queued() };
+    let mut world = world_of(&[declaring(&["a"], old)]);
+    hold(&mut world, TASK);
+    let job = run(&mut world, 1, NewJob::new(Some(Sealed::in_clear(r#"{"a":1}"#.into()))));
+    let redefine = |version| {
+        Request::Extension(crate::extension::RequestExtension::Redefine(TASK, version, vec![job], Since))
+    };
+
+    replace(&mut world, &declaring(&["b"], queued()));
+    assert_eq!(world.client(redefine(2)), lost_value("a"));
+    replace(&mut world, &declaring(&["a", "b"], queued()));
+    assert_eq!(world.client(redefine(2)), Err(Rejection::VersionMismatch { current: 3 }));
+
+    world.client(redefine(3)).expect("redefined");
+    assert_eq!(leased(&mut world), []);
     world.client(Request::ResumeTask { task: TASK }).expect("resumed");
-    pass(&mut world, 99);
-    only_lease(&mut world, waiting);
+    only_lease(&mut world, job);
+    assert_eq!(
+        (world.only_open().task_version, world.only_open().parameters()),
+        (3, Some(r#"{"a":1,"b":0}"#))
+    );
+    assert_eq!(world.replica.memory_usage(None), restored(&world.replica).memory_usage(None));
 }
 
 #[test]

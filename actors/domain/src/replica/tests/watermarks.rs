@@ -65,6 +65,18 @@ fn a_queued_run_reads_the_watermark_when_it_starts() {
 }
 
 #[test]
+fn queued_runs_take_turns_although_their_task_now_allows_overlap() {
+    let mut world = loaded();
+    (0..3).for_each(|_| start(&mut world));
+    super::starts::replace(&mut world, &Definition { overlap: Overlap::Allow, ..definition() });
+
+    for since in 5..8 {
+        assert_eq!(world.open().iter().filter(|open| open.grant().is_some()).count(), 1);
+        finish(&mut world, since, &format!(r#"{{"last":{}}}"#, since + 1));
+    }
+}
+
+#[test]
 fn a_string_parameter_gets_a_numeric_watermark_as_text() {
     let mut world = loaded_with(r#"{"type":"string"}"#);
     start(&mut world);

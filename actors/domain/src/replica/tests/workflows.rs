@@ -1,6 +1,7 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
 mod bounds;
+mod holds;
 mod joins;
 mod rollouts;
 mod split;

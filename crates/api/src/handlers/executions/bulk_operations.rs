@@ -3,10 +3,12 @@
 use actix_web::HttpResponse;
 use escapement_domain::bulk_operation::{self as domain, BulkAction, Refusal};
 use escapement_domain::identifier::{CommandId, ExecutionId};
+use escapement_formats::json::{Shape, read};
 use escapement_responses::List;
 use escapement_responses::bulk_operations::{BulkOperation, BulkOutcomes};
 use escapement_responses::executions::NotRetried;
 use escapement_service::ServiceError;
+use escapement_service::executions::corrections::RetryCorrection;
 
 use super::dead_letters::not_retried;
 use crate::openapi::parameters::{ExecutionSearch, IdempotencyKey, ReadConsistency};
@@ -45,6 +47,7 @@ fn response(operation: &domain::BulkOperation) -> BulkOperation {
         ExecutionSearch,
         IdempotencyKey,
     ),
+    request_body = Option<RetryCorrection>,
     responses(
         (status = 202, description = "The operation, with the number of its executions", body = BulkOperation),
         (status = 409, description = "Not every node supports bulk operations yet"),
@@ -53,8 +56,10 @@ fn response(operation: &domain::BulkOperation) -> BulkOperation {
 )]
 pub(crate) async fn start(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
-    call.no_content(&body)?;
-    let caller = call.writer(None)?;
+    let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
+    let correction = node.map(|node| read::document(node, RetryCorrection::read)).transpose();
+    let correction = correction.map_err(Problem::invalid)?.unwrap_or_default();
+    let caller = call.writer(node.filter(|_| !correction.is_empty()))?;
 
     if !parameters.has("action") {
         parameters.refuse("action", "action is required: `retry` or `cancel`");
@@ -71,7 +76,8 @@ pub(crate) async fn start(call: Call, body: Content) -> HandlerResult {
     filter.to = parameters.instant("to");
     parameters.finish()?;
 
-    let operation = call.service.execution_service().start_bulk(&caller, action, &filter).await?;
+    let service = call.service.correcting(correction).await?;
+    let operation = service.execution_service().start_bulk(&caller, action, &filter).await?;
     Ok(HttpResponse::Accepted().json(response(&operation)))
 }
 

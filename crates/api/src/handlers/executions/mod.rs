@@ -16,13 +16,14 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use escapement_domain::execution::state::Status as DomainStatus;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Shape, read};
+use escapement_formats::json::{Field, Node, Shape, ValidationErrors, read};
 use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;
 use escapement_responses::causes::FailureCause;
 use escapement_responses::delays::DelayExplanation;
 use escapement_responses::execution_extension::ExtendedExecution;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
+use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::executions::ending::WAIT_MAX;
 use escapement_service::executions::overrides::{CalendarOverride, ExecutionRetry};
 use escapement_service::executions::service::{LogQuery, OpenExecutionState};
@@ -372,6 +373,19 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
     Ok(HttpResponse::Accepted().json(execution_response(&call, &caller, &row)))
 }
 
+/// Reads the body of a retry: its own fields with `read`, and those of its correction.
+pub(crate) fn read_retry<T>(
+    node: Option<Node<'_>>,
+    read: fn(&Field<'_>, &mut ValidationErrors) -> Option<T>,
+) -> Result<(Option<T>, RetryCorrection), Problem> {
+    let Some(node) = node else { return Ok((None, RetryCorrection::default())) };
+    let both = read::document(node, |body, errors| {
+        let own = read(body, errors)?;
+        Some((Some(own), RetryCorrection::take(&mut body.object(errors)?, errors)))
+    });
+    both.map_err(Problem::invalid)
+}
+
 /// Retries an execution that has ended.
 #[utoipa::path(
     post, path = "/api/executions/{id}/retry", operation_id = "retry_execution", tag = "executions",
@@ -379,7 +393,7 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
     request_body = Option<ExecutionRetry>,
     responses(
         (status = 202, description = "The execution is queued again", body = Execution),
-        (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition, or an enforced calendar forbids it"),
+        (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition, an enforced calendar forbids it, or its values do not fit its task"),
     )
 )]
 pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
@@ -388,12 +402,12 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let wait = read_wait(&mut parameters);
     parameters.finish()?;
     let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
-    let retry =
-        node.map(|node| read::document(node, ExecutionRetry::read)).transpose().map_err(Problem::invalid)?;
+    let (retry, correction) = read_retry(node, ExecutionRetry::read)?;
     let reason = retry.and_then(|it| it.override_calendar);
-    let caller = call.writer(node.filter(|_| reason.is_some()))?;
+    let caller = call.writer(node.filter(|_| reason.is_some() || !correction.is_empty()))?;
 
     let service = call.service.overriding_calendars(&caller, reason.as_deref()).await?;
+    let service = service.correcting(correction).await?;
     let row = service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
     let row = await_end(&call, &caller, row, wait).await;
     let location = format!("/api/executions/{}", row.id);

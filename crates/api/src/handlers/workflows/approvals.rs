@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
+use escapement_responses::holds::TaskWithHold;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
 use escapement_service::workflows::approval_input::{WantedDecision, decision};
 
@@ -59,7 +60,8 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let review = call.service.workflow_service().review_approval(&caller, call.execution()?).await?;
-    Ok(HttpResponse::Ok().json(Approval::from(review)))
+    let hold = call.service.task_service().hold_after_approval(review.approval.run);
+    Ok(HttpResponse::Ok().json(TaskWithHold::new(hold, Approval::from(review))))
 }
 
 /// Grants an approval, so that its run continues. The caller also needs the step's `role` or, if it has none, the
@@ -105,5 +107,9 @@ async fn decide(call: Call, body: Content, is_granted: bool) -> HandlerResult {
     let input = decision(node).map_err(Problem::invalid)?;
     let caller = call.writer(node)?;
     let recorded = call.service.workflow_service().decide_approval(&caller, id, is_granted, input).await?;
-    Ok(HttpResponse::Ok().json(ApprovalDecision::of(id, recorded)))
+
+    // The decision is recorded, so the request must not fail any more.
+    let step = call.service.execution_service().execution(&caller, id).await.ok().filter(|_| is_granted);
+    let hold = step.and_then(|step| call.service.task_service().hold_after_approval(step.run()));
+    Ok(HttpResponse::Ok().json(TaskWithHold::new(hold, ApprovalDecision::of(id, recorded))))
 }

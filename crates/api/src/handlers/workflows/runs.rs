@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::header::LOCATION;
 use escapement_domain::execution::state::Status as DomainStatus;
 use escapement_domain::identifier::ExecutionId;
-use escapement_formats::json::{Shape, read, shown};
+use escapement_formats::json::{Shape, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;
 use escapement_responses::workflows::run::{Run, RunExtension};
@@ -15,6 +15,7 @@ use escapement_service::workflows::step_retries::RunRetryBody;
 use escapement_service::workflows::steps::{WholeRun, WorkflowStep};
 
 use crate::cursor::Listing;
+use crate::handlers::executions::read_retry;
 use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::request::{Call, Content};
@@ -46,7 +47,13 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
         Some(workflow) => HostGrid::of(workflow, workflows.plan_of(&workflow.row).await?.as_deref()),
         None => None,
     };
-    let extension = RunExtension::new(clean_up, grid);
+    let mut extension = RunExtension::new(clean_up, grid);
+    if let Some(workflow) = &run.workflow
+        && let Some(later) = workflows.later_run_of(workflow).await
+    {
+        extension.later_run_id = Some(later.row.id.to_string());
+        extension.later_run = Some(later.sentence());
+    }
     Ok(HttpResponse::Ok().json(response(&caller, run).extended(extension)))
 }
 
@@ -126,15 +133,15 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
-    let retry =
-        node.map(|node| read::document(node, RunRetryBody::read)).transpose().map_err(Problem::invalid)?;
+    let (retry, correction) = read_retry(node, RunRetryBody::read)?;
     let RunRetryBody { from, failed_cases, override_calendar, .. } = retry.unwrap_or_default();
     let failed_cases = failed_cases == Some(true);
     // An empty body and `{}` are the same request for an idempotency key.
-    let caller =
-        call.writer(node.filter(|_| from.is_some() || failed_cases || override_calendar.is_some()))?;
+    let has_fields = from.is_some() || failed_cases || override_calendar.is_some() || !correction.is_empty();
+    let caller = call.writer(node.filter(|_| has_fields))?;
 
     let service = call.service.overriding_calendars(&caller, override_calendar.as_deref()).await?;
+    let service = service.correcting(correction).await?;
     let run = match (service.workflow_service(), call.run()?) {
         (workflows, id) if failed_cases => workflows.retry_failed_cases(&caller, id, from.as_deref()).await?,
         (workflows, id) => workflows.retry_whole_run(&caller, id, from.as_deref()).await?,

@@ -75,7 +75,10 @@ fn an_occurrence_that_was_moved_manually_runs_once_wherever_the_calendar_moves_i
         assert_eq!(statuses.iter().filter(|it| *it == "succeeded").count(), 1, "{statuses:?}");
     }
     let fires = api.list("/api/audit/fires?from=2026-03-01T12:00:00Z&to=2026-03-09T00:00:00Z");
-    assert!(fires.iter().all(|fire| fire["status"] != "missed" && fire["status"] != "unexpected"), "{fires:?}");
+    assert!(
+        fires.iter().all(|fire| fire["status"] != "missed" && fire["status"] != "unexpected"),
+        "{fires:?}"
+    );
 }
 
 #[test]

@@ -27,6 +27,7 @@ mod rights;
 mod schedules;
 mod scopes;
 mod search;
+mod second_tries;
 mod tasks;
 mod tenants;
 mod timers;

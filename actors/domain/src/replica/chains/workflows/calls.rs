@@ -17,6 +17,7 @@ use crate::execution::binding::{Binding, Caller};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
+use crate::extension::RejectionExtension;
 use crate::footprint::footprint;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
@@ -26,6 +27,7 @@ use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::JSON_BYTE_COST;
 use crate::replica::evolve::result_in;
+use crate::response::Rejection;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::template::{self, SubstitutionError};
@@ -167,6 +169,12 @@ impl ApplyContext<'_> {
         let caller = Some(Box::new(Caller { run: whole.id, step: id }));
         let started = match (self.callable(whole, &call), resumed) {
             (Err(error), _) => Err(error),
+            (Ok(task), Some(Reopening { workflow: None, binding, .. }))
+                if let Err(Rejection::Extension(RejectionExtension::LostValue(name, _))) =
+                    self.check_values_kept(task, binding.as_deref()) =>
+            {
+                Err(format!("the called task has no parameter `{name}`"))
+            }
             (Ok(_), Some(mut reopening)) => {
                 let mut binding =
                     Binding { caller, ..reopening.binding.as_deref().cloned().unwrap_or_default() };

@@ -68,6 +68,15 @@ impl ApplyContext<'_> {
         Some(if hosts.iter().any(takes_part) { Overlap::Allow } else { Overlap::Skip })
     }
 
+    /// Whether the policy applies to each host of a run, and not to the run as a whole.
+    pub(in crate::replica) fn takes_turns_by_host(&self, run: &Execution) -> bool {
+        if let Some(resumed) = self.replica.workflow_run(run.id) {
+            return independent_step(&resumed.plan).is_some();
+        }
+        self.charge(if run.rules.is_workflow() { VISIT_COST * run.definition.size() } else { 0 });
+        run.rules.is_workflow() && independent_step(&Plan::of_sealed(&run.definition)).is_some()
+    }
+
     /// The open runs that the policy counts. A backfill has its own concurrency.
     fn runs_of(&self, task: &Task) -> impl Iterator<Item = &Execution> {
         let runs = task.activity.open.iter().filter_map(|id| self.replica.executions.get(id));
@@ -95,11 +104,11 @@ impl ApplyContext<'_> {
         runs.filter(|run| run.id != execution.run()).filter_map(|run| self.item_on(run, host)?).collect()
     }
 
-    /// The executions of other runs on a host, if the policy applies to this run's. Retries, timers and calls are exempt.
+    /// The executions of other runs on a host, if the policy applies to this run's. Timers and calls are exempt.
     pub(super) fn rivals_on_host(&self, whole: &Execution, plan: &Plan, host: &str) -> Vec<&Arc<Execution>> {
         let applies = self.replica.supports(Capability::AgentInstances)
             && whole.rules.overlap != Overlap::Allow
-            && whole.attempts == 1
+            && (whole.attempts == 1 || self.replica.supports(Capability::RetryRules))
             && !matches!(
                 whole.occurrence,
                 Occurrence::Backfill { .. } | Occurrence::Timer { .. } | Occurrence::Called { .. }

@@ -11,6 +11,7 @@ mod by_host;
 mod calls;
 mod conditions;
 mod deadlock;
+mod holds;
 mod host_overlap;
 mod lead;
 mod moves;
@@ -275,6 +276,9 @@ impl Replica {
             // Only the lack of a host skips a step that was queued.
             run.note_reach(step, (status == Status::Skipped).then_some(&SkipReason::HostUnavailable { since: Since }));
             run.ended(step, item, open.id, status, result_in(event));
+            if status == Status::Succeeded && Capability::RetryRules.is_in(format) {
+                run.note_wait(step);
+            }
             if let Some(item) = item {
                 if lacked_inputs && matches!(event, Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. }) {
                     run.exclude_absent_host(item);

@@ -98,9 +98,13 @@ impl ApplyContext<'_> {
         };
         let stopped =
             if let Move::Stop(step) = next { self.replica.executions.get(&step).cloned() } else { None };
-        for event in
-            (Decider { context: self, replica: self.replica, whole: &whole, run, now: self.at }).events(next)
-        {
+        let events =
+            Decider { context: self, replica: self.replica, whole: &whole, run, now: self.at }.events(next);
+        if let Some(held) = self.replica.hold_instead(&whole, next, &events) {
+            self.record(whole.tenant, held);
+            return true;
+        }
+        for event in events {
             if matches!(event, Event::TaskCompleted { .. }) {
                 self.record_passed_deadlines(whole.tenant, whole.task);
             }
@@ -170,7 +174,8 @@ impl Decider<'_, '_> {
             self.host(step, item).map(|host| self.context.rivals_on_host(self.whole, &self.run.plan, &host));
         let rivals = rivals.unwrap_or_default();
         let skipped = |reason| vec![self.skipped(step, Some(item), reason)];
-        match self.whole.rules.overlap {
+        // A retry waits for its turn, whatever the policy is.
+        match if self.whole.attempts > 1 { Overlap::QueueAll } else { self.whole.rules.overlap } {
             Overlap::Skip if !rivals.is_empty() => skipped(SkipReason::Overlap),
             Overlap::QueueOne if rivals.iter().any(|rival| rival.stage == Stage::Held) => {
                 skipped(SkipReason::OverlapQueueFull)

@@ -29,12 +29,12 @@ impl ApplyContext<'_> {
         current.or(recalled.definition.as_ref()).ok_or(Rejection::Outdated).map(Some)
     }
 
-    /// Rejects the retry of a workflow that cannot resume.
+    /// Rejects the retry of a workflow that cannot resume, and any other retry that would lose a value.
     pub(in crate::replica) fn check_resumable(&self, reopening: &Reopening) -> Result<(), Rejection> {
         let Some((definition, recalled)) =
             self.resumed_definition(reopening)?.zip(reopening.workflow.as_ref())
         else {
-            return Ok(());
+            return self.check_values_kept(self.own_task(reopening.task)?, reopening.binding.as_deref());
         };
         check_first_step(recalled, definition.open_definition().map_or(0, |it| it.steps().len()))
     }
@@ -87,6 +87,9 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
         let is_chosen = recalled.from.is_some_and(|from| usize::from(from.step) == position);
         let starts_over =
             is_chosen || repeats_all || planned.needs.iter().any(|need| repeated.contains(need));
+        if !starts_over && before.is_some_and(KeptStep::is_asked_again) {
+            continue;
+        }
         // A step that repeats only its failed test cases continues even then.
         let is_narrowed = before.is_some_and(|before| !before.retry_items.is_empty());
         let Some(before) = before

@@ -78,6 +78,9 @@ pub struct WorkflowRun {
     /// Present from its start if it has a `wait` step.
     #[serde(with = "Since::<25>")]
     pub(super) waits: Option<Box<super::waits::RunWaits>>,
+    /// Whether its next steps wait for the end of a [hold](super::holds).
+    #[serde(with = "Since::<25>")]
+    pub(super) is_held: bool,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -91,7 +94,7 @@ footprint! {
         tenant: tenant;
         heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts, waits;
         flat: version, round, forced, stopped, is_called, is_trailing, leading_call, has_acted,
-            is_workspace_unused, reach, counted_bytes;
+            is_workspace_unused, reach, is_held, counted_bytes;
         free: plan = "counted in `Workflows::plan_users`";
     }
 }
@@ -134,6 +137,9 @@ pub(super) struct StepState {
     pub(super) lacked_inputs: bool,
     #[serde(with = "Since::<24>")]
     pub(super) split: Option<Box<SplitState>>,
+    /// Whether it is an approval or a wait that has passed, and no work after it has begun.
+    #[serde(with = "Since::<25>")]
+    pub(super) is_unchecked: bool,
     /// The bytes of its matrix and its retry items, which are too many to measure after each change.
     #[serde(skip)]
     value_bytes: usize,
@@ -143,7 +149,7 @@ footprint! {
     StepState, 424 {
         heap: open, matrix, kept_items, results, rollout, kept_calls, split;
         flat: is_decided, status, items, next_item, unsuccessful, result_bytes, matrix_record, kept_matrix,
-            lacked_inputs;
+            lacked_inputs, is_unchecked;
         estimated: value_bytes = value_bytes;
         free: retry_items = "`value_bytes` measures it";
     }
@@ -164,6 +170,16 @@ pub(super) enum Move {
     EndWait,
     /// Ends the run.
     Finish,
+}
+
+impl Move {
+    /// The step that it may start.
+    pub(super) fn step(self) -> Option<usize> {
+        match self {
+            Self::Decide(step) | Self::StartItem(step, _) => Some(step),
+            Self::Stop(_) | Self::Call(_) | Self::EndWait | Self::Finish => None,
+        }
+    }
 }
 
 /// Where a run of one step stands with a host.
@@ -205,6 +221,7 @@ impl WorkflowRun {
             hosts: None,
             reach: Reach::default(),
             waits: None,
+            is_held: false,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -303,11 +320,15 @@ impl WorkflowRun {
                 is_rollout = true;
                 continue;
             }
+            if self.is_withheld(position) {
+                continue;
+            }
             let is_early = planted::has(Bug::EarlyStep) && planned.needs.iter().any(has_ended);
             if !state.is_decided
                 && (planned.needs.iter().all(has_ended) || is_early)
                 && (has_ended(&0) || !self.plan.follows_set_up(position))
                 && !self.lacks_date(position)
+                && (!self.awaits_approval(planned) || is_early)
             {
                 return Some(Move::Decide(position));
             }
@@ -316,9 +337,16 @@ impl WorkflowRun {
             }
         }
         if is_rollout && let Some(next) = self.next_rollout_move() {
-            return Some(next);
+            return Some(next).filter(|next| next.step().is_none_or(|step| !self.is_withheld(step)));
         }
         self.steps.iter().all(|step| step.status.is_some()).then_some(Move::Finish)
+    }
+
+    /// A retry can ask for an approval again, and keep the steps between that and this one.
+    fn awaits_approval(&self, planned: &PlannedStep) -> bool {
+        let is_open =
+            |it: &usize| self.steps[*it].status.is_none() && self.plan.steps[*it].step.approval().is_some();
+        planned.ancestors.iter().any(is_open)
     }
 
     /// The hosts of a stopped run remain to be skipped, so that each has an outcome.
@@ -406,6 +434,7 @@ impl WorkflowRun {
         if let Some(item) = item {
             self.advance_host(item, step, HostStep::Open, None);
         }
+        self.note_work(step);
     }
 
     /// Handles a host that never got an execution.
