@@ -36,7 +36,8 @@ class Suite:
 
 MAVEN = (
     "rm -rf target; javac -cp /usr/share/java/junit4.jar -d target/test-classes *.java\n"
-    f"mvn --batch-mode --settings settings.xml org.apache.maven.plugins:maven-surefire-plugin:{reports.SUREFIRE.name}:test"
+    "mvn --batch-mode --settings settings.xml "
+    f"org.apache.maven.plugins:maven-surefire-plugin:{reports.SUREFIRE.name}:test"
 )
 SUITES = [
     Suite("pytest", "pytest --junitxml=report.xml", "report.xml", "-x", 2, 2),
