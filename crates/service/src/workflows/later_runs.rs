@@ -73,16 +73,17 @@ impl<'a> WorkflowService<'a> {
         self.later_run(&run.row, &names, None).await.ok()?
     }
 
-    /// Makes a retry ask again for the kept approvals before `repeated` steps: all of them if `has_other_subject`, and
+    /// The kept approvals before `repeated` steps that a retry asks for again: all of them if `has_other_subject`, and
     /// otherwise those that a later run has overtaken.
     #[boxed('a)]
-    pub(super) async fn renew_approvals(
+    pub(super) async fn renewed_approvals(
         self,
         (run, plan, steps): (&ExecutionRow, &Plan, &[WorkflowStep]),
         repeated: &BTreeSet<usize>,
         has_other_subject: bool,
-        kept: &mut [KeptStep],
-    ) -> Result<(), ServiceError> {
+        kept: &[KeptStep],
+    ) -> Result<BTreeSet<u16>, ServiceError> {
+        let mut renewed = BTreeSet::new();
         for kept in kept {
             let position = usize::from(kept.step);
             let is_granted = kept.status == Some(Status::Succeeded);
@@ -102,10 +103,10 @@ impl<'a> WorkflowService<'a> {
             if !names.is_empty()
                 && (has_other_subject || self.later_run(run, &names, granted_at).await?.is_some())
             {
-                kept.ask_again();
+                renewed.insert(kept.step);
             }
         }
-        Ok(())
+        Ok(renewed)
     }
 
     /// The newest later run in which one of these steps has succeeded `since`, or else one in which it may.

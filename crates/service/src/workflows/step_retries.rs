@@ -339,13 +339,22 @@ impl<'a> WorkflowService<'a> {
         hosts.retain(|position, _| change.keeps_hosts(usize::from(*position)));
 
         let is_rollout = plan.rollout().is_some();
-        let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from);
+        let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from, plan.read_by_next_run());
         if self.deps.machine.supports(Capability::RetryRules) {
             // The workflows that it calls get their current definitions too.
             let renews_call =
                 self.wants_latest() && repeated.iter().any(|step| plan.steps[*step].step.call().is_some());
             let has_other_subject = !changed.is_empty() || former.is_some() || renews_call;
-            self.renew_approvals((run, &plan, &steps), &repeated, has_other_subject, &mut ended).await?;
+            let renewed =
+                self.renewed_approvals((run, &plan, &steps), &repeated, has_other_subject, &ended).await?;
+            if !renewed.is_empty() {
+                // Without the results that its condition reads, an approval would be waived.
+                let approvals = renewed.iter().map(|step| &plan.steps[usize::from(*step)]);
+                let mut read = plan.read_by_next_run();
+                read.extend(approvals.flat_map(|it| it.action_reads.iter().chain(&it.decision_reads)));
+                ended = ended_steps(run, &plan, &steps, &hosts, from, read).0;
+                ended.iter_mut().filter(|kept| renewed.contains(&kept.step)).for_each(KeptStep::ask_again);
+            }
         }
         if is_rollout {
             ended.retain(|kept| !plan.steps[usize::from(kept.step)].is_by_host());
@@ -480,20 +489,20 @@ fn recalled_status(planned: &PlannedStep, step: &WorkflowStep, has_hosts: bool) 
 }
 
 /// What a retry needs to know of each step. The state machine decides what it keeps; this anticipates that, so
-/// that the command has only the results that a repeated step reads. Also returns the repeated steps.
+/// that the command has only the results that a repeated step reads, and those of `read`. Also returns the repeated steps.
 fn ended_steps(
     run: &ExecutionRow,
     plan: &Plan,
     steps: &[WorkflowStep],
     hosts: &HostsByStep,
     from: Option<RetryFrom>,
+    mut read: BTreeSet<usize>,
 ) -> (Vec<KeptStep>, BTreeSet<usize>) {
     let keeps_all_results = plan.rollout().is_some() || run.calling_run().is_some();
     // Keeping the skips of a run that found no host would make its retry succeed without any work.
     let awaits_hosts = from.is_none() && plan.rollout().is_none() && lacked_host(run);
 
     let mut repeated = BTreeSet::new();
-    let mut read = plan.read_by_next_run();
     let mut ended = Vec::new();
     for (position, (planned, step)) in
         plan.steps.iter().zip(steps).enumerate().skip(plan.has_workspace().into())

@@ -154,6 +154,18 @@ fn a_corrected_run_keeps_its_successes_and_asks_for_its_approval_again() {
 }
 
 #[test]
+fn an_approval_that_is_asked_for_again_reads_the_results_of_kept_steps() {
+    let api = Client::start();
+    let mut definition = release(&["build", "gate", "deploy"]);
+    definition["steps"][1]["if"] = json!({ "/steps/build/result/passed": 7 });
+    let id = run(&api, &api.create_id(&definition));
+    fail_at_deploy(&api, &id, &["build", "gate"]);
+
+    retry(&api, &id, json!({ "parameters": { "region": "us" } })).expect(202);
+    assert!(awaits_approval(&api, &id));
+}
+
+#[test]
 fn a_correction_decides_a_skipped_step_again_unless_that_would_repeat_a_success() {
     let api = Client::start();
     let mut definition = release(&["backup", "migrate", "deploy"]);
