@@ -15,6 +15,7 @@ pub mod runs;
 pub mod step_retries;
 pub mod step_summary;
 pub mod steps;
+mod workspace_retries;
 
 crate::feature::feature_service! {
     /// Runs of task chains, and the published events that start tasks.
