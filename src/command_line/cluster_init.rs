@@ -62,6 +62,8 @@ pub(super) struct InitCommand {
     /// The directory to create [default: the cluster's name]
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
+    #[command(flatten)]
+    validity: certificates::Validity,
 }
 
 impl InitCommand {
@@ -167,7 +169,7 @@ impl InitCommand {
         ] {
             write(&directory.join(name), text)?;
         }
-        certificates::generate(&config, &directory.join("tls"), |_| {})?;
+        certificates::generate(&config, &directory.join("tls"), self.validity, |_| {})?;
 
         for id in 1..=self.hosts.len() {
             let own = directory.join(format!("node-{id}"));

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use crate::harness::development::Development;
 use crate::harness::node::Node;
+use crate::harness::notice::skip;
 use crate::harness::ports::free_port;
 use crate::harness::program::{CliOutput, PROGRAM, run_to_completion};
 use crate::harness::wait::until;
@@ -74,6 +75,24 @@ fn the_printed_commands_start_a_cluster_whose_context_survives_a_node() {
     assert!(refused.err.contains("sh -c 'id"), "{}", refused.err);
     assert_eq!(refused.out.matches("does not allow").count(), 1, "{}", refused.out);
     assert_eq!(run(home, "escapement config reload").expect(2).err.matches("--address https").count(), 3);
+}
+
+#[test]
+fn certificates_can_be_short_enough_for_safari() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    assert!(run(home, "escapement cluster init a.invalid --to long").expect(0).out.contains("Safari"));
+    let short = run(home, "escapement cluster init a.invalid --to short --certificate-days 825").expect(0);
+    assert!(!short.out.contains("Safari"), "{short:?}");
+
+    if run(home, "openssl version").code != 0 {
+        return skip("there is no openssl");
+    }
+    // It is valid from yesterday on.
+    for (days, code) in [(823, 0), (824, 1)] {
+        let check = format!("openssl x509 -in short/node-1/tls/node-1.pem -checkend {}", days * 86_400);
+        run(home, &check).expect(code);
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use escapement_client::system;
 use escapement_domain::timestamp::Span;
 
-use super::{ADMIN_TOKEN_LIFETIME, InitCommand, certificates};
+use super::{ADMIN_TOKEN_LIFETIME, InitCommand};
 
 /// The steps from the written `directory` to a working cluster, with explanations as comments.
 pub(super) fn commands(init: &InitCommand, directory: &Path) -> String {
@@ -25,17 +25,17 @@ pub(super) fn maintenance(init: &InitCommand) -> String {
     let name = &init.name;
     let tenant = quoted(Path::new(&init.tenant));
     let id = init.hosts.len() + 1;
+    let validity = init.validity.option();
     format!(
         "
 # Later, in this directory. To renew the token:
 #   escapement token mint --key-file keys/jwt.key --subject admin --tenant {tenant} --role admin --role cluster-admin --ttl 366d > admin.token
 # To add node {id}, give it a [[node]] in cluster.toml, and run:
-#   escapement cluster certificates --config cluster.toml
+#   escapement cluster certificates --config cluster.toml{validity}
 #   mkdir -m 700 node-{id} && cp -r --parents cluster.toml keys tls/ca.pem tls/node-{id}.* node-{id}
 # Copy it to its host like the others, start its `escapement server` with --join, and run:
 #   escapement --context {name} cluster add-node {id} --api HOST:PORT --peer HOST:PORT
 #   escapement --context {name} cluster promote {id}
-# Then repeat the whole `context put` with its address added.
 # To add an agent, copy tls/ca.pem and a join token to its host, and start it there:
 #   (umask 077; escapement --context {name} agent token --name NAME > agent.token)
 #   escapement agent run --name NAME --address {} --ca-file ca.pem --join-file agent.token --data data --allow /bin/bash /bin/sh
@@ -144,10 +144,11 @@ impl Script<'_> {
     fn expiry(&mut self) {
         let token_end = system::now().plus(Span(ADMIN_TOKEN_LIFETIME.as_secs() * 1_000)).to_string();
         self.text += &format!(
-            "\n# admin.token expires on {token_end:.10}, and the certificates on {}-01-01.\n\
+            "\n# admin.token expires on {token_end:.10}, and the certificates on {}.\n\
              # README.txt says how to renew the token, and how to add a node or an agent.\n",
-            certificates::expiry_year()
+            self.init.validity.end()
         );
+        self.text.extend(self.init.validity.advice().map(|advice| format!("# {advice}\n")));
     }
 
     fn copy(&mut self, folder: &str, host: &str) {
