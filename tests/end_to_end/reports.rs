@@ -75,3 +75,18 @@ fn a_report_names_a_deleted_task_and_its_end_can_be_proved() {
     let proven = run_cli(&api, &["audit", "verify", "--proof", "-"], Some(&proof)).expect(0).out;
     assert!(proven.contains("TaskCompleted") && proven.contains(&execution), "{proven}");
 }
+
+#[test]
+fn a_report_counts_the_failures_that_retries_have_cured() {
+    let development = Development::start();
+    let api = development.api();
+    let retry = json!({ "max_attempts": 2, "initial_delay": "10ms" });
+    let task = json!({ "name": "flaky", "retry": retry, "script": "[ $ESCAPEMENT_ATTEMPT = 2 ]" });
+    await_status(&api, &run(&api, &api.create_id(&task)), "succeeded");
+
+    let report = run_cli(&api, &["report"], None).expect(0).out;
+    assert!(report.contains("Cured by retries\n- flaky: 1 of 1 that failed at first"), "{report}");
+    let table = run_cli(&api, &["report", "--csv"], None).expect(0).out;
+    let last_cells = Vec::from_iter(table.lines().filter_map(|line| line.rsplit(',').next()));
+    assert_eq!(last_cells, ["cured_by_retries", "1"]);
+}

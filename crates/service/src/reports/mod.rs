@@ -33,6 +33,8 @@ crate::feature::feature_service! {
 
 /// The number of tasks listed by resource usage.
 const COSTLIEST_TASKS: usize = 5;
+/// The tasks that are listed with the failures that retries have cured.
+const CURED_TASKS: usize = 20;
 
 /// The parameters of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,7 +159,7 @@ impl Report {
 }
 
 impl Report {
-    /// The sections after the statistics: missed objectives, test results, the most costly tasks, and compliance.
+    /// The sections after the statistics: missed objectives, cured failures, test results, the most costly tasks, and compliance.
     fn sections(&self) -> Vec<(String, Vec<String>)> {
         let costly = self.now.clone().by_cost().tasks.into_iter().take(COSTLIEST_TASKS);
         let costly: Vec<String> = costly
@@ -175,7 +177,29 @@ impl Report {
         let costly = (!costly.is_empty()).then(|| ("Top programs by CPU time".to_owned(), costly));
         let examined = self.compliance.iter().flat_map(findings);
         let examined = examined.map(|(heading, lines)| (heading.to_owned(), lines));
-        self.missed().into_iter().chain(self.tests.clone()).chain(costly).chain(examined).collect()
+        self.missed()
+            .into_iter()
+            .chain(self.cured())
+            .chain(self.tests.clone())
+            .chain(costly)
+            .chain(examined)
+            .collect()
+    }
+
+    /// The tasks whose failures retries have cured most often.
+    fn cured(&self) -> Option<(String, Vec<String>)> {
+        let mut tasks = self.tasks();
+        tasks.retain(|(_, metrics, _)| metrics.saved > 0);
+        tasks.sort_by_key(|(_, metrics, _)| std::cmp::Reverse(metrics.saved));
+
+        let line = |(name, metrics, _): &(String, ExecutionAggregates, Counts)| {
+            format!("{name}: {} of {} that failed at first", metrics.saved, metrics.saved + metrics.failed())
+        };
+        let mut lines = Vec::from_iter(tasks.iter().take(CURED_TASKS).map(line));
+        lines.extend(
+            (tasks.len() > CURED_TASKS).then(|| format!("and {} more tasks", tasks.len() - CURED_TASKS)),
+        );
+        (!lines.is_empty()).then(|| ("Cured by retries".to_owned(), lines))
     }
 
     /// Each task with its statistics and verdicts. Those that were due, but have no execution, come first.

@@ -56,7 +56,7 @@ impl<'a> ReportService<'a> {
         let verdicts = self.verdicts(caller, range, None).await?;
         let mut tested = 0;
         let mut budget = ROWS_MAX;
-        for (cells, (id, ..)) in rows.iter_mut().zip(&found.tasks) {
+        for (cells, (id, _, metrics)) in rows.iter_mut().zip(&found.tasks) {
             let mut retries = None;
             let mut cases = None;
             if let Some(task) = self.task_service().find_task(caller.tenant(), *id) {
@@ -84,10 +84,11 @@ impl<'a> ReportService<'a> {
             let due = verdicts.tasks.get(id).map(|(_, counts)| counts);
             cells.push(optional_cell(due.map(|counts| counts.due())));
             cells.extend(VERDICTS.map(|verdict| optional_cell(due.map(|counts| counts.of(verdict)))));
+            cells.push(metrics.saved.to_string());
             tokio::task::coop::consume_budget().await;
         }
         let verdicts_head = VERDICTS.map(|verdict| format!("due_{}", verdict.name())).join(",");
-        Ok(format!("{HEAD},{DETAILS_HEAD},due,{verdicts_head}\r\n{}", lines(&rows)))
+        Ok(format!("{HEAD},{DETAILS_HEAD},due,{verdicts_head},cured_by_retries\r\n{}", lines(&rows)))
     }
 
     /// The automatic retries of the steps of a task's runs, and the executions that were read. Stops beyond `rows_max`.

@@ -186,7 +186,7 @@ async fn a_report_shows_what_was_due_beside_each_rate() {
     let judged = report("objective=0.5&label=team").await;
     assert!(judged.contains(&format!("- backup: {rate}")) && !judged.contains("met it"), "{judged}");
     page_with(&api, "/report?label=team", Viewer, &[rate]).await;
-    page_with(&api, "/report/csv", Viewer, &[",due,due_done,", ",5,4,0,0,1,0,0\r\n", "\"idle\",0,0,0,"])
+    page_with(&api, "/report/csv", Viewer, &[",due,due_done,", ",5,4,0,0,1,0,0,0\r\n", "\"idle\",0,0,0,"])
         .await;
 
     for (label, skipped) in [("", "- skipped: 2\n"), ("&label=team", "- skipped: 1\n")] {
