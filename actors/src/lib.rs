@@ -28,6 +28,8 @@ pub mod attempt;
 pub mod disk_space;
 pub mod dispatcher;
 pub mod event_log;
+#[doc(hidden)]
+pub mod host_samples;
 pub mod intent;
 pub mod machine;
 pub mod output;

@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 100] = [
+    pub const ALL: [(&str, Self); 102] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -120,6 +120,8 @@ impl Plant {
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),
         ("overlapping-call", Self::Defect(Defect::OverlappingCall)),
         ("ignored-hold", Self::Defect(Defect::IgnoredHold)),
+        ("shared-member", Self::Defect(Defect::SharedMember)),
+        ("early-silent-timeout", Self::Defect(Defect::EarlySilentTimeout)),
         ("unheld-retry", Self::Defect(Defect::UnheldRetry)),
         ("unchecked-approval", Self::Defect(Defect::UncheckedApproval)),
         ("overlapping-retry", Self::Defect(Defect::OverlappingRetry)),

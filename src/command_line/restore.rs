@@ -29,7 +29,7 @@ use escapement_security::{DataKeys, Vault, create_secret, random_secret};
 use escapement_service::shards::PeerTenants;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::restore_shard::{peer_tenants, relocations};
 use crate::config::{Config, NodeConfig};
@@ -111,7 +111,7 @@ impl RestoreCommand {
         let foundation = Foundation::begin(&node.data, &config.cluster, node.id.0)
             .map_err(|error| Failure::caused_by(&error).advise("use a directory that does not exist yet"))?;
         let had_keys = KEYS.map(|key| node.data.join(key).exists());
-        let (restored, credentials) =
+        let (restored, rewound) =
             self.fill(backup, foundation, &config, &node, &peers).inspect_err(|_| {
                 // No node can start on a partial restore. The next attempt reports anything that cannot be
                 // removed.
@@ -121,7 +121,7 @@ impl RestoreCommand {
                 let made = KEYS.iter().zip(had_keys).filter(|(_, had)| !had);
                 made.for_each(|(key, _)| drop(std::fs::remove_file(node.data.join(key))));
             })?;
-        self.print_summary(&restored, &credentials, &node, screen)
+        self.print_summary(&restored, &rewound, &node, screen)
     }
 
     /// The new cluster's configuration, and its first node.
@@ -163,7 +163,7 @@ impl RestoreCommand {
         config: &Config,
         node: &NodeConfig,
         peers: &PeerTenants,
-    ) -> Result<(Restored, Vec<Credential>), Failure> {
+    ) -> Result<(Restored, Rewound), Failure> {
         let keys = self.keys(config, node)?;
         let foundation = foundation.encrypted_with(DataKeys::of_log(keys.as_ref()));
         let options = StorageOptions { keys: keys.clone(), ..StorageOptions::default() };
@@ -188,7 +188,7 @@ impl RestoreCommand {
         }
         let files = Arc::new(DiskFiles::below(&node.data).encrypted_with(keys));
         let target = RestoreTarget { foundation, storage, files, address: &address };
-        let mut credentials = Vec::new();
+        let mut rewound = Rewound::default();
         let inspect = |state: &Replica| {
             if !state.supports(Capability::TokenOffset) {
                 note(&format!(
@@ -197,18 +197,18 @@ impl RestoreCommand {
                     Capability::TokenOffset.since()
                 ));
             }
-            credentials = credentials_of(state);
+            rewound = Rewound { credentials: credentials_of(state), watermarks: watermarks_of(state) };
             relocations(peers, &config.cluster, state)
         };
         let restoring = restore_with(backup, &options, target, extras, inspect, &mut show);
         let restored = actix_web::rt::System::new().block_on(restoring);
-        Ok((restored.map_err(|error| Failure::caused_by(&error))?, credentials))
+        Ok((restored.map_err(|error| Failure::caused_by(&error))?, rewound))
     }
 
     fn print_summary(
         &self,
         restored: &Restored,
-        credentials: &[Credential],
+        Rewound { credentials, watermarks }: &Rewound,
         node: &NodeConfig,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
@@ -223,6 +223,7 @@ impl RestoreCommand {
                 "lost": restored.lost,
                 "open": restored.open,
                 "credentials": credentials,
+                "watermarks": watermarks,
             });
             return screen.line(&output.to_string());
         }
@@ -248,8 +249,54 @@ impl RestoreCommand {
         let advice =
             "These are valid in the new cluster. Revoke those again that were revoked after the backup:";
         let listed = if credentials.is_empty() { String::new() } else { format!("\n{advice}\n{table}") };
-        screen.text(&format!("{sheet}{listed}\nStart it: {next}\n"))
+        screen.text(&format!("{sheet}{listed}{}\nStart it: {next}\n", watermarks_text(watermarks)))
     }
+}
+
+/// What the old cluster may have changed since the backup, in ways that matter outside of it.
+#[derive(Default)]
+struct Rewound {
+    credentials: Vec<Credential>,
+    watermarks: Vec<Watermark>,
+}
+
+/// A parameter that continues from the previous result.
+#[derive(Debug, Serialize)]
+struct Watermark {
+    tenant: Arc<str>,
+    task: String,
+    parameter: String,
+    /// Null if no run had set it, so that the next one takes the default.
+    value: Value,
+}
+
+fn watermarks_of(state: &Replica) -> Vec<Watermark> {
+    let mut all = Vec::new();
+    for task in state.tasks().iter().filter(|task| task.rules.has_parameters) {
+        let Ok(definition) = task.definition.open_definition() else { continue };
+        let stored = task.activity.extension.watermarks.as_ref().and_then(|it| it.text());
+        let stored: Value = stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        for (name, parameter) in &definition.parameters {
+            all.extend(parameter.previous_pointer().map(|pointer| Watermark {
+                tenant: state.tenant_name(task.tenant).cloned().unwrap_or_default(),
+                task: definition.name.clone(),
+                parameter: name.clone(),
+                value: stored[pointer].clone(),
+            }));
+        }
+    }
+    all
+}
+
+fn watermarks_text(watermarks: &[Watermark]) -> String {
+    let mut table = Table::new(["TENANT", "TASK", "PARAMETER", "VALUE"]);
+    for Watermark { tenant, task, parameter, value } in watermarks {
+        let value = if value.is_null() { "its default".into() } else { value.to_string() };
+        table.row([tenant.to_string(), task.clone(), parameter.clone(), value]);
+    }
+    let advice = "These watermarks go back to their values in the backup, so the next runs repeat what was loaded since. \
+                  To avoid that, start such a task once with `escapement task run TASK --param NAME=VALUE`:";
+    if watermarks.is_empty() { String::new() } else { format!("\n{advice}\n{table}") }
 }
 
 /// Something that grants access, and may have been revoked since the backup.

@@ -12,16 +12,18 @@ use escapement_actors::machine::Machine;
 use escapement_actors::ports::{ArtifactKey, Clock as _};
 use escapement_actors::projection::Projections;
 use escapement_domain::shard::original_of;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::timestamp::Timestamp;
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_security::{DataKeys, Vault};
+use escapement_service::Service;
+use escapement_service::shards::FileRetention;
 use escapement_store::{ArtifactStoreOptions, DiskArtifacts};
 use escapement_telemetry::Metrics;
 
 use super::disk::DataDisk;
 use super::environment::NodeDisk;
-use super::retention::PruneTimer;
+use super::retention::{PruneTimer, span};
 use super::run_error::{RunError, system};
 use crate::config::{Config, NodeConfig};
 
@@ -69,6 +71,18 @@ pub(crate) fn restored_artifacts(
     Ok(open_disk(&config, node, keys, &Vault::default(), &Metrics::new(node.id.0))?.1)
 }
 
+/// How long this node keeps output and artifacts.
+pub(super) fn file_retention(config: &Config) -> FileRetention {
+    FileRetention {
+        output: span(config.execution.keep_output),
+        artifacts: span(config.execution.keep_artifacts),
+    }
+}
+
+pub(super) async fn keep_second_copies(service: Service, retention: FileRetention) {
+    service.shard_service().keep_second_copies(retention).await;
+}
+
 /// See the [module](self).
 #[derive(Clone)]
 pub(super) struct ArtifactUpkeep {
@@ -97,9 +111,7 @@ impl ArtifactUpkeep {
             let mut has_failed = false;
             if is_due || deletions != erased {
                 let this = self.clone();
-                let cutoff =
-                    SystemClock.now().minus(Span(u64::try_from(self.keep.as_millis()).unwrap_or(u64::MAX)));
-                let cutoff = is_due.then_some(cutoff);
+                let cutoff = is_due.then(|| SystemClock.now().minus(span(self.keep)));
                 match self
                     .artifacts
                     .prune(move |key, stored_at| this.may_remove(key, stored_at, cutoff))

@@ -14,7 +14,7 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
-    input_source, sweeping_workspaces_on,
+    input_source, sample_host, sweeping_workspaces_on,
 };
 use escapement_domain::agent::{AgentId, Labels, node_host};
 use escapement_domain::capability::Capability;
@@ -186,6 +186,19 @@ impl Host {
             self.stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY_MAX)).await;
         }
         Ok(())
+    }
+}
+
+/// Samples a node for as long as it runs. Its programs are measured even while it is no host.
+pub(super) async fn record_own_samples(service: Service, node: NodeId, data: PathBuf) {
+    let mut samples = sample_host(data);
+    while samples.changed().await.is_ok() {
+        let sample = samples.borrow_and_update().clone();
+        if let Err(error) =
+            service.agent_service().record_sample((TenantId::CLUSTER, node_host(node)), sample)
+        {
+            tracing::warn!(%error, "cannot record a sample of this node");
+        }
     }
 }
 

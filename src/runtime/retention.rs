@@ -338,6 +338,6 @@ impl EventRetention {
     }
 }
 
-fn span(retention: Duration) -> Span {
+pub(super) fn span(retention: Duration) -> Span {
     Span(u64::try_from(retention.as_millis()).unwrap_or(u64::MAX))
 }

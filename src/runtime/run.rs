@@ -39,14 +39,14 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::address_update::announce_address;
-use super::artifacts::{ArtifactUpkeep, open_disk};
+use super::artifacts::{ArtifactUpkeep, file_retention, keep_second_copies, open_disk};
 use super::certificates::Certificates;
 use super::cluster_log::log_cluster_changes;
 use super::demo::Demo;
 use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
 use super::eviction::{Eviction, start_evicting};
-use super::host::NodeHost;
+use super::host::{NodeHost, record_own_samples};
 use super::keys::{data_keys, key_change_recorder, watch_token_keys};
 use super::log_compaction::LogCompaction;
 use super::observer::{count_outcomes, sample_raft_on_scrape};
@@ -430,6 +430,8 @@ fn spawn_background_tasks(
     let machine = node.machine.clone();
     let projections = node.projections.clone();
     actix_web::rt::spawn(Retention::of(config).run(machine.clone(), projections.clone(), timer.clone()));
+    actix_web::rt::spawn(keep_second_copies(node.service.clone(), file_retention(config)));
+    actix_web::rt::spawn(record_own_samples(node.service.clone(), node.id, node_config.data.clone()));
     node.service.alert_service().watch_disks(config.keep_history_bytes());
     actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
     let group = node.group.clone();

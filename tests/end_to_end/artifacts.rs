@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use escapement_domain::identifier::ExecutionId;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};
@@ -39,6 +40,14 @@ fn step(api: &Api, run: &str, name: &str) -> Option<Value> {
     executions.into_iter().find(|execution| execution["step"] == name)
 }
 
+/// Waits until another node than `first` has the index of an execution's artifacts, which is written last.
+fn await_second_copy(cluster: &Cluster, first: u64, execution: &str) -> u64 {
+    let id = format!("{:x}", execution.parse::<ExecutionId>().expect("an id").0);
+    let is_index = |file: &PathBuf| file.to_string_lossy().contains(&id) && file.extension().is_some();
+    let has_copy = |node: &u64| *node != first && files(&cluster.data(*node)).iter().any(is_index);
+    eventually("there is a second copy", || cluster.running().into_iter().find(has_copy))
+}
+
 /// Starts a run whose step `build` ends once its node is drained, so that later steps run on other nodes.
 /// Returns the run and that node.
 fn run_with_build_elsewhere(cluster: &Cluster, build: &str, mut steps: Value) -> (String, u64) {
@@ -57,7 +66,7 @@ fn run_with_build_elsewhere(cluster: &Cluster, build: &str, mut steps: Value) ->
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn steps_on_other_nodes_get_the_artifacts_of_their_ancestors() {
-    let mut cluster = Cluster::start_steady();
+    let cluster = Cluster::start_steady();
     let build = "mkdir dist; seq 200000 > dist/numbers; printf '#!/bin/sh\\ntail -n 1 $1' > dist/last; chmod +x dist/last";
     let test = "cd $ESCAPEMENT_ARTIFACTS/build/dist; echo $NAME $(./last numbers) > $OLDPWD/log";
     let mut test = keeping(&["log"], test);
@@ -85,19 +94,12 @@ fn steps_on_other_nodes_get_the_artifacts_of_their_ancestors() {
         assert!(read("build/dist/numbers") == numbers);
         assert!(run_cli(&api, &arguments, None).expect(1).err.contains("already exists"));
     }
-
-    let build = text(&step(&cluster.any(), &id, "build").expect("a step"), "id");
-    cluster.kill(builder);
-    eventually("another node reports that the builder is down", || {
-        Some(download(&cluster.any(), &build, "path=dist/last").json())
-            .filter(|reply| reply["code"] == "unreachable")
-    });
 }
 
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
-fn a_step_waits_for_the_node_that_has_its_input() {
-    let mut cluster = Cluster::start_steady();
+fn a_step_waits_for_a_node_that_has_its_input() {
+    let mut cluster = Cluster::start_with(5, Settings::slow_elections());
     let down = cluster.scratch_dir().join("down");
     let wait = format!("while [ ! -e {} ]; do sleep 0.02; done", down.display());
     let deploy = keeping(&[], "test -s $ESCAPEMENT_ARTIFACTS/build/dist");
@@ -106,12 +108,17 @@ fn a_step_waits_for_the_node_that_has_its_input() {
         "deploy": { "needs": ["wait"], "action": deploy, "retry": { "max_attempts": 1 } },
     });
     let (id, builder) = run_with_build_elsewhere(&cluster, "echo app > dist", steps);
-    let other = cluster.follower_except(builder);
+    let build = text(&step(&cluster.any(), &id, "build").expect("a step"), "id");
+    let spare = await_second_copy(&cluster, builder, &build);
+    let other = cluster.running().into_iter().find(|node| ![builder, spare].contains(node)).expect("a node");
     let api = cluster.api(other);
-    eventually("the build has ended", || worker_of(&step(&api, &id, "wait")?));
 
     cluster.make_leader(other);
     cluster.kill(builder);
+    cluster.kill(spare);
+    until("the download says that they are down", || {
+        download(&api, &build, "path=dist").json()["code"] == "unreachable"
+    });
     fs::write(down, "").expect("written");
     until("a read has failed", || {
         cluster
@@ -119,7 +126,7 @@ fn a_step_waits_for_the_node_that_has_its_input() {
             .into_iter()
             .any(|node| cluster.node(node).printed().contains("earlier steps; will retry"))
     });
-    cluster.restart(builder);
+    cluster.restart(spare);
     await_status(&api, &id, "succeeded");
 }
 

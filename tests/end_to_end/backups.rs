@@ -7,7 +7,7 @@ use std::process::Command;
 use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
-use crate::harness::agent::output_lines;
+use crate::harness::agent::{Agent, join_token, output_lines};
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
@@ -98,6 +98,33 @@ fn a_restored_cluster_resumes_from_the_backup_and_repeats_nothing() {
     let api = cluster.api(1);
     run_cli(&api, &["cluster", "add-node", "4", "--api", &address, "--peer", &peer], None).expect(0);
     run_cli(&api, &["cluster", "promote", "4"], None).expect(0);
+}
+
+#[test]
+fn a_restore_names_the_watermarks_that_it_rewinds_and_new_work_starts_at_once() {
+    let mut cluster = Cluster::start(1);
+    let api = cluster.any();
+    let task = api.create_id(&json!({
+        "name": "load",
+        "parameters": { "n": { "type": "integer", "default": 0, "from": "/previous/result/n" } },
+        "action": { "type": "process", "shell": r#"echo '{"n": 7}' > "$ESCAPEMENT_RESULT_FILE""# },
+    }));
+    await_status(&api, &run(&api, &task), "succeeded");
+    let _agent = Agent::join(&cluster, "web-1", &join_token(&api));
+    let steps = json!({ "only": { "action": { "type": "process", "shell": "true" } } });
+    let hosts = json!({ "match": { "role": "web" } });
+    let workflow =
+        api.create_id(&json!({ "name": "test", "overlap": "allow", "hosts": hosts, "steps": steps }));
+    run_cli(&api, &["cluster", "drain", "1"], None).expect(0);
+    let file = cluster.scratch_dir().join("one.backup").display().to_string();
+    backup(&api, &file).expect(0);
+
+    cluster.kill(1);
+    let expected = json!([{ "tenant": "acme", "task": "load", "parameter": "n", "value": 7 }]);
+    assert_eq!(restore(&mut cluster, &file, &[])["watermarks"], expected);
+    for task in [task, workflow] {
+        await_status(&api, &run(&api, &task), "succeeded");
+    }
 }
 
 #[test]

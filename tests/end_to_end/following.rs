@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::harness::agent::output_lines;
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{await_status, execution, manual, noop, run, script, with, worker_of};
@@ -115,9 +116,14 @@ fn a_log_can_be_followed_through_any_node_across_attempts_and_resumed() {
 fn any_node_serves_a_log_or_reports_that_its_node_is_unreachable() {
     let mut cluster = Cluster::start(3);
     let api = cluster.any();
-    let id = run(&api, &api.create_id(&script("talk", &manual(), "echo one; echo two")));
-    let ended = await_status(&api, &id, "succeeded");
-    let worker = text(&ended["attempts"][0], "worker");
+    // Output gets its second copy when its attempt has ended.
+    let task = with(
+        script("talk", &manual(), "echo one; echo two; sleep 300"),
+        json!({ "delivery": "at_most_once" }),
+    );
+    let id = run(&api, &api.create_id(&task));
+    until("it has written", || output_lines(&api, &id).is_some_and(|lines| lines.len() == 2));
+    let worker = text(&await_status(&api, &id, "running")["attempts"][0], "worker");
     let read = |api: &Api| items(&api.get(&format!("/api/executions/{id}/logs")));
     for node in cluster.running() {
         let written: Vec<String> = read(&cluster.api(node))
@@ -149,11 +155,17 @@ fn search(directory: &Path, text: &str) -> Option<i32> {
     grep.status().expect("grep runs").code()
 }
 
+/// The running nodes that have a text in a folder of their data directories.
+pub(crate) fn nodes_with(cluster: &Cluster, folder: &str, text: &str) -> Vec<u64> {
+    let has_text = |node: &u64| search(&cluster.data(*node).join(folder), text) == Some(0);
+    cluster.running().into_iter().filter(has_text).collect()
+}
+
 /// As a control, the same search finds replicated data in every node's Raft log, snapshots and events. The
 /// strings have nothing in common, so that compression leaves them intact.
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
-fn program_output_stays_on_its_node_and_is_never_replicated() {
+fn program_output_is_on_two_nodes_and_never_in_the_log() {
     const WRITTEN: [&str; 2] = ["written-85397212652", "warned-93395118645"];
     const MORE: usize = 120;
     let raft = "snapshot_entries = 100\n".into();
@@ -175,9 +187,10 @@ fn program_output_stays_on_its_node_and_is_never_replicated() {
             assert!(!exported.contains(written), "in the export of node {node}");
         }
     }
-    for written in WRITTEN {
-        until("it is on the disk of its node", || search(&cluster.data(worker), written) == Some(0));
-    }
+    let holders = eventually("it is on the disks of two nodes", || {
+        Some(nodes_with(&cluster, "output", WRITTEN[1])).filter(|holders| holders.len() == 2)
+    });
+    assert!(holders.contains(&worker), "{holders:?}");
     let last = format!("number-{MORE}-of-{MORE}");
     for node in cluster.running() {
         let data = cluster.data(node);
@@ -191,9 +204,9 @@ fn program_output_stays_on_its_node_and_is_never_replicated() {
     for node in cluster.running() {
         cluster.kill(node);
         let data = cluster.data(node);
-        // The node that ran the program has the output in its own files, but not in any that are replicated.
+        // Those nodes have the output in their own files, but not in any that are replicated.
         let replicated = || ["raft-log", "snapshots"].map(|place| data.join(place)).to_vec();
-        let places = if node == worker { replicated() } else { vec![data.clone()] };
+        let places = if holders.contains(&node) { replicated() } else { vec![data.clone()] };
         for (place, written) in places.iter().flat_map(|place| WRITTEN.map(|written| (place, written))) {
             assert_eq!(search(place, written), Some(1), "{written} in {} of node {node}", place.display());
         }

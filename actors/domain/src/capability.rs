@@ -220,6 +220,18 @@ capabilities! {
     /// The test history has the time that the names of a split spend outside of their cases.
     #[doc(hidden)]
     SuiteTimes = 25,
+    /// A pool can have named members.
+    #[doc(hidden)]
+    PoolMembers = 25,
+    /// With `if_offline: fail`, an attempt on a host that is out of contact ends after its timeout.
+    #[doc(hidden)]
+    SilentTimeouts = 25,
+    /// Alert rules on hosts, on short runs and on trends.
+    #[doc(hidden)]
+    ResourceAlerts = 25,
+    /// A restore ends the drains of nodes, and the steps of a new run wait no longer than their task would.
+    #[doc(hidden)]
+    FreshRestores = 25,
 }
 
 impl Capability {

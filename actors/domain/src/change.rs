@@ -76,6 +76,24 @@ pub enum Saved {
     Task(Box<SavedTask>),
     /// A quarantine or an exclusion.
     Exemption(Box<Exemption>, Since<24>),
+    /// The capacity and the members of a pool that has any.
+    #[doc(hidden)]
+    Pool(u32, Vec<Arc<str>>, Since<25>),
+}
+
+impl Saved {
+    /// This value of a pool with other members.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_members(self, members: &[Arc<str>]) -> Self {
+        match self {
+            Self::Limit(capacity, _) | Self::Pool(capacity, ..) if !members.is_empty() => {
+                Self::Pool(capacity, members.to_vec(), Since)
+            }
+            Self::Pool(capacity, ..) => Self::Limit(capacity, None),
+            other => other,
+        }
+    }
 }
 
 /// A task at one time.
@@ -229,6 +247,9 @@ impl Subject {
             _ if record.header.actor.is_empty() => None,
             Event::TaskPaused { task, cause: PauseCause::Requested, .. }
             | Event::TaskResumed { task, .. } => Some(Self::Task(*task)),
+            Event::Extension(EventExtension::PoolMembers(pool, ..)) => {
+                Some(Self::Limit(ConcurrencyLimit::Pool(pool.clone())))
+            }
             Event::Change(event, _) => match &**event {
                 ChangeEvent::Replaced(subject, _) => Some(subject.clone()),
                 ChangeEvent::Restored(task, _) => Some(Self::Task(*task)),

@@ -16,6 +16,7 @@ use crate::identifier::ExecutionId;
 use crate::incident::{Detail, Subject};
 use crate::lease::{HandBacks, LeaseEvent};
 use crate::memory::{MemoryEvent, MemoryPressure, MemoryRequest};
+use crate::replica::pool_members::Members;
 use crate::schedule::calendar::DatedWindow;
 use crate::sparse_box::Sparse;
 use crate::start::{StartEvent, StartRejection, StartRequest, StartedJob};
@@ -57,6 +58,9 @@ pub enum RequestExtension {
     /// Gives a task's waiting jobs its definition, if it still has this version.
     #[doc(hidden)]
     Redefine(crate::identifier::TaskId, u32, Vec<ExecutionId>, Since<25>),
+    /// Creates a pool, or sets its capacity and its members.
+    #[doc(hidden)]
+    PutPool(Arc<str>, u32, Vec<Arc<str>>, Since<25>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -90,6 +94,12 @@ pub enum EventExtension {
     /// After an approval or a wait, a run waits for the end of a hold or an enforced calendar.
     #[doc(hidden)]
     RunHeld(crate::identifier::TaskId, ExecutionId, Since<25>),
+    /// The pool that has just been put has these members.
+    #[doc(hidden)]
+    PoolMembers(Arc<str>, Vec<Arc<str>>, Since<25>),
+    /// An execution that is about to start got these members of its pools.
+    #[doc(hidden)]
+    MembersAssigned(crate::identifier::TaskId, ExecutionId, Arc<Members>, Since<25>),
 }
 
 impl EventExtension {
@@ -106,6 +116,8 @@ impl EventExtension {
             Self::OwnerChanged(..) => "TaskOwnerChanged",
             Self::ExecutionRedefined(..) => "ExecutionRedefined",
             Self::RunHeld(..) => "RunHeld",
+            Self::PoolMembers(..) => "PoolMembersSet",
+            Self::MembersAssigned(..) => "MembersAssigned",
         }
     }
 }
@@ -136,6 +148,10 @@ pub enum RejectionExtension {
          value under its new name with `--param`"
     )]
     LostValue(Arc<str>, Since<25>),
+    /// The capacity would exceed this number of members.
+    #[doc(hidden)]
+    #[error("the capacity of the pool `{0}` cannot exceed the number of its members, which is {1}")]
+    TooFewMembers(Arc<str>, u32, Since<25>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -355,6 +371,7 @@ sparse! {
         shard: None,
         is_whole_task: false,
         is_corrected: false,
+        members: None,
     }
 }
 
@@ -420,6 +437,10 @@ pub struct BindingExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub is_corrected: bool,
+    /// The members of pools that its latest attempt got.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub members: Option<Arc<Members>>,
 }
 
 impl BindingExtension {

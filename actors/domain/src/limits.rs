@@ -142,6 +142,9 @@ pub const UNDELIVERED_ITEMS_MAX: usize = MESSAGE_ITEMS_MAX;
 pub const API_KEY_USE_RECORD_INTERVAL: Span = Span::hours(1);
 /// Pools of one tenant.
 pub const POOLS_MAX: usize = 1_000;
+/// Members of one pool.
+#[doc(hidden)]
+pub const POOL_MEMBERS_MAX: usize = 100;
 /// Limits of one tenant.
 pub const LIMITS_MAX: usize = 1_000;
 /// Pools that one task uses.

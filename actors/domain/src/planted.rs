@@ -230,6 +230,12 @@ pub enum Defect {
     /// The automatic retries of a held task run.
     #[doc(hidden)]
     UnheldRetry,
+    /// Two holders of a pool get the same member.
+    #[doc(hidden)]
+    SharedMember,
+    /// An attempt on a silent host is given up before its timeout.
+    #[doc(hidden)]
+    EarlySilentTimeout,
 }
 
 impl Defect {

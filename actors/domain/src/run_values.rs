@@ -15,6 +15,7 @@ use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::replica::Replica;
 use crate::replica::chains::AttemptValues;
+use crate::replica::pool_members::Members;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::{BusinessClock, LocalClock};
 use crate::task::action::Action;
@@ -49,6 +50,9 @@ pub const NAMES: &[&str] = &[
 pub const TASK_NAME: &str = "task_name";
 /// The variables begin with this.
 pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
+/// The value of a run that has its member of each pool, as in `{{run.member.staging}}`.
+#[doc(hidden)]
+pub const MEMBER: &str = "member";
 /// The dashboard's pages of executions.
 const PAGES_PATH: &str = "/executions/";
 
@@ -118,6 +122,7 @@ pub struct RunValues {
     task_name: Option<String>,
     workspace: Option<WorkspaceRun>,
     shard: Option<TestShard>,
+    members: Members,
 }
 
 impl RunValues {
@@ -137,6 +142,7 @@ impl RunValues {
         values.workspace = replica.workspace_of(open);
         values.business_dates = replica.business_dates(run, &definition);
         values.shard = open.options().shard.as_deref().copied();
+        values.members = replica.members_of(open);
 
         // A called task without a zone works on the same day as its caller.
         if definition.joins_by_date() {
@@ -163,6 +169,7 @@ impl RunValues {
             lent_days: None,
             has_references: definition.has_run_references(),
             task_name: definition.extension.offsets.as_ref().map(|_| definition.name.clone()),
+            members: Members::new(),
             shard: None,
             workspace: None,
         }
@@ -207,6 +214,7 @@ impl RunValues {
             lent_days: None,
             has_references: document.is_some(),
             task_name: value(TASK_NAME),
+            members: Members::new(),
             shard: None,
             workspace: None,
         };
@@ -248,6 +256,7 @@ impl RunValues {
             env.extend(
                 self.entries().iter().map(|(name, value)| (variable(name), as_text(value).into_owned())),
             );
+            env.extend(self.members.iter().map(|(pool, member)| (member_variable(pool), member.to_string())));
             if let Some(shard) = self.shard {
                 env.insert(split::INDEX_VARIABLE.into(), shard.index.to_string());
                 env.insert(split::COUNT_VARIABLE.into(), shard.count.to_string());
@@ -266,6 +275,11 @@ impl RunValues {
             values.and_then(|values| values.document.strip_prefix('{')).unwrap_or(r#""parameters":{}}"#);
         let mut entries = self.entries();
         entries.extend(self.task_name.clone().map(|name| (TASK_NAME.to_owned(), Json::Text(name))));
+        if !self.members.is_empty() {
+            let members =
+                self.members.iter().map(|(pool, it)| (pool.to_string(), Json::Text(it.to_string())));
+            entries.insert(MEMBER.to_owned(), Json::Object(members.collect()));
+        }
         Some(AttemptValues {
             document: format!(r#"{{"run":{},{others}"#, Json::Object(entries)),
             parameters: values.map(|values| values.parameters.clone()).unwrap_or_default(),
@@ -313,6 +327,13 @@ pub(crate) fn dates(face: Timestamp, zone: &str) -> [(String, Json); 10] {
 #[must_use]
 pub fn is_recorded(name: &str) -> bool {
     name == TASK_NAME || NAMES.contains(&name) && !matches!(name, "url" | "commit")
+}
+
+/// The variable with the member of a pool.
+#[doc(hidden)]
+#[must_use]
+pub fn member_variable(pool: &str) -> String {
+    variable(&format!("{MEMBER}_{}", pool.replace(['-', '.'], "_")))
 }
 
 /// The variable for a name of [`NAMES`].

@@ -1,8 +1,7 @@
 //! Captured output of this node's attempts: bounded, written in batches, and read by execution.
 //!
 //! An attempt's output since the last flush forms one *pack*, which is read from memory until it is
-//! written. Does not contain: the replicated state. Output stays on the node that ran the attempt, and a
-//! crash loses unflushed output.
+//! written. A crash loses unflushed output. Does not contain: the replicated state, or the making of second copies.
 
 mod packs;
 mod transfer;
@@ -58,6 +57,15 @@ pub struct OutputLine {
     pub stream: LineStream,
     /// The text.
     pub text: String,
+}
+
+impl OutputLine {
+    /// Whether it stands for output whose file is damaged or missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn marks_loss(&self) -> bool {
+        self.stream == LineStream::System && self.text == LOST
+    }
 }
 
 /// Where a line was written.
@@ -165,6 +173,8 @@ pub struct CapturedOutput {
     /// The latest report of each attempt that has not been recorded.
     progress: Mutex<BTreeMap<(ExecutionId, u32), OutputProgress>>,
     progressed: Notify,
+    /// The executions whose output was flushed since they were last taken. Nothing is noted before the first time.
+    flushed_executions: Mutex<Option<Owners>>,
 }
 
 /// Writes buffered output and returns its index rows.
@@ -211,6 +221,7 @@ impl CapturedOutput {
             followers,
             progress: Mutex::default(),
             progressed: Notify::new(),
+            flushed_executions: Mutex::default(),
         }))
     }
 
@@ -240,9 +251,8 @@ impl CapturedOutput {
         while let Some((key, pack)) = self.pack_from(place, high)? {
             for (line, text) in (0..).zip(pack.iter()) {
                 let cursor = OutputCursor { attempt: key.1, pack: key.2, line };
-                let is_repeated_notice = text.text == LOST
-                    && text.stream == LineStream::System
-                    && page.lines.last().is_some_and(|last| last.text == LOST);
+                let is_repeated_notice =
+                    text.marks_loss() && page.lines.last().is_some_and(OutputLine::marks_loss);
                 if is_repeated_notice || after.is_some_and(|after| cursor <= after) {
                     continue;
                 }
@@ -305,6 +315,9 @@ impl CapturedOutput {
         waiting.bytes = 0;
         let packs = self.packs.clone();
         let owners = std::mem::take(&mut waiting.owners);
+        if let Some(flushed) = &mut *self.flushed_executions.lock() {
+            flushed.extend(&owners);
+        }
         Some(Box::new(move || packs.write(&taken, &owners)))
     }
 

@@ -383,6 +383,14 @@ impl Packs {
         Ok(None)
     }
 
+    /// The number of the last pack in a key range, if its file is there.
+    pub(super) fn last(&self, from: PackKey, to: PackKey) -> io::Result<Option<u32>> {
+        let rows = self.storage.scan(Tree::Output, &pack_key(from), &pack_key(to), 1, true)?;
+        let Some((key, value)) = rows.first() else { return Ok(None) };
+        let is_kept = |it: Location| it.at != salvage::REPORTED && self.kept.read().contains_key(&it.file);
+        Ok(Location::read(value).is_some_and(is_kept).then_some(key_of(key)?.2))
+    }
+
     /// Reads the pack at a location. Returns a notice if it was lost, and `None` if it was pruned or erased.
     fn at(&self, key: PackKey, location: Location) -> io::Result<Option<Pack>> {
         // Hold the lock while reading, so that the file cannot be pruned.

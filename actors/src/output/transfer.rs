@@ -1,4 +1,4 @@
-//! Reads and stores the output of many attempts at once, when their tenant moves to another shard.
+//! Reads and stores the output of many attempts at once, for second copies and when their tenant moves to another shard.
 //!
 //! Invariant: a copied line keeps its cursor, so a reader can continue on the target, and a repeated copy replaces
 //! the first.
@@ -10,7 +10,7 @@ use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{CapturedOutput, ENCODED_LINE_BYTES, OutputCursor, OutputPage, Pack, PackKey};
+use super::{CapturedOutput, ENCODED_LINE_BYTES, OutputCursor, OutputLine, OutputPage, Pack, PackKey};
 
 /// The size at which a batch ends.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -37,6 +37,35 @@ impl CapturedOutput {
             (bytes < BATCH_BYTES).then(|| self.read_counted(*position, &mut bytes))
         };
         positions.iter().map_while(read).collect()
+    }
+
+    /// Takes the ids and the tenants of the executions whose output was flushed since the last call.
+    #[doc(hidden)]
+    pub fn take_flushed(&self) -> BTreeMap<ExecutionId, TenantId> {
+        self.flushed_executions.lock().replace(BTreeMap::new()).unwrap_or_default()
+    }
+
+    /// The number of an attempt's packs, or 0 if some are known to be lost. Only `is_read` finds all damage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn intact_packs(&self, execution: ExecutionId, attempt: u32, is_read: bool) -> u32 {
+        let keys = (execution, attempt, 0)..=(execution, attempt, u32::MAX);
+        let buffered = {
+            let buffer = self.waiting.lock();
+            buffer
+                .packs
+                .range(keys.clone())
+                .chain(buffer.writing.range(keys.clone()))
+                .map(|(key, _)| key.2)
+                .max()
+        };
+        let last = buffered.max(self.packs.last(*keys.start(), *keys.end()).ok().flatten());
+
+        let is_intact = |pack| {
+            let found = self.pack_from((execution, attempt, pack), attempt);
+            found.is_ok_and(|found| !found.is_some_and(|(_, lines)| lines.iter().any(OutputLine::marks_loss)))
+        };
+        last.filter(|last| !is_read || (0..=*last).all(is_intact)).map_or(0, |last| last.saturating_add(1))
     }
 
     fn read_counted(&self, position: OutputPosition, bytes: &mut usize) -> Result<OutputPage, String> {

@@ -3,6 +3,7 @@
 //! An attempt's files are stored as one sequence of bytes, in the order of their list in the log. The list
 //! therefore says where each file starts, and the store needs no file names.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
@@ -58,6 +59,11 @@ pub trait ArtifactStore: Send + Sync + 'static {
     fn create(&self, key: ArtifactKey) -> Box<dyn ArtifactWriter>;
     /// Reads a range. That of another node is found only if it is in an archive that both nodes use.
     fn read(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>>;
+    /// Those of some attempts whose artifacts this node has stored completely.
+    #[doc(hidden)]
+    fn stored(&self, _keys: BTreeSet<ArtifactKey>) -> BoxFuture<'static, io::Result<BTreeSet<ArtifactKey>>> {
+        Box::pin(async { Ok(BTreeSet::new()) })
+    }
 }
 
 /// Writes the artifacts of one attempt. If it is dropped before [`ArtifactWriter::finish`], nothing is kept.

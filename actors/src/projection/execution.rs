@@ -434,6 +434,7 @@ impl ExecutionRow {
             Event::Extension(EventExtension::ExecutionRedefined(_, _, version, binding, _)) => {
                 self.redefine(*version, binding.as_deref());
             }
+            Event::Extension(EventExtension::MembersAssigned(_, _, members, _)) => self.assign(members),
             Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => self.correct_start(Some(at)),
             Event::Agent(event, _) => {
                 if let Some(attempt) = self.running() {

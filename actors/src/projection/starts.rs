@@ -8,6 +8,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::lease::LeaseEvent;
 use escapement_domain::record::RecordHeader;
+use escapement_domain::replica::pool_members::Members;
 use escapement_domain::start::StartEvent;
 use escapement_domain::timestamp::Timestamp;
 
@@ -70,6 +71,11 @@ impl ExecutionRow {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn assign(&mut self, members: &Arc<Members>) {
+        let members = (!members.is_empty()).then(|| members.clone());
+        self.binding_mut().extension.change(|options| options.members = members);
     }
 
     /// Takes what another version of its task has changed. The row keeps its own record of the start.

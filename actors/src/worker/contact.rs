@@ -40,9 +40,9 @@ struct AttemptState {
     is_offered: bool,
     outlasts_silence: bool,
     is_unreachable: bool,
-    /// Whether it reboots its host, and whether that has taken too long.
     reboots: bool,
-    is_reboot_overdue: bool,
+    /// Whether it must end without a report from its host.
+    is_overdue: bool,
     timeout: Duration,
 }
 
@@ -77,7 +77,7 @@ pub(super) struct Findings {
     reached: Vec<AttemptId>,
     unaccepted: Vec<AttemptId>,
     stalled: Vec<ExecutionId>,
-    overdue_reboots: Vec<(AgentId, AttemptId)>,
+    overdue: Vec<(AgentId, AttemptId)>,
     /// The numbers of overdue and of online agents, if an outage has just begun.
     pub(super) outage: Option<(usize, usize)>,
 }
@@ -98,7 +98,7 @@ impl Findings {
             .chain(reached.map(|ids| AgentRequest::SetContact { silent: Vec::new(), reached: ids.to_vec() }))
             .chain(stalled.map(|ids| AgentRequest::Instance(InstanceRequest::EndStalls(ids.to_vec()), Since)))
             .collect();
-        for (agent, id) in &self.overdue_reboots {
+        for (agent, id) in &self.overdue {
             requests.push(AgentRequest::Instance(
                 InstanceRequest::Overdue(agent.clone(), vec![(*id, false)]),
                 Since,
@@ -148,7 +148,8 @@ impl ContactTable {
                     outlasts_silence: replica.outlasts_silence(open),
                     is_unreachable: held.is_unreachable,
                     reboots: open.rules.requirement.reboots(),
-                    is_reboot_overdue: replica.is_reboot_overdue(open, wall_clock),
+                    is_overdue: replica.is_reboot_overdue(open, wall_clock)
+                        || replica.is_silent_past_timeout(open, wall_clock),
                     timeout: open.rules.timeout.into(),
                 })
             });
@@ -225,8 +226,8 @@ impl Contact {
 
             // The host may have returned in time, while the cluster had no leader.
             let could_report = now >= watched.first_seen + attempt.timeout.min(reboot::REPORT_TIMEOUT.into());
-            if attempt.is_reboot_overdue && could_report {
-                findings.overdue_reboots.push((agent.clone(), attempt.id));
+            if attempt.is_overdue && could_report {
+                findings.overdue.push((agent.clone(), attempt.id));
             }
 
             let may_be_silent = attempt.is_offered || attempt.reboots && attempt.outlasts_silence;
@@ -257,7 +258,7 @@ mod tests {
         outlasts_silence: false,
         is_unreachable: false,
         reboots: false,
-        is_reboot_overdue: false,
+        is_overdue: false,
         timeout: Duration::from_secs(600),
     };
     const BOUND: AttemptState = AttemptState { outlasts_silence: true, ..UNBOUND };
@@ -318,10 +319,10 @@ mod tests {
     #[test]
     fn a_rebooting_host_may_be_silent_and_a_new_leader_lets_it_report() {
         let mut table = ContactTable::default();
-        let overdue = AttemptState { reboots: true, is_reboot_overdue: true, ..BOUND };
+        let overdue = AttemptState { reboots: true, is_overdue: true, ..BOUND };
         check_attempt(&mut table, overdue, 0);
         assert_eq!(check_attempt(&mut table, overdue, 29), Findings::default());
-        assert_eq!(check_attempt(&mut table, overdue, 30).overdue_reboots, [(agent(0), ID)]);
+        assert_eq!(check_attempt(&mut table, overdue, 30).overdue, [(agent(0), ID)]);
     }
 
     #[test]

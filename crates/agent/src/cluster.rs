@@ -11,6 +11,7 @@ use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_client::connection::is_loopback;
 use escapement_client::failure::{Failure, with_causes};
+use escapement_client::members::{KnownMembers, MEMBERS_HEADER};
 use escapement_client::problem::{self, Subcode};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
@@ -27,16 +28,20 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
 
+use super::rotation::Rotation;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that is abandoned this long after its `wait` counts as failed. The agent's loop allows a second or more.
 const OVERDUE: Duration = Duration::from_millis(900);
 /// Bytes of an error response that are read.
 const PROBLEM_BYTES_MAX: usize = 64 * 1024;
 
-/// The nodes that an agent was given.
+/// The members that the agent has learned, in its data directory.
+const MEMBERS_FILE: &str = "members.json";
+
+/// The nodes that an agent was given, and those that it has learned.
 pub(crate) struct Nodes {
-    endpoints: Mutex<(Client, Vec<Url>)>,
-    current: AtomicUsize,
+    endpoints: Mutex<(Client, Rotation)>,
     /// The turn in which the node could not read a request with an instance. Its upgrade ends the turn.
     older_node: AtomicUsize,
 }
@@ -77,7 +82,7 @@ struct Problem {
 
 impl Nodes {
     /// `addresses` must not be empty.
-    pub(crate) fn new(addresses: Vec<Url>, ca_file: Option<&Path>) -> Result<Self, Failure> {
+    pub(crate) fn new(addresses: Vec<Url>, ca_file: Option<&Path>, data: &Path) -> Result<Self, Failure> {
         // This fails only if a provider is already installed, which then stays.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let builder = with_keepalive(Client::builder())
@@ -100,25 +105,48 @@ impl Nodes {
             tracing::warn!(%address, "the agent's key and the secrets of its jobs are sent unencrypted; use https");
         }
         let client = builder.build().map_err(|error| Failure::caused_by(&error))?;
-        // Many agents have the same list, and should not all load its first node.
-        let current = AtomicUsize::new(usize::from(SystemEntropy.bits() as u16));
-        Ok(Self {
-            endpoints: Mutex::new((client, addresses)),
-            current,
-            older_node: AtomicUsize::new(usize::MAX),
-        })
+        let known = KnownMembers::load(data.join(MEMBERS_FILE), addresses, ca_file.is_some());
+        let rotation = Rotation::new(known, usize::from(SystemEntropy.bits() as u16));
+        Ok(Self { endpoints: Mutex::new((client, rotation)), older_node: AtomicUsize::new(usize::MAX) })
     }
 
     /// Uses the addresses and certificates of `other` from the next request on.
     pub(crate) fn replace(&self, other: Self) {
-        *self.endpoints.lock() = other.endpoints.into_inner();
+        let (client, mut rotation) = other.endpoints.into_inner();
+        let mut endpoints = self.endpoints.lock();
+        // The node that has the uploads stays in use, if it still may.
+        if rotation.known.members().contains(&endpoints.1.current) {
+            rotation.current = endpoints.1.current.clone();
+        }
+        *endpoints = (client, rotation);
         self.older_node.store(usize::MAX, Ordering::Relaxed);
     }
 
-    /// Moves on to the next node, unless another request has done so since `turn`.
+    fn turn(&self) -> usize {
+        self.endpoints.lock().1.turn
+    }
+
     fn fail_over(&self, turn: usize) {
-        let _ =
-            self.current.compare_exchange(turn, turn.wrapping_add(1), Ordering::Relaxed, Ordering::Relaxed);
+        self.endpoints.lock().1.fail_over(turn);
+    }
+
+    /// The host and the port of each address.
+    pub(crate) fn authorities(&self) -> Vec<String> {
+        let authority = |url: &Url| Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?));
+        self.endpoints.lock().1.known.all().iter().filter_map(authority).collect()
+    }
+
+    fn note_success(&self, address: &Url, response: &Response) {
+        let rotation = &mut self.endpoints.lock().1;
+        rotation.failures = 0;
+        match rotation.known.learn(address, response.headers()) {
+            Ok(false) => {}
+            Ok(true) => {
+                let members = Vec::from_iter(rotation.known.members().iter().map(Url::authority)).join(", ");
+                tracing::info!(members, "learned the members of the cluster");
+            }
+            Err(error) => tracing::warn!(error, "the members of the cluster will be forgotten at a restart"),
+        }
     }
 
     /// Sends a request for a path below `/api/agent` to the current node, and returns a successful response.
@@ -127,15 +155,33 @@ impl Nodes {
         path: &[&str],
         build: impl FnOnce(&Client, Url) -> RequestBuilder,
     ) -> Result<Response, RequestError> {
-        let turn = self.current.load(Ordering::Relaxed);
-        let (client, addresses) = self.endpoints.lock().clone();
-        let address = &addresses[turn % addresses.len()];
+        let turn = self.turn();
+        let sent = self.send_once(path, build).await;
+        if let Err(RequestError::Unavailable(_)) = sent {
+            self.fail_over(turn);
+        }
+        sent
+    }
+
+    /// As [`Nodes::send`], but stays with a node that fails.
+    pub(crate) async fn send_once(
+        &self,
+        path: &[&str],
+        build: impl FnOnce(&Client, Url) -> RequestBuilder,
+    ) -> Result<Response, RequestError> {
+        let (client, address) = {
+            let endpoints = self.endpoints.lock();
+            (endpoints.0.clone(), endpoints.1.current.clone())
+        };
         let mut url = address.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(["api", "agent"]).extend(path);
         }
-        let error = match build(&client, url).send().await {
-            Ok(response) if response.status().is_success() => return Ok(response),
+        let error = match build(&client, url).header(MEMBERS_HEADER, "?").send().await {
+            Ok(response) if response.status().is_success() => {
+                self.note_success(&address, &response);
+                return Ok(response);
+            }
             Ok(response) => {
                 let status = response.status();
                 let body = body_of(response, PROBLEM_BYTES_MAX).await.unwrap_or_default();
@@ -158,7 +204,6 @@ impl Nodes {
             }
             Err(error) => with_causes(&error.without_url()),
         };
-        self.fail_over(turn);
         let advice = if error.ends_with("UnknownIssuer") {
             "; name the cluster's CA with --ca-file or `ca_file`"
         } else {
@@ -253,7 +298,7 @@ impl Cluster for HttpCluster {
         let this = self.clone();
         Box::pin(async move {
             let at = Some(SystemClock.monotonic() + Duration::from(request.sync.wait) + OVERDUE);
-            let turn = this.nodes.current.load(Ordering::Relaxed);
+            let turn = this.nodes.turn();
             let mut guard = FailOverGuard { nodes: &this.nodes, turn, at };
             let response = this.send(&request, turn).await;
             guard.at = response.is_err().then_some(Duration::ZERO);

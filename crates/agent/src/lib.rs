@@ -21,7 +21,9 @@ mod process_identity;
 mod reboot;
 mod reloading;
 mod relocation;
+mod rotation;
 mod run;
+mod sampling;
 #[doc(hidden)]
 pub mod service_manager;
 mod settings;
@@ -45,6 +47,8 @@ pub use ledger::DiskLedger;
 pub use options::{RunOptions, check_file};
 #[doc(hidden)]
 pub use run::{run, run_on_thread};
+#[doc(hidden)]
+pub use sampling::sample_host;
 #[doc(hidden)]
 pub use settings::HostSettings;
 #[doc(hidden)]

@@ -53,7 +53,7 @@ impl Reloader {
 
         let settings = config.settings_for(&self.key.tenant);
         let report = config.report();
-        let nodes = Nodes::new(config.addresses, config.ca_file.as_deref())?;
+        let nodes = Nodes::new(config.addresses, config.ca_file.as_deref(), &config.data)?;
         if config.kubernetes.is_none() {
             self.prepare_host(&settings)?;
         }

@@ -28,6 +28,7 @@ use super::kubernetes::{Api, JobSupervisors, KeySecret};
 use super::ledger::DiskLedger;
 use super::options::{AgentConfig, RunOptions};
 use super::reloading::{ConfigSource, Reloader};
+use super::sampling::report_samples;
 use super::settings::HostSettings;
 use super::supervisors::DiskSupervisors;
 use super::workspaces::{WORKSPACES, remove_or_warn, sweeping_workspaces};
@@ -164,7 +165,7 @@ async fn start(
     let (key, token) = load_key(&config)?;
     let key = Arc::new(key);
     let data = config.data.clone();
-    let nodes = Arc::new(Nodes::new(config.addresses.clone(), config.ca_file.as_deref())?);
+    let nodes = Arc::new(Nodes::new(config.addresses.clone(), config.ca_file.as_deref(), &data)?);
     let settings = config.settings_for(&key.tenant);
     if api.is_none() {
         check_settings(&data, &settings)?;
@@ -217,6 +218,7 @@ async fn serve(config: AgentConfig, source: Option<ConfigSource>) -> Result<(), 
     let ledger = Arc::new(ledger);
     let name = cluster.key.name.clone();
     println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
+    tokio::spawn(report_samples(cluster.clone(), data.clone()));
     let dependencies = AgentDependencies {
         cluster: sweeping_workspaces(Arc::new(cluster), &data),
         supervisors: supervisors.clone(),

@@ -19,6 +19,7 @@ use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
 use escapement_executor::ProcessDefaults;
 use escapement_executor::procfs::boot_id;
+use escapement_executor::running_programs::WatchedProgram;
 use escapement_node::clock::SystemClock;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Fuse, FusedFuture as _};
@@ -130,6 +131,10 @@ impl DiskSupervisors {
         self.0.attempts.lock().insert(id, followed);
         let inner = self.0.clone();
         tokio::spawn(async move {
+            let watched = match &supervision {
+                Supervision::By(supervisor) => Some(WatchedProgram::below_supervisor(supervisor.pid, id.0)),
+                _ => None,
+            };
             let mut delay = EXIT_POLL_MIN;
             while inner.is_supervised(&supervision, &files) {
                 // The connection closes just before the supervisor exits.
@@ -139,6 +144,7 @@ impl DiskSupervisors {
                 tokio::time::sleep(delay).await;
                 delay = (delay * 2).min(EXIT_POLL_MAX);
             }
+            drop(watched);
             let status = child.and_then(|mut child| child.wait().ok());
             inner.journal.reopen();
             recover_truncated(&files);

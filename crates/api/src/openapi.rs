@@ -14,6 +14,7 @@ use escapement_responses::alerts::AlertExtension;
 use escapement_responses::cluster::DiskExtension;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::holds::{CalendarState, TaskHold};
+use escapement_responses::limits::gate::PoolExtension;
 use escapement_responses::limits::queue::{QueueExtension, QueueTraffic, QueueWorker};
 use escapement_responses::workflows::run::RunExtension;
 use escapement_service::executions::corrections::RetryCorrection;
@@ -80,6 +81,7 @@ fn add_extensions(schemas: &mut Value) {
         ("/Alert", AlertExtension::schema()),
         ("/List_Alert/properties/items/items", AlertExtension::schema()),
         ("/Disk", DiskExtension::schema()),
+        ("/PoolCapacity", PoolExtension::schema()),
         ("/Queue", QueueExtension::schema()),
         ("/List_Queue/properties/items/items", QueueExtension::schema()),
         ("/RunRequest", RunRequestExtension::schema()),

@@ -281,6 +281,7 @@ pub static OPERATIONS: &[Entry] = &[
     // The agent protocol. The credential of a join is the token in its body.
     operation!(agent_protocol::join, Access::Public),
     operation!(agent_protocol::sync, Access::AgentKey, MESSAGE_BYTES_MAX),
+    operation!(agent_protocol::samples, Access::AgentKey),
     operation!(agent_protocol::list_inputs, Access::AgentKey),
     operation!(agent_protocol::download_input, Access::AgentKey),
     // The audit log
@@ -295,6 +296,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(cluster::status, token_with_either(Read, ManageCluster)),
     operation!(cluster::add_node, token(ManageCluster, Closed)),
     operation!(cluster::remove_node, token(ManageCluster, Closed)),
+    operation!(cluster::hand_over_node, token(ManageCluster, Closed)),
     operation!(cluster::promote_node, token(ManageCluster, Closed)),
     operation!(cluster::drain_node, token(ManageCluster, Closed)),
     operation!(cluster::undrain_node, token(ManageCluster, Closed)),

@@ -87,6 +87,9 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
         Event::Extension(EventExtension::Bulk(event, _)) => super::bulk_operation::bulk_data(event),
         Event::Extension(EventExtension::Exemption(it, task, _)) => super::change::exemption_data(*task, it),
+        Event::Extension(EventExtension::PoolMembers(pool, members, _)) => {
+            json!({ "pool": pool, "members": members })
+        }
         Event::Extension(EventExtension::Date(event, _)) => super::by_date::date_data(event),
         Event::Extension(EventExtension::Resolved(task, at, reason, _)) => {
             json!({ "task_id": task.to_string(), "scheduled_at": at.to_string(), "reason": reason })
@@ -295,6 +298,7 @@ fn lifecycle_data(event: &Event) -> Value {
         Event::Extension(EventExtension::ExecutionRedefined(_, _, version, ..)) => {
             json!({ "task_version": version })
         }
+        Event::Extension(EventExtension::MembersAssigned(_, _, members, _)) => json!({ "members": members }),
         Event::TaskReleased { cause, .. } => release_cause(*cause),
         Event::Extension(EventExtension::Lease(event, ..)) => super::start::lease_data(event),
         Event::Extension(EventExtension::Start(event, _)) => super::start::start_data(event),

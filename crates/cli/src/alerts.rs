@@ -29,7 +29,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 type Rule = ExtendedAlert<TaskScopeFields>;
 
 /// The flag for each field of a request. A longer pointer precedes its prefix.
-const FLAGS: [(&str, &str); 16] = [
+const FLAGS: [(&str, &str); 18] = [
     ("/figure", "--metric"),
     ("/limit", "--threshold"),
     ("/spreads", "--deviations"),
@@ -44,6 +44,8 @@ const FLAGS: [(&str, &str); 16] = [
     ("/above", "--above"),
     ("/below", "--below"),
     ("/since", "--since"),
+    ("/within", "--within"),
+    ("/short", "--short"),
     ("?from", "--from"),
     ("?to", "--to"),
 ];
@@ -57,6 +59,9 @@ const PUT_EXAMPLES: &str = "Examples:
   escapement alert put runners --metric queue_age --threshold 10m --queue suites      no worker leases from the queue
   escapement alert put dump-size --metric result --pointer /bytes --task dump      far from the task's earlier results
   escapement alert put rows --metric result --pointer /rows --step load --below 1 --task import
+  escapement alert put too-fast --metric duration --short --task dump      a run far shorter than the task's earlier ones
+  escapement alert put growing --metric duration --threshold 2h --within 14d --task close
+  escapement alert put hosts --metric host_disk_free --threshold 5000000000
 
 Without --threshold, a rule detects anomalies: values far from the median of the same hour over the previous 14 days. Test it first: `escapement alert test` takes the same options. Notifications include alerts unless they select other events.";
 
@@ -108,12 +113,12 @@ pub(crate) struct AlertName {
 #[derive(Debug, Args)]
 pub(crate) struct RuleOptions {
     /// The rule in JSON; - for standard input
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["metric", "threshold", "deviations", "window", "min_executions", "task", "label", "queue", "pointer", "step", "above", "below", "since"])]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["metric", "threshold", "deviations", "window", "min_executions", "task", "label", "queue", "pointer", "step", "above", "below", "since", "within", "short"])]
     file: Option<PathBuf>,
     /// The metric to watch
     #[arg(long = "figure", visible_alias = "metric", value_parser = metric_parser())]
     metric: Option<String>,
-    /// Threshold: 0.2 for a rate, 5m for a duration, a number for a queue length, bytes for disks
+    /// Threshold: 0.2 for a rate, 5m for a duration, a number for a queue length or a load, bytes for disks and memory
     #[arg(long = "limit", visible_alias = "threshold", value_name = "VALUE", requires = "metric")]
     threshold: Option<String>,
     /// Anomaly threshold, as a multiple of the usual spread [default: 5]
@@ -153,8 +158,14 @@ pub(crate) struct RuleOptions {
     #[arg(long, value_name = "NUMBER", requires = "pointer", allow_negative_numbers = true)]
     below: Option<String>,
     /// For `result`: compare only with results from this time on, which accepts a new level
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, requires = "pointer", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, requires = "metric", allow_hyphen_values = true)]
     since: Option<Timestamp>,
+    /// For `duration` and `result`: also alert if the trend will cross the limit within this time
+    #[arg(long, value_name = "DURATION", requires = "metric")]
+    within: Option<String>,
+    /// For `duration`: also alert on a run that is unusually short for its task
+    #[arg(long, requires = "metric")]
+    short: bool,
 }
 
 fn metric_parser() -> clap::builder::PossibleValuesParser {
@@ -189,6 +200,8 @@ impl RuleOptions {
             ("above", self.above.as_deref().map(limit_json)),
             ("below", self.below.as_deref().map(limit_json)),
             ("since", self.since.map(|since| since.to_string().into())),
+            ("within", self.within.as_deref().map(Value::from)),
+            ("short", self.short.then_some(true.into())),
         ] {
             if let Some(value) = value {
                 rule[name] = value;
@@ -273,6 +286,15 @@ impl AlertCommand {
 
 /// Describes a rule's metric and threshold.
 fn condition(rule: &Rule) -> String {
+    let bound = bound(rule);
+    match &rule.extension.within {
+        Some(within) => format!("{bound} within {within}"),
+        None if rule.extension.short == Some(true) => format!("{bound}, or short"),
+        None => bound,
+    }
+}
+
+fn bound(rule: &Rule) -> String {
     let Rule { alert, extension, .. } = rule;
     if let Some(pointer) = &extension.pointer {
         let step = extension.step.as_ref().map(|step| format!(" of {step}")).unwrap_or_default();
@@ -286,7 +308,7 @@ fn condition(rule: &Rule) -> String {
     }
 
     match &alert.limit {
-        Some(limit) if matches!(&*alert.metric, "disk_free" | "disk_full_in") => {
+        Some(limit) if alert.metric.ends_with("_free") || alert.metric == "disk_full_in" => {
             format!("{} < {}", alert.metric, json_text(limit))
         }
         Some(limit) => format!("{} > {}", alert.metric, json_text(limit)),

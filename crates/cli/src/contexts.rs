@@ -76,10 +76,18 @@ impl ContextCommand {
                     stored.current.take_if(|current| *current == name);
                     Ok(())
                 })?;
+                forget_members(&name);
                 note(&format!("deleted context {name}"));
                 Ok(())
             }
         }
+    }
+}
+
+/// The name may mean another cluster from now on. The file is missing if the context has learned nothing.
+fn forget_members(name: &str) {
+    if let Some(file) = escapement_client::contexts::file() {
+        let _ = std::fs::remove_file(escapement_client::contexts::members_file(&file, name));
     }
 }
 
@@ -114,6 +122,7 @@ fn put(name: &str, addresses: Vec<String>, options: &ConnectionOptions) -> Resul
         previous = stored.contexts.insert(name.into(), context.clone());
         Ok(())
     })?;
+    forget_members(name);
     note(&format!("{} context {name}", if previous.is_some() { "replaced" } else { "created" }));
 
     let previous = previous.unwrap_or_default();

@@ -8,7 +8,7 @@ mod failover;
 mod notices;
 
 use std::path::Path;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +28,7 @@ use crate::availability::Obstacle;
 use crate::connection::{Connection, ConnectionOptions, is_loopback};
 use crate::event_stream::EventStream;
 use crate::failure::{Failure, with_causes};
+use crate::members::{KnownMembers, MEMBERS_HEADER};
 use crate::problem::Problem;
 use crate::response::ApiResponse;
 use crate::screen::note;
@@ -189,6 +190,7 @@ pub struct Client {
     address: Url,
     nodes: Option<Arc<Nodes>>,
     notices: Option<Arc<Notices>>,
+    members: Option<Arc<Mutex<KnownMembers>>>,
     ca_file: Option<Arc<Path>>,
     read_only: bool,
     checks_status: bool,
@@ -239,6 +241,7 @@ impl Client {
             address: connection.address.clone(),
             nodes: None,
             notices: None,
+            members: None,
             ca_file: connection.ca_file.as_deref().map(Into::into),
             read_only: connection.read_only,
             checks_status: false,
@@ -269,7 +272,8 @@ impl Client {
 
         let nodes = selection.name.is_some().then(|| Arc::new(Nodes::new(addresses)));
         let notices = Some(Arc::new(Notices::new(selection, connection.token.as_deref())));
-        Ok(Self { nodes, notices, ..Self::new(&connection)? })
+        let members = selection.members.clone().map(|known| Arc::new(Mutex::new(known)));
+        Ok(Self { nodes, notices, members, ..Self::new(&connection)? })
     }
 
     /// Abandons a slow request as soon as the node's status shows that it cannot succeed. Not for benchmarks,
@@ -492,7 +496,7 @@ impl Client {
         if let Some(notices) = &self.notices {
             // Completions and pings check no status, and must stay silent.
             if self.checks_status {
-                notices.warn_of_expiry();
+                notices.warn();
             }
             if request.is_change() {
                 notices.before_change()?;
@@ -503,6 +507,7 @@ impl Client {
         let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
         let builder =
             self.correlation_id.iter().fold(builder, |builder, id| builder.header("x-correlation-id", id));
+        let builder = self.members.iter().fold(builder, |builder, _| builder.header(MEMBERS_HEADER, "?"));
         Ok(match &request.body {
             Some(body) => builder.header(CONTENT_TYPE, "application/json").body(body.clone()),
             None => builder,
@@ -512,6 +517,10 @@ impl Client {
     async fn send(&self, request: &Request) -> Result<(StatusCode, Option<Duration>, Bytes), Failure> {
         let sending = self.builder(request)?.timeout(request.timeout).send();
         let response = sending.await.map_err(|error| self.failure(request, &error))?;
+        if let Some(Ok(mut known)) = self.members.as_deref().map(Mutex::lock) {
+            // In a read-only home directory, a context has only its configured addresses.
+            let _ = known.learn(&self.address, response.headers());
+        }
         let status = response.status();
         let wait = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;

@@ -73,6 +73,13 @@ pub fn file() -> Option<PathBuf> {
     Some(directory.or_else(|| Some(variable("HOME")?.join(".config")))?.join("escapement/contexts.json"))
 }
 
+/// The file with the members that a context has learned. Earlier releases reject unknown fields in `contexts_file`.
+#[doc(hidden)]
+#[must_use]
+pub fn members_file(contexts_file: &Path, name: &str) -> PathBuf {
+    contexts_file.with_added_extension("members").join(name)
+}
+
 /// Validates the name of a new context.
 pub fn parse_name(text: &str) -> Result<String, String> {
     if text == DEVELOPMENT {

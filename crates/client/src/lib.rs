@@ -27,6 +27,8 @@ pub mod fixtures;
 #[doc(hidden)]
 pub mod format;
 #[doc(hidden)]
+pub mod members;
+#[doc(hidden)]
 pub mod problem;
 #[doc(hidden)]
 pub mod progress;

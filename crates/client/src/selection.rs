@@ -1,6 +1,6 @@
 //! Selects the cluster and the credentials of a command.
 //!
-//! Invariants: the token of a context or of a discovered node goes only to its own addresses, and `./data/admin.token`
+//! Invariants: the token of a context or of a discovered node goes only to its own addresses and [members](crate::members), and `./data/admin.token`
 //! only to loopback. A command that names an address and no context reads no contexts.
 
 use std::fs::File;
@@ -14,6 +14,7 @@ use crate::connection::{ADDRESS, Connection, ConnectionOptions, is_loopback, par
 use crate::contexts::{self, Context, Contexts, DEVELOPMENT};
 use crate::discovery;
 use crate::failure::Failure;
+use crate::members::KnownMembers;
 
 /// Where a development node writes its admin token.
 const ADMIN_TOKEN: &str = "data/admin.token";
@@ -39,6 +40,8 @@ pub struct Selection {
     pub token: Option<String>,
     read_only: bool,
     pub(crate) ambiguity: Option<Ambiguity>,
+    /// What a stored context has learned.
+    pub(crate) members: Option<KnownMembers>,
 }
 
 /// Why the user may have meant another cluster than the selected one.
@@ -48,6 +51,8 @@ pub(crate) enum Ambiguity {
     BothExist,
     /// A parent directory has this token of a node that is not running, so a change is refused.
     StoppedProject(PathBuf),
+    /// `ESCAPEMENT_CONTEXT` names this context, but `ESCAPEMENT_ADDRESS` overrides it.
+    OverriddenContext(String),
 }
 
 impl Selection {
@@ -81,7 +86,15 @@ impl Selection {
     }
 
     fn new(name: Option<&str>, source: &'static str, context: Context) -> Self {
-        Self { name: name.map(Into::into), source, context, token: None, read_only: false, ambiguity: None }
+        Self {
+            name: name.map(Into::into),
+            source,
+            context,
+            token: None,
+            read_only: false,
+            ambiguity: None,
+            members: None,
+        }
     }
 }
 
@@ -122,7 +135,8 @@ impl Environment<'_> {
             return self.at(address, "--address");
         }
         if let Some(address) = (self.variable)("ESCAPEMENT_ADDRESS") {
-            return self.at(&address, "ESCAPEMENT_ADDRESS");
+            let ambiguity = (self.variable)("ESCAPEMENT_CONTEXT").map(Ambiguity::OverriddenContext);
+            return Ok(Selection { ambiguity, ..self.at(&address, "ESCAPEMENT_ADDRESS")? });
         }
 
         // A script with a credential for the default address must not be diverted when a development node starts.
@@ -200,6 +214,21 @@ impl Environment<'_> {
             Contexts::load(self.contexts_file.as_deref())?.get(name)?.clone()
         };
 
+        let mut members = None;
+        if let Some(file) = self.contexts_file.as_deref().filter(|_| name != DEVELOPMENT)
+            && let Ok(configured) = context.urls()
+        {
+            let known = KnownMembers::load(
+                contexts::members_file(file, name),
+                configured.clone(),
+                context.ca_file.is_some(),
+            );
+            if known.all() != configured {
+                context.addresses = known.all().into_iter().map(Into::into).collect();
+            }
+            members = Some(known);
+        }
+
         if let Some(address) = address {
             let own = own_address(&context, address).ok_or_else(|| {
                 let known = context.addresses.join(", ");
@@ -209,7 +238,7 @@ impl Environment<'_> {
             })?;
             context.addresses = vec![own];
         }
-        Ok(Selection::new(Some(name), source, context))
+        Ok(Selection { members, ..Selection::new(Some(name), source, context) })
     }
 }
 

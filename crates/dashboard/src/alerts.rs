@@ -5,7 +5,7 @@ use escapement_domain::alert::AlertFinding;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
 use escapement_security::Permission;
-use escapement_service::alerts::{AlertMetric, AlertRule, AnyAlertRule, ResultRule};
+use escapement_service::alerts::{AlertMetric, AlertRule, AnyAlertRule, HostMetric, ResultRule};
 use escapement_service::{AlertView, Caller, Consistency};
 
 use super::csv::{Rows, optional_cell as cell, table};
@@ -167,6 +167,14 @@ pub(crate) fn metric_label(metric: AlertMetric) -> &'static str {
     }
 }
 
+pub(crate) fn host_label(metric: HostMetric) -> &'static str {
+    match metric {
+        HostMetric::Load => "Load of each host",
+        HostMetric::MemoryFree => "Free memory of each host",
+        HostMetric::DiskFree => "Free disk space of each host",
+    }
+}
+
 /// Describes a rule's metric and threshold.
 fn about(rule: &AnyAlertRule) -> String {
     let tasks = rule.tasks();
@@ -176,9 +184,23 @@ fn about(rule: &AnyAlertRule) -> String {
     let parts: Vec<String> = tasks.names.iter().cloned().chain(labels).chain(kinds).chain(queue).collect();
     let of = if parts.is_empty() { String::new() } else { format!(" ({})", excerpt(parts.join(", "))) };
 
+    if let AnyAlertRule::Host(rule) = rule {
+        return format!("{}: {}", host_label(rule.figure), rule.bound());
+    }
     let of_result = |rule: &ResultRule| {
+        let within =
+            rule.within.map(|within| format!(", also by the trend of the next {within}")).unwrap_or_default();
+        if rule.is_duration {
+            let short = if rule.is_on_short_runs() { ", and not unusually short" } else { "" };
+            let limit = rule.longest().map_or(USUAL.into(), |longest| format!("at most {longest}{short}"));
+            return format!("Duration of each run{of}: {limit}{within}");
+        }
         let step = rule.step.as_ref().map(|step| format!(" of step {step}")).unwrap_or_default();
-        format!("Result {}{step}{of}: {}", rule.pointer, result_limits(rule).as_deref().unwrap_or(USUAL))
+        format!(
+            "Result {}{step}{of}: {}{within}",
+            rule.pointer,
+            result_limits(rule).as_deref().unwrap_or(USUAL)
+        )
     };
     let of_metric = |rule: &AlertRule| format!("{}{of}: {}", metric_label(rule.figure), limit(rule));
     rule.metric().map(of_metric).or_else(|| rule.result().map(of_result)).unwrap_or_default()

@@ -2,13 +2,16 @@
 
 pub(crate) mod detail;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use askama::Template;
 use escapement_domain::agent::{Labels, is_node_host};
 use escapement_security::Permission;
 use escapement_service::agents::{AgentAttemptView, AgentProblem, AgentView};
 
 use super::execution_list::task_name;
-use super::formatting::{DisplayTime, StatusIcon, counted};
+use super::formatting::{DisplayTime, StatusIcon, counted, size};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
 use super::paging::{first_row, fitted};
 
@@ -41,13 +44,15 @@ struct HostRow {
     offline_since: Option<DisplayTime>,
     last_contact: String,
     drained_until: Option<DisplayTime>,
-    drain_reason: Option<std::sync::Arc<str>>,
+    drain_reason: Option<Arc<str>>,
     /// The page, the task's name, the status and the end of the execution that ended on it last.
     last_result: Option<(String, String, StatusIcon, DisplayTime)>,
     /// Each label with the address of the hosts that have it.
     labels: Vec<(String, String)>,
     facts: String,
     running: String,
+    /// Its load, free memory and free disk space; empty without a recent sample.
+    resources: String,
     /// The page and the task's name of some attempts, and whether each is unreachable.
     attempts: Vec<(String, String, bool)>,
     /// The address and the label of the button that drains or undrains it.
@@ -107,8 +112,24 @@ fn headline(hosts: &[AgentView]) -> String {
     }
 }
 
+/// What each host has reported about its resources.
+type Resources = BTreeMap<Arc<str>, String>;
+
+async fn resources(visitor: &Visitor) -> Resources {
+    let mut resources = Resources::new();
+    for (name, sample) in visitor.call.service.agent_service().samples(&visitor.caller).await {
+        let parts = [
+            sample.load.map(|load| format!("load {load:.2}")),
+            sample.memory_free.map(|bytes| format!("{} of memory free", size(bytes))),
+            sample.disk_free.map(|bytes| format!("{} of disk free", size(bytes))),
+        ];
+        resources.insert(name, Vec::from_iter(parts.into_iter().flatten()).join(", "));
+    }
+    resources
+}
+
 impl HostRow {
-    fn of(visitor: &Visitor, view: &AgentView, attempts_max: usize) -> Self {
+    fn of(visitor: &Visitor, view: &AgentView, attempts_max: usize, resources: &Resources) -> Self {
         let service = &visitor.call.service;
         let agent = &view.agent;
         let attempt = |attempt: &AgentAttemptView| {
@@ -141,6 +162,7 @@ impl HostRow {
             }),
             labels: pairs(&agent.labels).map(|label| (address(&label, None, 0), label)).collect(),
             facts: pairs(&agent.report.facts).collect::<Vec<_>>().join(", "),
+            resources: resources.get(&view.name).cloned().unwrap_or_default(),
             running: format!(
                 "{} of {}",
                 view.attempts.len(),
@@ -171,6 +193,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut listed: Vec<_> =
         found.into_iter().filter(|view| only.is_none_or(|only| only == condition(view))).collect();
     listed.sort_by_key(|view| condition(view) != "offline");
+    let resources = resources(&visitor).await;
     let page = fitted(|limit| HostsPage {
         frame: Frame::new("Hosts", "Hosts", &visitor),
         headline: headline(&all),
@@ -184,7 +207,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             .iter()
             .skip(start)
             .take(limit)
-            .map(|view| HostRow::of(&visitor, view, ATTEMPTS_LINKED))
+            .map(|view| HostRow::of(&visitor, view, ATTEMPTS_LINKED, &resources))
             .collect(),
     });
     Ok(visitor.show(&page))

@@ -10,7 +10,7 @@ use askama::Template;
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::item_label;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
@@ -23,7 +23,7 @@ use super::chain::Chain;
 use super::confirm::Confirmation;
 use super::csv::{optional_cell, pages};
 use super::execution_list::status_icon;
-use super::formatting::{DisplayTime, StatusIcon, counted, format_duration, format_rough_duration};
+use super::formatting::{DisplayTime, StatusIcon, counted, format_duration, format_rough_duration, size};
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::paging::{cut_text, shrunk};
 
@@ -47,6 +47,9 @@ struct ExecutionPage {
     state: String,
     /// Its longest wait.
     first_cause: Option<String>,
+    /// What its program uses while it runs.
+    usage: Option<String>,
+    members: String,
     bar: Option<TimeBar>,
     log: LogView,
     history: ExecutionHistory,
@@ -141,6 +144,14 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         icon: status_icon(&visitor, &row),
         state: visitor.zone.localize(&state(&visitor, &row, expected)),
         first_cause: service.delay_service().first_cause(caller, &row).await,
+        usage: service.agent_service().usage_now(&row).await.map(|usage| {
+            format!(
+                "{} of CPU time so far, and {} of memory",
+                format_duration(Span(usage.cpu_ms)),
+                size(usage.memory_bytes)
+            )
+        }),
+        members: members_text(&row),
         bar: TimeBar::of(&visitor, &row, expected),
         log,
         history: ExecutionHistory::of(&visitor, &row, is_full).await,
@@ -163,6 +174,11 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         needs_force,
     };
     Ok(visitor.show(&shrunk(page, |page| page.log.shrink())))
+}
+
+fn members_text(row: &ExecutionRow) -> String {
+    let members = row.options().members.iter().flat_map(|members| members.iter());
+    Vec::from_iter(members.map(|(pool, member)| format!("{member} of {pool}"))).join(", ")
 }
 
 fn noun(service: &Service, row: &ExecutionRow) -> &'static str {

@@ -81,6 +81,7 @@ struct TaskPage {
     /// Why its latest verdict makes it unhealthy, or that its verdicts are unknown.
     problem: String,
     result_charts: Vec<ResultChart>,
+    usage_charts: Vec<ResultChart>,
     /// The page, the number and the cause of the last run, if it has failed.
     failure: Option<(String, String, String)>,
     version: u32,
@@ -317,7 +318,8 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         id: id.to_string(),
         graph: super::task_steps::graph(visitor, &task),
         grid: RunGrid::of(visitor, &task, &last, &late).await,
-        result_charts: results.into_iter().map(|series| ResultChart::of(series, visitor.zone)).collect(),
+        result_charts: ResultChart::all(results, visitor.zone),
+        usage_charts: ResultChart::all(service.alert_service().usage_series(&last).await?, visitor.zone),
         failure: last
             .iter()
             .find(|row| row.status.is_final() && row.status != Status::Skipped)

@@ -41,6 +41,8 @@ mod reloading;
 mod remote;
 mod removal;
 mod rules;
+#[doc(hidden)]
+pub mod running_programs;
 mod script;
 mod secrets;
 mod tenant_threads;

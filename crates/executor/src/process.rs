@@ -50,6 +50,7 @@ use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
+use super::running_programs::WatchedProgram;
 use super::secrets::{MaskingExecutor, SecretUse};
 use super::tenant_threads::TenantShares;
 use super::{ExecutorError, failed, failure};
@@ -340,6 +341,7 @@ impl Inner {
             Ok(attempt) => {
                 // The guardian is now responsible for the directory.
                 prepared.0 = None;
+                let _watched = WatchedProgram::below_guardian(attempt.guardian.id(), program.order.execution);
                 attempt.supervise(left, program, cancel, transcript, files).await
             }
             Err(error) => refuse(no_guardian(error)),

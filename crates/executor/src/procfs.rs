@@ -81,6 +81,36 @@ pub fn memory_bytes(pid: u32, file: &str, names: &[&str]) -> Option<u64> {
     (!found.is_empty()).then(|| found.iter().sum::<u64>() * 1_024)
 }
 
+/// A process's memory, with shared pages counted in full.
+pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
+    memory_bytes(pid, "status", &["RssAnon:", "RssShmem:", "VmSwap:"])
+}
+
+/// The children of all threads of a process.
+pub(crate) fn children(pid: u32) -> Vec<u32> {
+    let mut children = Vec::new();
+    for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
+        let listed = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        children.extend(listed.split_whitespace().filter_map(|child| child.parse::<u32>().ok()));
+    }
+    children
+}
+
+/// Clock ticks in user and system mode.
+pub(crate) struct CpuTicks {
+    pub(crate) own: u64,
+    /// Those of the descendants that have ended.
+    pub(crate) reaped: u64,
+}
+
+pub(crate) fn cpu_ticks(pid: u32) -> Option<CpuTicks> {
+    let text = read(pid, "stat").ok()?;
+    let mut ticks =
+        text.rsplit_once(')')?.1.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
+    let mut pair = || Some(ticks.next()?? + ticks.next()??);
+    Some(CpuTicks { own: pair()?, reaped: pair()? })
+}
+
 /// The id of this boot of the machine.
 ///
 /// # Errors

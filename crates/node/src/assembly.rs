@@ -38,6 +38,7 @@ use tokio::task::JoinHandle;
 use super::alerter::evaluate_alerts_periodically;
 use super::bulk_operations::advance_while_leading;
 use super::callbacks::NodeCallbacks;
+use super::copies::LocalFiles;
 use super::disk_handover::DiskHandover;
 use super::formats::FormatNegotiator;
 use super::history::PeerHistory;
@@ -407,7 +408,8 @@ impl Core {
             callbacks: callbacks.clone(),
             disk_space: disk_space.clone(),
             vault: environment.vault.clone(),
-            artifacts: environment.artifacts.clone(),
+            outputs: Arc::new(self.outputs(environment)),
+            samples: Arc::default(),
             newest_format: environment.newest_format,
         });
         let handler: Weak<PeerRpcHandler> = Arc::downgrade(&peers);
@@ -417,7 +419,7 @@ impl Core {
 
     fn start_actors(self, environment: NodeEnvironment, lease: Duration) -> Result<Node, AssemblyError> {
         let peers = self.start_peer_handler(&environment, lease);
-        let service = self.service(&environment);
+        let service = self.service(&environment, &peers);
         self.serve_agents(&service, &environment);
         let timekeeper = self.timekeeper(&environment);
         let formats = self.formats(environment.newest_format);
@@ -531,7 +533,24 @@ impl Core {
         }
     }
 
-    fn service(&self, environment: &NodeEnvironment) -> Service {
+    fn outputs(&self, environment: &NodeEnvironment) -> NodeOutputs {
+        let files = LocalFiles {
+            output: self.projections.output().clone(),
+            artifacts: environment.artifacts.clone(),
+            machine: self.machine.clone(),
+            disk_space: environment.room.clone(),
+            writing: tokio::sync::Mutex::default(),
+        };
+        NodeOutputs::new(
+            self.node,
+            self.group.clone(),
+            self.projections.clone(),
+            self.transport.clone(),
+            files,
+        )
+    }
+
+    fn service(&self, environment: &NodeEnvironment, peers: &PeerRpcHandler) -> Service {
         Service::new(ServiceDependencies {
             name: self.transport.local().cluster.as_str().into(),
             machine: self.machine.clone(),
@@ -545,13 +564,7 @@ impl Core {
             clock: environment.clock.clone(),
             entropy: environment.entropy.clone(),
             read_models: Arc::new(self.projections.clone()),
-            outputs: Arc::new(NodeOutputs::new(
-                self.node,
-                self.group.clone(),
-                self.projections.clone(),
-                self.transport.clone(),
-                environment.artifacts.clone(),
-            )),
+            outputs: peers.outputs.clone(),
             callbacks: Arc::new(NodeCallbacks::new(
                 self.node,
                 environment.callbacks.clone(),
@@ -562,6 +575,7 @@ impl Core {
                 group: self.group.clone(),
                 history_guard: self.history_guard.clone(),
                 disk_space: environment.room.clone(),
+                samples: peers.samples.clone(),
                 warnings: environment.warnings.clone(),
                 configuration: environment.configuration.clone(),
                 vault: environment.vault.clone(),

@@ -12,6 +12,7 @@ pub mod assembly;
 mod bulk_operations;
 mod callbacks;
 pub mod clock;
+mod copies;
 mod disk_handover;
 mod divergence;
 mod formats;

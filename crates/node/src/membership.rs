@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
+use escapement_actors::host_samples::{AgedSamples, HostSample, HostSamples, SampleQuery};
 use escapement_actors::ports::{Clock, DiskUseExtension};
+use escapement_domain::agent::{AgentId, node_host};
 use escapement_domain::codec::Since;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_raft::{Formation, Group, Transport};
 use escapement_security::Vault;
@@ -99,6 +101,7 @@ pub(crate) struct NodeCluster {
     pub(crate) group: Group,
     pub(crate) history_guard: HistoryGuard,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
+    pub(crate) samples: Arc<HostSamples>,
     /// This node's warnings.
     pub(crate) warnings: Vec<String>,
     /// Has newer warnings after a reload.
@@ -381,6 +384,37 @@ impl Cluster for NodeCluster {
             }
         }));
         Box::pin(async move { query.await.into_iter().flatten().chain([(here, own)]).collect() })
+    }
+
+    fn record_sample(&self, host: AgentId, sample: HostSample) -> Duration {
+        self.samples.record(host, sample, self.history_guard.clock.monotonic())
+    }
+
+    fn samples(&self, query: SampleQuery) -> BoxFuture<'static, AgedSamples> {
+        let HistoryGuard { node: here, transport, clock, .. } = self.history_guard.clone();
+        let mut found = self.samples.select(&query, clock.monotonic());
+        // A node keeps its own samples, so no other node is asked for them.
+        let may_have = |member: &NodeId| match &query {
+            SampleQuery::Host((TenantId::CLUSTER, name)) => node_host(*member) == *name,
+            _ => true,
+        };
+        let others =
+            Vec::from_iter(Cluster::members(self).into_iter().filter(|it| *it != here && may_have(it)));
+
+        Box::pin(async move {
+            let request = PeerRequest::Samples { query, since: Since };
+            for reply in
+                join_all(others.iter().map(|it| request.send(&*transport, *it, STATUS_TIMEOUT))).await
+            {
+                let Some(Reply::Samples { samples, .. }) = reply else { continue };
+                for (host, (age, sample)) in samples {
+                    if found.get(&host).is_none_or(|(known, _)| age < *known) {
+                        found.insert(host, (age, sample));
+                    }
+                }
+            }
+            found
+        })
     }
 
     fn members(&self) -> Vec<NodeId> {

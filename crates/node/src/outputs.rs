@@ -1,11 +1,11 @@
-//! Reads an attempt's output and artifacts from the node that ran it.
+//! Reaches the output and artifacts that any node stores.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_actors::output::{OutputBatch, OutputPosition};
+use escapement_actors::output::{OUTPUT_BYTES, OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
 use escapement_actors::projection::{OutputPage, Projections};
 use escapement_domain::codec::Since;
@@ -13,11 +13,13 @@ use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_raft::{Group, Transport};
 use escapement_service::Outputs;
 use escapement_service::read_models::{HistoryError, OutputQuery};
+use escapement_service::shards::{FileCopy, StoredFile};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 
+use super::copies::LocalFiles;
 use super::peer::{PeerRequest, Reply};
 
 /// Timeout for reading output from another node.
@@ -28,13 +30,19 @@ const ARTIFACT_TRIES: u32 = 3;
 /// The delay before each of those requests grows by this much.
 const ARTIFACT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// How long a node has to show that it can take part in making copies.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request about copies may take, plus the time for their bytes at the slowest rate that is expected.
+const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+const COPY_BYTES_PER_SECOND: u64 = 1024 * 1024;
+
 /// Attempt output on any node.
 pub(crate) struct NodeOutputs {
     node: NodeId,
     group: Group,
     projections: Projections,
     transport: Arc<dyn Transport>,
-    artifacts: Option<Arc<dyn ArtifactStore>>,
+    pub(crate) files: LocalFiles,
     /// Nodes that did not respond to the last request for artifacts. Theirs are read from the archive first, so
     /// that neither a node nor an archive that is down delays every chunk by a timeout.
     unresponsive: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -47,9 +55,9 @@ impl NodeOutputs {
         group: Group,
         projections: Projections,
         transport: Arc<dyn Transport>,
-        artifacts: Option<Arc<dyn ArtifactStore>>,
+        files: LocalFiles,
     ) -> Self {
-        Self { node, group, projections, transport, artifacts, unresponsive: Arc::default() }
+        Self { node, group, projections, transport, files, unresponsive: Arc::default() }
     }
 }
 
@@ -67,7 +75,7 @@ fn failed(error: impl std::fmt::Display) -> HistoryError {
 
 impl Outputs for NodeOutputs {
     fn read_artifacts(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
-        let artifacts = self.artifacts.clone();
+        let artifacts = self.files.artifacts.clone();
         if range.node == self.node {
             return Box::pin(read_stored(artifacts, range));
         }
@@ -109,6 +117,49 @@ impl Outputs for NodeOutputs {
             match request.send(&*self.transport, node, FETCH_TIMEOUT).await? {
                 Reply::OutputBatch { batch, .. } => Some(batch),
                 _ => None,
+            }
+        })
+    }
+
+    fn is_unresponsive(&self, node: NodeId) -> bool {
+        self.unresponsive.lock().contains(&node)
+    }
+
+    fn extents(
+        &self,
+        node: NodeId,
+        files: Vec<StoredFile>,
+        is_read: bool,
+    ) -> BoxFuture<'_, Option<Vec<u32>>> {
+        Box::pin(async move {
+            if node == self.node {
+                return self.files.extents(&files, is_read).await;
+            }
+            let timeout = if files.is_empty() { PROBE_TIMEOUT } else { COPY_TIMEOUT };
+            match (PeerRequest::Extents { files, is_read, since: Since })
+                .send(&*self.transport, node, timeout)
+                .await?
+            {
+                Reply::Extents { extents, .. } => extents,
+                _ => None,
+            }
+        })
+    }
+
+    fn fetch(&self, node: NodeId, copies: Vec<FileCopy>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            if node == self.node {
+                return self.files.fetch(self, copies).await;
+            }
+            let bytes = |copy: &FileCopy| match copy.from {
+                StoredFile::Artifacts(_, bytes) => bytes,
+                StoredFile::Output(..) => OUTPUT_BYTES as u64 / 4,
+            };
+            let timeout = COPY_TIMEOUT
+                + Duration::from_secs(copies.iter().map(bytes).sum::<u64>() / COPY_BYTES_PER_SECOND);
+            match (PeerRequest::Fetch { copies, since: Since }).send(&*self.transport, node, timeout).await {
+                Some(Reply::Fetch { outcome, .. }) => outcome,
+                _ => Err("it does not respond".into()),
             }
         })
     }

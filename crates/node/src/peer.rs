@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::host_samples::{AgedSamples, SampleQuery};
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
@@ -21,6 +22,7 @@ use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
 use escapement_raft::Transport;
 use escapement_raft::limits::FRAME_BYTES_MAX;
 use escapement_service::cluster::service::DiskStatus;
+use escapement_service::shards::{FileCopy, StoredFile};
 use serde::{Deserialize, Serialize};
 
 use super::membership::WireClusterStatus;
@@ -75,6 +77,12 @@ pub(crate) enum PeerRequest {
     OutputBatch { from: Vec<OutputPosition>, since: Since<22> },
     /// To any node: the disk usage that its disk status has no fields for.
     DiskExtension { since: Since<25> },
+    /// To any node: how much it has of each file.
+    Extents { files: Vec<StoredFile>, is_read: bool, since: Since<25> },
+    /// To any node: the files that it is to fetch and keep.
+    Fetch { copies: Vec<FileCopy>, since: Since<25> },
+    /// To any node: the samples of hosts that it has received.
+    Samples { query: SampleQuery, since: Since<25> },
 }
 
 /// A reply from a peer.
@@ -125,6 +133,12 @@ pub(crate) enum Reply {
     OutputBatch { batch: OutputBatch, since: Since<22> },
     /// The disk usage that the disk status has no fields for.
     DiskExtension { used: DiskUseExtension, since: Since<25> },
+    /// How much the node has of each file, if it can tell.
+    Extents { extents: Option<Vec<u32>>, since: Since<25> },
+    /// Whether the files are on the node's disk.
+    Fetch { outcome: Result<(), String>, since: Since<25> },
+    /// The samples of hosts.
+    Samples { samples: AgedSamples, since: Since<25> },
 }
 
 impl PeerRequest {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::disk_space::DiskSpaceWatch;
+use escapement_actors::host_samples::HostSamples;
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
 use escapement_actors::machine::Machine;
-use escapement_actors::ports::{ArtifactStore, Clock, Leader};
+use escapement_actors::ports::{Clock, Leader};
 use escapement_actors::projection::Projections;
 use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
@@ -23,7 +24,7 @@ use escapement_service::Cluster;
 use escapement_service::cluster::service::DiskStatus;
 use futures::future::BoxFuture;
 
-use super::outputs::read_stored;
+use super::outputs::{NodeOutputs, read_stored};
 use super::peer::{PeerRequest, Reply};
 use super::removal::refusal;
 use crate::divergence::find_mismatch;
@@ -72,7 +73,8 @@ pub(crate) struct PeerRpcHandler {
     pub(crate) callbacks: Callbacks,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
     pub(crate) vault: Vault,
-    pub(crate) artifacts: Option<Arc<dyn ArtifactStore>>,
+    pub(crate) outputs: Arc<NodeOutputs>,
+    pub(crate) samples: Arc<HostSamples>,
     /// The newest format version that this node advertises.
     pub(crate) newest_format: u8,
 }
@@ -98,7 +100,8 @@ impl PeerService for PeerRpcHandler {
         let callbacks = self.callbacks.clone();
         let disk_space = self.disk_space.clone();
         let vault = self.vault.clone();
-        let artifacts = self.artifacts.clone();
+        let outputs = self.outputs.clone();
+        let samples = self.samples.clone();
         Box::pin(async move {
             let peer_request = PeerRequest::decode(&request).map_err(|error| error.to_string())?;
             if let Some(refused) = refusal(&group, from, &peer_request) {
@@ -140,7 +143,17 @@ impl PeerService for PeerRpcHandler {
                     Reply::Version { version: env!("CARGO_PKG_VERSION").to_owned(), since }
                 }
                 PeerRequest::Artifacts { range, since } => {
-                    Reply::Artifacts { content: read_stored(artifacts, range).await.map(Bytes::from), since }
+                    let content = read_stored(outputs.files.artifacts.clone(), range).await;
+                    Reply::Artifacts { content: content.map(Bytes::from), since }
+                }
+                PeerRequest::Extents { files, is_read, since } => {
+                    Reply::Extents { extents: outputs.files.extents(&files, is_read).await, since }
+                }
+                PeerRequest::Fetch { copies, since } => {
+                    Reply::Fetch { outcome: outputs.files.fetch(&*outputs, copies).await, since }
+                }
+                PeerRequest::Samples { query, since } => {
+                    Reply::Samples { samples: samples.select(&query, clock.monotonic()), since }
                 }
                 PeerRequest::OutputBatch { from, since } => {
                     Reply::OutputBatch { batch: projections.output().read_batch(&from), since }

@@ -17,6 +17,7 @@ use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
 use escapement_raft::{Group, Transport};
+use escapement_service::Service;
 use escapement_telemetry::Metrics;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -106,6 +107,7 @@ pub struct Repairer {
     log: Arc<GroupLog>,
     transport: Arc<dyn Transport>,
     projections: Projections,
+    service: Service,
     repairs: Repairs,
     metrics: Metrics,
     /// The files at which hash chains were cut back, until the chains are complete again.
@@ -167,7 +169,8 @@ impl Repairer {
         let group = node.group.clone();
         let log = node.log.clone();
         let transport = node.transport.clone();
-        Ok(Self { node: node.id, group, log, transport, projections, repairs, metrics, cuts })
+        let service = node.service.clone();
+        Ok(Self { node: node.id, group, log, transport, projections, service, repairs, metrics, cuts })
     }
 
     /// Repairs for as long as the node runs. Returns, with the reason, only when the node cannot work without
@@ -250,7 +253,12 @@ impl Repairer {
 
     fn record_lost_output(&self) {
         for DamagedFile { file, reason } in self.projections.log().damage().take_lost_output() {
-            let outcome = "the damaged output is lost; the rest was kept".into();
+            self.service.shard_service().repair_output();
+            let outcome = if is_alone(&self.group) {
+                "the damaged output is lost; the rest was kept".into()
+            } else {
+                "the rest was kept, and the damaged output is fetched from its second copies".into()
+            };
             self.repairs.record(Repair { kind: FileKind::Output, file, reason, outcome });
         }
     }

@@ -2,8 +2,7 @@
 
 use escapement_domain::alert::AlertFinding;
 use escapement_domain::timestamp::Timestamp;
-use escapement_service::alerts::input::AlertLimit;
-use escapement_service::alerts::{AnyAlertRule, ResultRule};
+use escapement_service::alerts::{AlertRule, AnyAlertRule, ResultRule};
 use escapement_service::notifications::input::TaskScope;
 use escapement_service::{AlertView, BacktestFinding};
 use serde::{Deserialize, Serialize};
@@ -64,6 +63,15 @@ pub struct AlertExtension {
     /// For `result`: results from before this time are not compared with, which accepts a new level.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
+    /// For `duration` with a `limit`, and `result` with `above` or `below`: a trend that will cross the limit within this
+    /// time raises the alert too.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub within: Option<String>,
+    /// For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub short: Option<bool>,
 }
 
 /// An alert rule with all of its fields.
@@ -150,10 +158,16 @@ impl From<AlertView<AnyAlertRule>> for ExtendedAlert {
         let alert = Alert {
             name: name.to_string(),
             metric: rule.figure().into(),
-            limit: metric.and_then(|it| Some(AlertLimit { figure: it.figure, value: it.limit? }.to_json())),
-            spreads: metric.map(|it| it.spreads).or(result.map(|it| it.spreads)).unwrap_or_default(),
+            limit: rule.limit(),
+            spreads: metric
+                .map(|it| it.spreads)
+                .or(result.map(|it| it.spreads))
+                .unwrap_or(AlertRule::DEFAULT_SPREADS),
             over: metric.map_or_else(|| ResultRule::WINDOW.into(), |it| it.over.to_string()),
-            at_least: metric.map(|it| it.at_least).or(result.map(|it| it.at_least)).unwrap_or_default(),
+            at_least: metric
+                .map(|it| it.at_least)
+                .or(result.map(|it| it.at_least))
+                .unwrap_or(ResultRule::DEFAULT_MIN_RESULTS),
             tasks: rule.tasks().clone().into(),
             queue: metric.and_then(|it| it.queue.clone()),
             version,
@@ -162,9 +176,11 @@ impl From<AlertView<AnyAlertRule>> for ExtendedAlert {
             raised: raised.into_iter().map(raise).collect(),
         };
         let extension = result.cloned().map(|rule| AlertExtension {
-            pointer: Some(rule.pointer),
+            short: rule.is_on_short_runs().then_some(true),
+            within: rule.within.map(|within| within.to_string()),
+            pointer: Some(rule.pointer).filter(|_| !rule.is_duration),
             step: rule.step,
-            above: rule.above.map(Value::from),
+            above: rule.above.filter(|_| !rule.is_duration).map(Value::from),
             below: rule.below.map(Value::from),
             since: rule.since.map(|since| since.to_string()),
         });

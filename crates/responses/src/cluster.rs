@@ -10,6 +10,10 @@ use utoipa::ToSchema;
 
 use crate::secrets::MasterKey;
 
+/// If an authenticated request has this header, its response has it too, with the API addresses of the members.
+#[doc(hidden)]
+pub const MEMBERS_HEADER: &str = "x-escapement-members";
+
 /// The cluster's members and leader.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
@@ -129,6 +133,23 @@ pub struct DiskExtension {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub other: Option<u64>,
+}
+
+/// A part of the handover of a node's output and artifacts.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct NodeHandover {
+    /// The executions that this part has checked.
+    pub checked: u64,
+    /// An estimate of the executions of all parts.
+    pub total: u64,
+    /// The files that this part has copied.
+    pub copied: u64,
+    /// Pass it as `cursor` to continue; null after the last part.
+    #[schema(required = true)]
+    pub next_cursor: Option<String>,
+    /// In the last part: the files that the removal would lose, and the agents that it would strand.
+    pub warnings: Vec<String>,
 }
 
 impl From<DiskUseExtension> for DiskExtension {

@@ -1,5 +1,7 @@
 //! The fields that an execution's response has gained since release 0.3.0, whose [`Execution`] cannot grow.
 
+use std::collections::BTreeMap;
+
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::sparse_box::Sparse as _;
 use escapement_service::read_models::ExecutionRow;
@@ -50,6 +52,18 @@ pub struct ExecutionExtension {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The member that its latest attempt got of each pool that has members. A step also uses those of its run.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub members: BTreeMap<String, String>,
+    /// While its program runs: the CPU time so far, from a sample that is a few seconds old. Absent in lists.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_cpu_seconds: Option<f64>,
+    /// While its program runs: the memory of all its processes in that sample. Absent in lists.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_memory_bytes: Option<u64>,
 }
 
 impl ExecutionExtension {
@@ -86,6 +100,8 @@ impl Execution {
             rollout_host: options.rollout_host.as_deref().map(str::to_owned),
             ..ExecutionExtension::default()
         };
+        let members = options.members.iter().flat_map(|members| members.iter());
+        extension.members = members.map(|(pool, member)| (pool.to_string(), member.to_string())).collect();
         if let Some(hosts) = options.hosts.as_ref().filter(|_| !row.id.is_step()) {
             extension.narrowed_to = hosts.iter().map(ToString::to_string).collect();
         }

@@ -23,6 +23,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
+use crate::shards::{FileCopy, StoredFile};
+
 pub use escapement_actors::projection::{
     AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, EventPage, ExecutionAggregates, ExecutionMetrics,
     ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, LineStream, Mark, MarkedPage,
@@ -365,7 +367,7 @@ pub struct OutputQuery {
     pub limit: usize,
 }
 
-/// Attempt output, which is stored up to a limit on the node that ran the attempt.
+/// The output and artifacts that each node stores.
 pub trait Outputs: Send + Sync + 'static {
     /// Reads one attempt's output, locally or from the node that ran it.
     fn read(&self, query: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>>;
@@ -382,6 +384,26 @@ pub trait Outputs: Send + Sync + 'static {
     /// Reads the output of many attempts from one node; `None` if it does not respond.
     fn read_batch(&self, _node: NodeId, _from: Vec<OutputPosition>) -> BoxFuture<'_, Option<OutputBatch>> {
         async { None }.boxed()
+    }
+    /// Whether a node did not respond to the last request for artifacts.
+    #[doc(hidden)]
+    fn is_unresponsive(&self, _node: NodeId) -> bool {
+        false
+    }
+    /// How much a node has of each file, where 0 is none. With `is_read`, it verifies its output. `None` if it does not respond.
+    #[doc(hidden)]
+    fn extents(
+        &self,
+        _node: NodeId,
+        _files: Vec<StoredFile>,
+        _is_read: bool,
+    ) -> BoxFuture<'_, Option<Vec<u32>>> {
+        async { None }.boxed()
+    }
+    /// Has a node fetch files from others, and resolves when they are on its disk.
+    #[doc(hidden)]
+    fn fetch(&self, _node: NodeId, _copies: Vec<FileCopy>) -> BoxFuture<'_, Result<(), String>> {
+        async { Err("it keeps no copies".into()) }.boxed()
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) mod loans;
 mod losses;
 mod lost;
 mod matching;
+mod members;
 mod memory;
 pub mod monitored;
 pub(crate) mod notified;
@@ -45,6 +46,7 @@ mod rollouts;
 mod run_origins;
 mod served;
 pub(crate) mod shards;
+mod silent_timeouts;
 mod stalls;
 pub(crate) mod starts;
 #[cfg(test)]
@@ -64,7 +66,7 @@ use crate::evidence::{Evidence, Violation};
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 28] = [
+const CHECKS: [(&str, Check); 30] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -77,6 +79,8 @@ const CHECKS: [(&str, Check); 28] = [
     ("acknowledged", acknowledged::check),
     ("linearizable", linearizable::check),
     ("capacity", capacity::check),
+    ("members", members::check),
+    ("silent-timeouts", silent_timeouts::check),
     ("chain", chain::check),
     ("fold", fold::check),
     ("matching", matching::check),
@@ -97,7 +101,7 @@ const CHECKS: [(&str, Check); 28] = [
 
 /// The invariants that assume correct or monotonic time. If all clocks ran ahead together, *corrected*
 /// replaces them.
-const CLOCK_DEPENDENT: [&str; 12] = [
+const CLOCK_DEPENDENT: [&str; 13] = [
     "lost",
     "early",
     "late",
@@ -110,6 +114,7 @@ const CLOCK_DEPENDENT: [&str; 12] = [
     "cancelled",
     "phantom",
     "overdue",
+    "silent-timeouts",
 ];
 
 /// The result of checking a run.

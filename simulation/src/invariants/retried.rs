@@ -158,9 +158,7 @@ impl RetryState {
             {
                 self.failures == 0
             }
-            GiveUpCause::HostUnavailable { .. } => {
-                self.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail)
-            }
+            GiveUpCause::HostUnavailable { .. } => self.fails_without_host(),
             GiveUpCause::HostWait { .. } => self.rules.requirement.host().is_some(),
             GiveUpCause::NoPing { .. } => false,
             GiveUpCause::Deadlock { .. } => self.rules.claims.is_some() || self.rules.is_workflow(),
@@ -178,10 +176,16 @@ impl RetryState {
         let elsewhere = matches!(self.rules.requirement.work(), Requirement::Http | Requirement::Queue(_));
         let unknown = match ended.failure {
             Some(FailureClass::TimedOut) if self.rules.requirement.reboots() => return true,
+            // *silent-timeouts* checks when the cluster may do that.
+            Some(FailureClass::TimedOut) if self.fails_without_host() => return true,
             Some(FailureClass::TimedOut | FailureClass::Connection) => elsewhere,
             class => class == Some(FailureClass::Died),
         };
         unknown && self.rules.delivery == Delivery::AtMostOnce
+    }
+
+    fn fails_without_host(&self) -> bool {
+        self.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail)
     }
 
     /// Whether this failure class is retryable.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
 use escapement_domain::task::claims::label;
+use escapement_service::limits::pools::PoolDefinition;
 use escapement_service::{Caller, Service, ServiceError};
 
 use super::World;
@@ -16,6 +17,7 @@ use super::clients::TENANTS;
 use crate::definitions::{LABEL, QUEUE};
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse};
 use crate::rng::SimRng;
+use crate::workflows::{LOCK_POOL, STEP_POOL};
 
 /// The poll interval for changes to revert, in ms.
 const POLL_MS: u64 = 400;
@@ -40,6 +42,17 @@ pub(super) async fn apply_change(
     hold: AdmissionChange,
 ) -> Result<ClientResponse, ServiceError> {
     match hold {
+        // Only the workload of workflows has these pools, and it never changes their capacities.
+        AdmissionChange::PutGate(ConcurrencyLimit::Pool(name), capacity)
+            if [STEP_POOL, LOCK_POOL].contains(&&*name) && service.limit_service().supports_members() =>
+        {
+            let members = Some((0..capacity).map(|number| format!("{name}-{number}").into()).collect());
+            service
+                .limit_service()
+                .put_pool(caller, &name, PoolDefinition { capacity, members })
+                .await
+                .map(drop)
+        }
         AdmissionChange::PutGate(gate, capacity) => {
             service.limit_service().put_gate(caller, gate, capacity).await.map(drop)
         }

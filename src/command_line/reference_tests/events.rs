@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 70] = [
+const DESCRIPTIONS: [(&str, &str); 72] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
@@ -64,6 +64,11 @@ const DESCRIPTIONS: [(&str, &str); 70] = [
         "Occurrences of a task with `offline` were lent to its host. The event's `seq` plus its `token_offset` is their fencing token.",
     ),
     ("PoolDeleted", "A pool was deleted."),
+    ("PoolMembersSet", "The members of a pool were changed. It follows a `PoolPut`."),
+    (
+        "MembersAssigned",
+        "An execution that is about to start got a member of each of its pools that has members.",
+    ),
     ("PoolPut", "A pool was created, or its capacity changed."),
     ("QuotaDeleted", "The tenant's quota was deleted."),
     ("QuotaPut", "The tenant's quota was set."),

@@ -311,7 +311,7 @@ impl GiveUpCause {
             // These say only why no retry followed.
             Self::AttemptsUsedUp | Self::NotRetried => "the last attempt timed out (timeout)",
             Self::OutcomeUnknown => {
-                "the attempt timed out, and it may run at most once (delivery: at_most_once)"
+                "the attempt timed out with an unknown outcome: its host did not report, or it may run at most once (delivery: at_most_once)"
             }
             _ => self.explanation(),
         }

@@ -125,6 +125,7 @@ impl Event {
                 | EventExtension::Resolved(task, ..)
                 | EventExtension::OwnerChanged(task, ..)
                 | EventExtension::ExecutionRedefined(task, ..)
+                | EventExtension::MembersAssigned(task, ..)
                 | EventExtension::RunHeld(task, ..),
             ) => Some(*task),
             Self::Extension(EventExtension::Date(event, _)) => event.task(),
@@ -176,6 +177,7 @@ impl Event {
             Self::Placement(placement) => placement.execution(),
             Self::Extension(
                 EventExtension::ExecutionRedefined(_, execution, ..)
+                | EventExtension::MembersAssigned(_, execution, ..)
                 | EventExtension::RunHeld(_, execution, _),
             ) => Some(*execution),
             Self::Extension(_) if let Some((.., execution)) = self.lease_event() => Some(execution),

@@ -107,8 +107,8 @@ footprint! {
             extension;
         flat: matrix_record, is_backlog;
     }
-    BindingExtension, 152 {
-        heap: key, override_reason, hosts, rollout_host, headers, given_defaults, hand_backs, shard;
+    BindingExtension, 160 {
+        heap: key, override_reason, hosts, rollout_host, headers, given_defaults, hand_backs, shard, members;
         flat: delay, priority, is_catch_up, is_returned, number, is_exclusive, awaits_watermarks,
             moves_watermarks, is_whole_task, overrun_token, is_corrected;
     }

@@ -254,6 +254,7 @@ impl<'a> ApplyContext<'a> {
         holder: Holder,
     ) {
         self.read_watermarks(execution);
+        self.assign_members(execution);
         let token_offset = self.replica.token_offset(tenant);
         self.record(tenant, Event::TaskStarted { task, execution, attempt, holder, token_offset });
     }
@@ -424,9 +425,9 @@ impl<'a> ApplyContext<'a> {
             Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),
             Request::PutCalendar { name, calendar } => self.put_calendar(name, calendar),
             Request::DeleteCalendar { name } => self.delete_calendar(name),
-            Request::PutGate { gate, capacity } => self.put_limit(gate, *capacity, None),
+            Request::PutGate { gate, capacity } => self.put_gate(gate, *capacity),
             Request::PutRateLimit { gate, capacity, rate, .. } => {
-                self.put_limit(gate, *capacity, Some(*rate))
+                self.put_limit(gate, *capacity, Some(*rate), false)
             }
             Request::DeleteGate { gate } => self.delete_limit(gate),
             Request::PauseQueue { queue, paused } => self.pause_queue(queue, *paused),
@@ -505,6 +506,9 @@ impl<'a> ApplyContext<'a> {
             }
             RequestExtension::Date(request, _) => self.date_request(request),
             RequestExtension::Redefine(task, version, jobs, _) => self.redefine(*task, *version, jobs),
+            RequestExtension::PutPool(name, capacity, members, _) => {
+                self.put_pool(name, *capacity, Some(members))
+            }
             RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
         }
     }

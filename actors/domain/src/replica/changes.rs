@@ -25,9 +25,10 @@ impl Replica {
             Subject::Calendar(name) => {
                 Saved::Calendar(self.calendars.get(tenant, name)?.calendar.without_edits().into())
             }
-            Subject::Limit(limit) => {
-                self.queue.limit(tenant, limit).map(|it| Saved::Limit(it.capacity, it.rate()))?
-            }
+            Subject::Limit(limit) => self
+                .queue
+                .limit(tenant, limit)
+                .map(|it| Saved::Limit(it.capacity, it.rate()).with_members(it.members()))?,
             Subject::Notification(name) => self
                 .notifications
                 .get(tenant, name)

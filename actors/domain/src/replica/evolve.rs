@@ -143,6 +143,10 @@ impl Replica {
                 self.evolve_redefined(*id, binding.as_ref())
             }
             EventExtension::RunHeld(_, run, _) => self.workflows.set_held(*run, true),
+            EventExtension::PoolMembers(pool, members, _) => {
+                self.queue.set_members(header.tenant, pool, members)
+            }
+            EventExtension::MembersAssigned(_, id, members, _) => self.evolve_members(*id, members),
             // Only the ledger and notifications read it.
             EventExtension::Resolved(..) => {}
             EventExtension::DrainTerms(name, terms, _) => {

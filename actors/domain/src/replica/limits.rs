@@ -74,16 +74,26 @@ impl Replica {
 }
 
 impl ApplyContext<'_> {
+    pub(super) fn put_gate(&mut self, gate: &ConcurrencyLimit, capacity: u32) -> Result<Accepted, Rejection> {
+        match gate {
+            ConcurrencyLimit::Pool(name) => self.put_pool(name, capacity, None),
+            _ => self.put_limit(gate, capacity, None, false),
+        }
+    }
+
     pub(super) fn put_limit(
         &mut self,
         gate: &ConcurrencyLimit,
         capacity: u32,
         rate: Option<Rate>,
+        has_new_members: bool,
     ) -> Result<Accepted, Rejection> {
         let queue = &self.replica.queue;
         let is_pool = matches!(gate, ConcurrencyLimit::Pool(_));
         let version = match queue.limit(self.tenant, gate) {
-            Some(limit_state) if limit_state.capacity == capacity && limit_state.rate() == rate => {
+            Some(limit_state)
+                if limit_state.capacity == capacity && limit_state.rate() == rate && !has_new_members =>
+            {
                 return Ok(Accepted::Gate { version: limit_state.version });
             }
             Some(limit_state) => limit_state.version.saturating_add(1),

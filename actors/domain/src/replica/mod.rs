@@ -13,7 +13,7 @@
 //! | modules | purpose |
 //! | --- | --- |
 //! | `apply`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
-//! | `placement/`, `limits`, `breakers`, `leases` | which execution runs next and where: fair shares, queue classes, pools, limits, rates, limits per key, circuit breakers, external workers |
+//! | `placement/`, `limits`, `pool_members`, `breakers`, `leases` | which execution runs next and where: fair shares, queue classes, pools, limits, rates, limits per key, circuit breakers, external workers |
 //! | `agents/` | the registry of agents, their instances, grants and loans to hosts, and the results and silences of their attempts. Heartbeats are not in the state |
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
 //! | `window`, `responses` | cached responses for repeated commands |
@@ -69,6 +69,8 @@ mod owners;
 mod parameters;
 mod pauses;
 pub mod placement;
+#[doc(hidden)]
+pub mod pool_members;
 mod publications;
 pub mod queue_counts;
 mod quotas;

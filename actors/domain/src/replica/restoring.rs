@@ -17,7 +17,7 @@ use super::apply::ApplyContext;
 use super::placement::Condition;
 use crate::activity::Activity;
 use crate::capability::Capability;
-use crate::event::{Distribution, Event, RequeueCause};
+use crate::event::{Distribution, Event, PlacementEvent, RequeueCause};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::Stage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
@@ -75,6 +75,7 @@ impl Replica {
         }
         step.restart_monitors();
         step.lose_every_worker();
+        step.undrain_every_node();
         step.finish_arrivals();
         step.lose_attempts_of_agents();
         step.recall_restored_loans();
@@ -129,6 +130,15 @@ impl ApplyContext<'_> {
         }));
         for (tenant, end) in ends {
             self.record(tenant, end);
+        }
+    }
+
+    /// The new cluster has other nodes, which may have the same IDs.
+    fn undrain_every_node(&mut self) {
+        if self.replica.supports(Capability::FreshRestores) {
+            for node in self.replica.drained.clone() {
+                self.record(TenantId::CLUSTER, Event::Placement(PlacementEvent::NodeUndrained { node }));
+            }
         }
     }
 

@@ -1,5 +1,5 @@
-//! Salvages damaged output files. Output exists on one node only, so intact parts are kept and the rest is
-//! reported as lost.
+//! Salvages damaged output files. Intact parts are kept, and the rest is reported as lost until a second copy
+//! replaces it.
 //!
 //! Invariant: intact frames keep their offsets, because rows point at them. A damaged range becomes one empty
 //! frame.

@@ -1,4 +1,4 @@
-//! The routes that agents call: joining, the heartbeat, and the inputs of steps.
+//! The routes that agents call: joining, the heartbeat, samples, and the inputs of steps.
 //!
 //! Invariant: an agent's key is refused with 401 only if an up-to-date state does not know it, because the agent
 //! then stops for good.
@@ -32,6 +32,8 @@ type HandlerResult = Result<HttpResponse, Problem>;
 
 /// The path of the heartbeat.
 pub(crate) const SYNC_PATH: &str = "/api/agent/sync";
+/// The path of an agent's samples.
+pub(crate) const SAMPLES_PATH: &str = "/api/agent/samples";
 const UNKNOWN_KEY: &str =
     "the cluster does not know this agent key: the agent was revoked, or has never joined";
 
@@ -152,6 +154,33 @@ pub(crate) async fn sync(request: HttpRequest, shared: Data<Shared>, body: Conte
         Err(error) if is_unknown_agent(&error) => Err(Problem::unauthenticated(UNKNOWN_KEY.into())),
         Err(error) => Err(error.into()),
     }
+}
+
+/// The response to a sample.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SampleReceipt {
+    /// The time until the next sample is wanted.
+    interval_ms: u64,
+}
+
+/// Reports the load of an agent's host, and what its programs use. It requires an agent key. The body is internal.
+#[utoipa::path(
+    post, path = "/api/agent/samples", operation_id = "report_agent_sample", tag = "agents",
+    request_body = Object,
+    responses(
+        (status = 200, description = "The sample is kept in this node's memory", body = SampleReceipt),
+        (status = 401, description = "The cluster does not know the agent key"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn samples(request: HttpRequest, shared: Data<Shared>, body: Content) -> HandlerResult {
+    let agent = agent_of(&request)?;
+    let sample = serde_json::from_slice(body.bytes()).map_err(|error| {
+        Problem::invalid(vec![ValidationError { pointer: String::new(), detail: error.to_string() }])
+    })?;
+    let interval = shared.service.agent_service().record_sample(agent.id().clone(), sample)?;
+    let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
+    Ok(HttpResponse::Ok().json(SampleReceipt { interval_ms }))
 }
 
 async fn inputs_of(report: &Report, request: &HttpRequest) -> Result<Vec<InputArtifact>, Problem> {

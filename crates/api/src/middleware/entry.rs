@@ -16,14 +16,16 @@ use actix_web::middleware::Next;
 use actix_web::web::{self, Bytes};
 use actix_web::{Error, HttpMessage as _};
 use escapement_boxed::boxed;
+use escapement_responses::cluster::MEMBERS_HEADER;
 use escapement_security::Principal;
 use escapement_service::Service;
+use escapement_service::agents::gateway::AuthenticatedAgent;
 use escapement_service::changes::UNDO_PREFIX;
 use escapement_telemetry::{CorrelationId, HttpLabels, Metrics, RequestSpan, Spans, StatusClass};
 
 use super::authentication::Admission;
 use super::forwarding::{self, Forwarder};
-use crate::handlers::agent_protocol::SYNC_PATH;
+use crate::handlers::agent_protocol::{SAMPLES_PATH, SYNC_PATH};
 use crate::pages::Pages;
 use crate::problem::Problem;
 use crate::router;
@@ -94,7 +96,9 @@ pub async fn handle_request(
     let traced = RequestSpan::begin(
         &shared.spans,
         traceparent,
-        !request.method().is_safe() && !request.path().ends_with(SYNC_PATH) && request.path() != LINK_PATH,
+        !request.method().is_safe()
+            && ![SYNC_PATH, SAMPLES_PATH].iter().any(|path| request.path().ends_with(path))
+            && request.path() != LINK_PATH,
         (shared.service.entropy(), shared.service.now()),
     );
     let method = router::method_label(request.method());
@@ -116,7 +120,8 @@ pub async fn handle_request(
         shared.admission.record_refusal(principal, response.request(), response.status());
     }
     let route = router::route_label(response.request());
-    let response = finish_response(response, &correlation);
+    let mut response = finish_response(response, &correlation);
+    add_members(&mut response, &shared.service);
     let labels = HttpLabels { method, route, status: StatusClass::of(response.status().as_u16()) };
     let took = shared.service.clock().monotonic().saturating_sub(began);
     shared.metrics.http_answered(labels, took);
@@ -129,12 +134,34 @@ pub async fn handle_request(
     Ok(response)
 }
 
+/// Tells an authenticated client that asks for them where the members are. A relayed response has those of another shard.
+fn add_members(response: &mut ServiceResponse<BoxBody>, service: &Service) {
+    let name = HeaderName::from_static(MEMBERS_HEADER);
+    if !response.request().headers().contains_key(&name) {
+        return;
+    }
+    response.headers_mut().remove(&name);
+
+    let is_authenticated = {
+        let extensions = response.request().extensions();
+        extensions.contains::<Principal>() || extensions.contains::<AuthenticatedAgent>()
+    };
+    let members = || HeaderValue::from_str(&service.cluster_service().known_apis().join(","));
+    if is_authenticated
+        && response.status().is_success()
+        && let Ok(members) = members()
+    {
+        response.headers_mut().insert(name, members);
+    }
+}
+
 /// Logs a request: errors at `info`, everything else at `debug`.
 fn log_request(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId, admission: &Admission) {
     let request = response.request();
     let status = response.status();
     // Without a leader, every agent gets this response again and again.
-    let is_routine = status == StatusCode::SERVICE_UNAVAILABLE && request.path() == SYNC_PATH;
+    let is_routine =
+        status == StatusCode::SERVICE_UNAVAILABLE && [SYNC_PATH, SAMPLES_PATH].contains(&request.path());
     let is_refused = (status.is_client_error() || status.is_server_error()) && !is_routine;
     if !is_refused && !tracing::enabled!(tracing::Level::DEBUG) {
         return;

@@ -58,6 +58,7 @@ impl Proposed {
             ),
             Saved::Calendar(calendar) => Self::Calendar((**calendar).clone()),
             Saved::Limit(capacity, rate) => Self::Limit(*capacity, *rate),
+            Saved::Pool(capacity, ..) => Self::Limit(*capacity, None),
             _ => Self::Deleted,
         })
     }

@@ -9,8 +9,10 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
+use escapement_responses::List;
 use escapement_responses::agents::{Agent, AgentExtension, JoinToken, NewJoinToken};
 use escapement_service::agents::input::WantedAgentLabels;
+use escapement_service::alerts::HostRule;
 use serde_json::json;
 
 use super::drain::{AgentSelection, DrainOptions};
@@ -130,7 +132,11 @@ impl ManageCommand {
                 note(&format!("revoked join token {id}"));
                 Ok(())
             }
-            Self::List(options) => screen.list(&client.execute(&options.request("agents")).await?, table),
+            Self::List(options) => {
+                let response = client.execute(&options.request("agents")).await?;
+                let extensions: List<AgentExtension> = response.parse()?;
+                screen.list(&response, |agents, zone| table(agents, &extensions.items, zone))
+            }
             Self::Show(AgentName { name }) => {
                 let response = client.execute(&Request::get(["api", "agents", &name])).await?;
                 let extension = response.parse()?;
@@ -211,20 +217,41 @@ fn details(agent: &Agent, extension: &AgentExtension, zone: Zone) -> String {
     sheet.line("images", agent.images.join(", "));
     sheet.line("HTTP calls", if agent.http { "allowed" } else { "not allowed" });
     sheet.line("slots", format!("{} of {} in use", agent.running, agent.slots));
+    for (name, value) in ["load", "free memory", "free disk"].into_iter().zip(resources(extension)) {
+        sheet.line(name, value.unwrap_or_default());
+    }
     for attempt in &agent.attempts {
         sheet.line(if attempt.unreachable { "unreachable" } else { "running" }, &attempt.execution_id);
     }
     sheet.to_string()
 }
 
-fn table(agents: &[Agent], zone: Zone) -> String {
+/// The load, the free memory and the free disk space.
+fn resources(extension: &AgentExtension) -> [Option<String>; 3] {
+    let size = |bytes: Option<u64>| bytes.map(HostRule::size);
+    [
+        extension.load.map(|load| format!("{load:.2}")),
+        size(extension.memory_free_bytes),
+        size(extension.disk_free_bytes),
+    ]
+}
+
+fn table(agents: &[Agent], extensions: &[AgentExtension], zone: Zone) -> String {
     if agents.is_empty() {
         return "no agents; create a join token with `escapement agent token`\n".into();
     }
     let since = format!("SINCE ({})", zone.name());
-    let mut table = Table::new(["NAME", "CONDITION", "RUNNING", "LABELS", &since])
-        .narrowing(&[Narrow::NoYear("SINCE"), Narrow::Below("LABELS")]);
-    for agent in agents {
+    let mut table =
+        Table::new(["NAME", "CONDITION", "RUNNING", "LABELS", &since, ">LOAD", ">FREE MEMORY", ">FREE DISK"])
+            .narrowing(&[
+                Narrow::NoYear("SINCE"),
+                Narrow::Below("LABELS"),
+                Narrow::Hide("FREE MEMORY"),
+                Narrow::Hide("LOAD"),
+                Narrow::Hide("FREE DISK"),
+            ]);
+    for (agent, extension) in agents.iter().zip(extensions) {
+        let [load, memory, disk] = resources(extension).map(|value| value.unwrap_or_else(|| "-".into()));
         table.row([
             agent.name.clone(),
             condition(agent),
@@ -235,6 +262,9 @@ fn table(agents: &[Agent], zone: Zone) -> String {
             },
             listed(&agent.labels),
             short_time(&agent.changed_at, zone),
+            load,
+            memory,
+            disk,
         ]);
     }
     table.to_string()

@@ -4,6 +4,7 @@
 //! for them to take effect.
 
 pub mod download;
+mod handover;
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ The node becomes a learner: it receives the log but does not vote. This command 
 const REMOVE_EXAMPLES: &str = "Examples:
   escapement cluster remove-node 2
 
-To replace a node whose disk is lost: remove it, start a new node with a new id and --join, add it and promote it. A node that has more event history than all others cannot be removed until another node has copied it.";
+The other nodes first fetch the output and artifacts that only this node has, and a warning names the agents that know no other member. To replace a node whose disk is lost: remove it, start a new node with a new id and --join, add it and promote it. A node that has more event history than all others cannot be removed until another node has copied it.";
 
 const DRAIN_EXAMPLES: &str = "Examples:
   escapement cluster drain 2 --wait      then stop the node, do the maintenance and restart it
@@ -171,6 +172,7 @@ impl ClusterCommand {
                 .await
             }
             Self::RemoveNode { id } => {
+                handover::hand_over(client, id).await?;
                 let path = nodes_path(&[id.to_string()]);
                 change(
                     client,

@@ -407,6 +407,14 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
         sheet.line("leader's clock", format!("{ahead} ms ahead of most nodes' clocks"));
     }
     sheet.line("attempt", execution.attempt.to_string());
+    let members = extension.members.iter().map(|(pool, member)| format!("{pool}={member}"));
+    sheet.line("members", Vec::from_iter(members).join(", "));
+    if let Some((seconds, bytes)) = extension.running_cpu_seconds.zip(extension.running_memory_bytes) {
+        sheet.line(
+            "uses",
+            format!("{seconds:.1} s of CPU time so far, and {} MiB of memory", bytes.div_ceil(1 << 20)),
+        );
+    }
     sheet.line("progress", json_text(&json!(execution.progress)));
     sheet.line("priority", or_empty(&execution.priority));
     sheet.line("wait reason", or_empty(&execution.waiting_for));

@@ -9,7 +9,7 @@ use escapement_client::zone::Zone;
 use escapement_documents::tasks::parse_rate;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::rate::Rate;
-use escapement_responses::limits::gate::{Holder, Limit, Pool};
+use escapement_responses::limits::gate::{Holder, Limit, Pool, PoolExtension};
 use escapement_service::limits::gate_input::PoolCapacity;
 use serde_json::json;
 
@@ -17,6 +17,7 @@ use crate::arguments::listing::ListOptions;
 
 const PUT_POOL_EXAMPLES: &str = "Examples:
   escapement pool put staging --capacity 4
+  escapement pool put staging --members staging-1,staging-2,staging-3
   escapement pool put gpu --capacity 0     nothing that needs the pool starts until the capacity is raised
 
 A task requests shares of pools: \"resources\": {\"staging\": 1}. An execution gets all of its shares or none, in priority and queue order, and releases them however it ends. Lowering the capacity does not interrupt running executions; new ones wait until they fit.";
@@ -37,14 +38,18 @@ Examples:
 /// Commands on pools.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PoolCommand {
-    /// Create a pool or change its capacity
+    /// Create a pool, or change its capacity or its members
     #[command(after_long_help = PUT_POOL_EXAMPLES)]
     Put {
         #[command(flatten)]
         pool: PoolName,
-        /// The number of shares in the pool
+        /// The number of shares in the pool [default: the number of --members]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
-        capacity: u32,
+        #[arg(required_unless_present = "members")]
+        capacity: Option<u32>,
+        /// Names, of which each holder gets one for itself; '' removes them [default: those that the pool has]
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        members: Option<Vec<String>>,
     },
     /// List pools
     #[command(after_long_help = LIST_EXAMPLES)]
@@ -113,8 +118,13 @@ impl LimitName {
 impl PoolCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Put { pool, capacity } => {
-                let request = Request::put(pool.path()).with_fresh_key()?.json(&PoolCapacity { capacity })?;
+            Self::Put { pool, capacity, members } => {
+                // Nodes of earlier releases do not know `members`.
+                let mut body = json!({ "capacity": capacity });
+                if let Some(members) = members {
+                    body["members"] = members.into_iter().filter(|name| !name.is_empty()).collect();
+                }
+                let request = Request::put(pool.path()).with_fresh_key()?.json(&body)?;
                 screen.response(&client.execute(&request).await?, |pool: &Pool, _| {
                     let Pool { name, capacity: PoolCapacity { capacity }, held, .. } = pool;
                     format!("pool {name} has a capacity of {capacity}, of which {held} is held\n")
@@ -123,7 +133,8 @@ impl PoolCommand {
             Self::List(options) => screen.list(&client.execute(&options.request("pools")).await?, pools),
             Self::Show(pool) => {
                 let response = client.execute(&Request::get(pool.path())).await?;
-                screen.response(&response, pool_sheet)
+                let extension = response.parse()?;
+                screen.response(&response, |pool, zone| pool_sheet(pool, zone) + &members(&extension))
             }
             Self::Delete(pool) => {
                 client.execute(&Request::delete(pool.path()).with_fresh_key()?).await?;
@@ -226,6 +237,15 @@ fn pool_sheet(pool: &Pool, zone: Zone) -> String {
     sheet.line("version", pool.version.to_string());
     sheet.line("changed", exact_time(&pool.updated_at, zone));
     format!("{sheet}{}{}", holders("HELD BY", &pool.held_by), holders("QUEUED", &pool.waiting_by))
+}
+
+/// A table of a pool's members after an empty line, or nothing if it has none.
+fn members(PoolExtension { members, members_held }: &PoolExtension) -> String {
+    let mut table = Table::new(["MEMBER", "HELD BY"]);
+    for name in members.iter().chain(members_held.keys().filter(|name| !members.contains(name))) {
+        table.row([name.clone(), members_held.get(name).cloned().unwrap_or_else(|| "-".into())]);
+    }
+    if members.is_empty() && members_held.is_empty() { String::new() } else { format!("\n{table}") }
 }
 
 fn limit_sheet(limit: &Limit, zone: Zone) -> String {

@@ -27,7 +27,17 @@ impl Notices {
         Self { target, source: selection.source, ambiguity: selection.ambiguity.clone(), expiry }
     }
 
-    pub(super) fn warn_of_expiry(&self) {
+    pub(super) fn warn(&self) {
+        static OVERRIDDEN: Once = Once::new();
+        if let Some(Ambiguity::OverriddenContext(name)) = &self.ambiguity {
+            let target = &self.target;
+            OVERRIDDEN.call_once(|| {
+                note(&format!(
+                    "warning: using {target} from ESCAPEMENT_ADDRESS, and not the context {name} from ESCAPEMENT_CONTEXT; unset one of them"
+                ));
+            });
+        }
+
         static WARNED: Once = Once::new();
         if let Some(warning) = &self.expiry {
             WARNED.call_once(|| note(&format!("warning: {warning}; `escapement token mint` makes another")));
@@ -39,7 +49,7 @@ impl Notices {
         static NAMED: Once = Once::new();
         let Self { target, source, .. } = self;
         match &self.ambiguity {
-            None => {}
+            None | Some(Ambiguity::OverriddenContext(_)) => {}
             Some(Ambiguity::BothExist) => {
                 NAMED.call_once(|| note(&format!("using {target} (selected by {source})")))
             }

@@ -87,6 +87,7 @@ pub(super) fn sentence(record: &Record, data: &Value) -> Option<Sentence> {
         return None;
     }
     let action = match kind {
+        "PoolMembersSet" => format!("set the members of the pool `{}`", data["pool"].as_str()?),
         _ if record.event.execution().is_some() => execution_phrase(record, data)?.to_owned(),
         "OccurrenceResolved" => "resolved an occurrence of".to_owned(),
         "DateContinued" => "released the joins and waits after".to_owned(),

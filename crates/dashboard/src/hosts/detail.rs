@@ -17,7 +17,7 @@ use escapement_service::read_models::ExecutionQuery;
 use escapement_service::{TaskFilter, TaskState};
 use serde::Deserialize;
 
-use super::{HostRow, pairs};
+use super::{HostRow, pairs, resources};
 use crate::confirm::Confirmation;
 use crate::execution_list::{ListedExecution, rows_of};
 use crate::formatting::{DisplayTime, counted};
@@ -107,7 +107,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 
     Ok(visitor.show(&HostPage {
         frame: Frame::new("Hosts", &*view.name, &visitor),
-        host: HostRow::of(&visitor, &view, ROWS_MAX),
+        host: HostRow::of(&visitor, &view, ROWS_MAX, &resources(&visitor).await),
         facts: view.agent.report.facts.clone(),
         allowed: [
             ("Programs", programs),

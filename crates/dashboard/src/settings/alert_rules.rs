@@ -4,14 +4,14 @@ use escapement_api::problem::Problem;
 use escapement_domain::words::Words as _;
 use escapement_responses::alerts::ExtendedAlert;
 use escapement_service::alerts::input::any_alert;
-use escapement_service::alerts::{AlertMetric, ResultRule};
+use escapement_service::alerts::{AlertMetric, HostMetric, ResultRule};
 use serde_json::{Value, json};
 
-use super::form::Control::{Number, Select, Text};
+use super::form::Control::{Flag, Number, Select, Text};
 use super::form::{Field, Section};
 use super::notifications::task_scope;
 use super::{Change, Kind, Outcome, Setting, parse};
-use crate::alerts::metric_label;
+use crate::alerts::{host_label, metric_label};
 use crate::frame::Visitor;
 
 pub(crate) struct AlertRules;
@@ -29,6 +29,8 @@ impl Setting for AlertRules {
     fn sections(_visitor: &Visitor) -> Vec<Section> {
         let metrics = AlertMetric::WORDS.iter().map(|(word, metric)| (*word, metric_label(*metric)));
         let metrics = metrics.chain([(ResultRule::FIGURE, "A number in the results of tasks")]);
+        let metrics =
+            metrics.chain(HostMetric::WORDS.iter().map(|(word, metric)| (*word, host_label(*metric))));
         let mut condition = vec![Field::new(Select, "figure", "Metric").choices(metrics)];
         for (word, metric) in AlertMetric::WORDS {
             condition.push(threshold(*metric).only_for(word));
@@ -38,6 +40,16 @@ impl Setting for AlertRules {
             }
         }
         condition.extend(result_fields().map(|field| field.only_for(ResultRule::FIGURE)));
+        condition.extend(each_run_fields().map(|field| field.only_for(AlertMetric::Duration.word())));
+        for (word, metric) in HostMetric::WORDS {
+            let is_load = *metric == HostMetric::Load;
+            let hint = if is_load {
+                "The highest load for each processor, such as `1.5`."
+            } else {
+                "The minimum free bytes."
+            };
+            condition.push(Field::new(Number, "limit", "Threshold").hint(hint).only_for(word));
+        }
 
         let evaluation = [
             Field::new(Text, "over", "Evaluation window")
@@ -58,7 +70,7 @@ impl Setting for AlertRules {
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
         let mut rule: ExtendedAlert =
             visitor.call.service.alert_service().any_alert(&visitor.caller, name).await?.into();
-        if rule.extension.pointer.is_some() {
+        if rule.alert.over == ResultRule::WINDOW {
             rule.alert.over.clear();
         }
         Ok(json!(rule))
@@ -79,7 +91,16 @@ impl Setting for AlertRules {
     }
 }
 
-fn result_fields() -> [Field; 5] {
+fn within() -> Field {
+    Field::new(Text, "within", "Look ahead")
+        .hint("Such as `14d`. A trend that will cross the limit in that time raises the alert.")
+}
+
+fn each_run_fields() -> [Field; 2] {
+    [within(), Field::new(Flag, "short", "Also alert on a run that is unusually short")]
+}
+
+fn result_fields() -> [Field; 6] {
     [
         Field::new(Text, "pointer", "Number in the result").hint(
             "A JSON Pointer, such as `/bytes`. Select the tasks that return it under Only certain tasks.",
@@ -91,6 +112,7 @@ fn result_fields() -> [Field; 5] {
         ),
         Field::new(Text, "since", "Compare with results since")
             .hint("A time, such as `2027-01-05T00:00:00Z`, from which a new level is the usual one."),
+        within(),
     ]
 }
 

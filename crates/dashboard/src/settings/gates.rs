@@ -4,11 +4,12 @@ use escapement_api::problem::Problem;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
-use escapement_responses::limits::gate::{Limit, Pool};
-use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity, limit};
+use escapement_responses::limits::gate::{ExtendedPool, Limit};
+use escapement_service::limits::gate_input::{LimitCapacity, limit};
+use escapement_service::limits::pools::pool_definition;
 use serde_json::{Value, json};
 
-use super::form::Control::{Number, Select, Text};
+use super::form::Control::{Lines, Number, Select, Text};
 use super::form::{Field, Section};
 use super::{Change, Kind, Outcome, Setting, invalid, parse, take_text};
 use crate::frame::Visitor;
@@ -28,21 +29,23 @@ impl Setting for Pools {
 
     fn sections(_visitor: &Visitor) -> Vec<Section> {
         let capacity = Field::new(Number, "capacity", "Capacity")
-            .hint("The number of units. With 0, every execution that needs the pool waits.")
-            .required();
-        vec![Section::new("Pool", [Field::setting_name(), capacity])]
+            .hint("The number of units. With 0, every execution that needs the pool waits.");
+        let members = Field::new(Lines, "members", "Members")
+            .hint("One name on each line. Each execution gets one for itself. The capacity defaults to their number.");
+        vec![Section::new("Pool", [Field::setting_name(), capacity, members])]
     }
 
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
         let pool = ConcurrencyLimit::Pool(name.into());
         let view = visitor.call.service.limit_service().gate(&visitor.caller, &pool).await?;
-        Ok(json!(Pool::from(view)))
+        Ok(json!(ExtendedPool::of(&visitor.call.service, &visitor.caller, view)))
     }
 
     async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
-        let input = parse(&change.document, |node| read::document(node, PoolCapacity::read))?;
-        let pool = ConcurrencyLimit::Pool(change.name.into());
-        visitor.call.service.limit_service().put_gate(&visitor.caller, pool, input.capacity).await?;
+        let mut pool = parse(&change.document, pool_definition)?;
+        // The form shows all members, so an empty field removes them.
+        pool.members.get_or_insert_default();
+        visitor.call.service.limit_service().put_pool(&visitor.caller, change.name, pool).await?;
         Ok(None)
     }
 

@@ -1,4 +1,4 @@
-//! The charts of the numbers that alert rules watch in a task's results: one point per result, from the oldest.
+//! The charts of the numbers that alert rules watch in a task's results, and of its resources: one point per run, from the oldest.
 
 use escapement_service::alerts::{ResultRule, ResultSeries};
 
@@ -30,7 +30,11 @@ pub(super) struct ChartPoint {
 }
 
 impl ResultChart {
-    pub(super) fn of(series: ResultSeries, zone: Zone) -> Self {
+    pub(super) fn all(series: Vec<ResultSeries>, zone: Zone) -> Vec<Self> {
+        series.into_iter().map(|series| Self::of(series, zone)).collect()
+    }
+
+    fn of(series: ResultSeries, zone: Zone) -> Self {
         // The axis includes zero, so that a small change looks small.
         let values = series.points.iter().map(|point| point.value).chain(series.limits).flatten();
         let (low, high) = values.fold((0.0_f64, 0.0_f64), |(low, high), it| (low.min(it), high.max(it)));

@@ -134,10 +134,14 @@ fn shorten_step(step: &mut Value) {
         approval.retain(|_, value| !value.is_null() && *value != false);
     }
     if let Some(retry) = fields.get_mut("retry").and_then(Value::as_object_mut) {
-        let default_values = serde_json::to_value(super::policies::Retry::of(Retry::DEFAULT, None, None));
-        let default_values = default_values.unwrap_or_default();
-        retry.retain(|name, value| name == "max_attempts" || default_values.get(name) != Some(value));
+        shorten_retry(retry);
     }
+}
+
+pub(super) fn shorten_retry(retry: &mut Map<String, Value>) {
+    let default_values = serde_json::to_value(super::policies::Retry::of(Retry::DEFAULT, None, None));
+    let default_values = default_values.unwrap_or_default();
+    retry.retain(|name, value| name == "max_attempts" || default_values.get(name) != Some(value));
 }
 
 /// Shortens the action of a task or a step. The fields of a script take its place.

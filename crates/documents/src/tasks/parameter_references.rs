@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::compiler::Unread;
 use super::parameter_commands;
+use super::references::is_member;
 use super::text_warnings::invalid_secret;
 
 /// The names that an action may refer to.
@@ -28,6 +29,8 @@ pub(super) struct ReferenceScope<'a> {
     pub(super) ancestors: Vec<&'a str>,
     /// The names that may follow `run.`; none if that is text in this task.
     pub(super) run: &'a [&'a str],
+    /// The pools of the task and of the step.
+    pub(super) pools: Vec<&'a str>,
     pub(super) unread: &'a Unread,
 }
 
@@ -147,7 +150,9 @@ impl ReferenceScope<'_> {
             }
             for (range, reference) in value_references(text).into_iter().chain(self.run_references(text)) {
                 let name = reference.text().strip_prefix("run.").filter(|name| self.run.contains(name));
-                let checked = if name.is_some_and(|name| !run_values::is_recorded(name)) {
+                let checked = if name.is_some_and(|name| !run_values::is_recorded(name))
+                    || is_member(reference.text())
+                {
                     Err("only an action has this value of the run".into())
                 } else if is_key {
                     Err("a value cannot choose a name: write it out".into())
@@ -187,6 +192,11 @@ impl ReferenceScope<'_> {
                 Err("a host that runs a task `offline` does not know the number; use `run.id`".into())
             }
             ["run", "commit"] if !self.run.contains(&"commit") => Err("this requires `workspace.git`".into()),
+            ["run", run_values::MEMBER, _] if self.unread.has(&["resources"]) => Ok(()),
+            ["run", run_values::MEMBER, pool] => known(pool, &self.pools, "`resources` has no pool"),
+            ["run", run_values::MEMBER, ..] if !self.pools.is_empty() => {
+                Err("expected `run.member.POOL`, with a pool whose name has no dot".into())
+            }
             ["run", name] => known(name, self.run, "a run has no value"),
             ["run", ..] => Err(format!("expected `run.NAME`, with one of {}", self.run.join(", "))),
             ["matrix", ..] if self.axes.is_empty() => {

@@ -40,6 +40,14 @@ pub(super) fn recorded_name(inside: &str) -> Option<&str> {
     run_values::is_recorded(name).then_some(name)
 }
 
+/// Whether a reference is to the member of a pool.
+pub(super) fn is_member(inside: &str) -> bool {
+    inside
+        .strip_prefix("run.")
+        .and_then(|it| it.strip_prefix(run_values::MEMBER))
+        .is_some_and(|it| it.starts_with('.'))
+}
+
 /// Replaces the references of all texts that can have any. `replacement` also learns whether the state substitutes the text.
 fn rewrite(definition: &mut Definition, replacement: &mut dyn FnMut(&str, bool) -> Option<String>) {
     definition.visit_texts(&mut |text| {
@@ -65,7 +73,9 @@ fn first_to_mark(definition: &mut Definition) -> Option<String> {
     let has_run = definition.has_run_references();
     let mut first = None;
     rewrite(definition, &mut |inside, is_recorded| {
-        if recorded_name(inside).is_some_and(|name| is_recorded || name == TASK_NAME && has_run) {
+        if recorded_name(inside).is_some_and(|name| is_recorded || name == TASK_NAME && has_run)
+            || is_member(inside) && !has_run
+        {
             first.get_or_insert_with(|| reference(inside));
         }
         None
@@ -161,6 +171,7 @@ pub(super) fn check(
         axes: Vec::new(),
         ancestors: Vec::new(),
         run: &run,
+        pools: definition.resources.keys().map(String::as_str).collect(),
         unread,
     };
     for (place, template) in templates {
@@ -173,6 +184,7 @@ pub(super) fn check(
         let scope = ReferenceScope {
             axes: Vec::from_iter(on_each_host.then_some(HOST_AXIS)),
             ancestors: Vec::new(),
+            pools: of_task.pools.clone(),
             ..of_task
         };
         let place = task.pointer_to("action");
@@ -184,7 +196,8 @@ pub(super) fn check(
     for (place, step) in placed_steps(task, steps) {
         let host = definition.has_host_axis(step).then_some(HOST_AXIS);
         let ancestors = ancestors[step.name.as_str()].iter().copied().collect();
-        let scope = ReferenceScope { axes: step.axes().chain(host).collect(), ancestors, ..of_task };
+        let pools = of_task.pools.iter().copied().chain(step.resources.keys().map(String::as_str)).collect();
+        let scope = ReferenceScope { axes: step.axes().chain(host).collect(), ancestors, pools, ..of_task };
         step.clone().visit_texts(&place, &mut |text| scope.check_text(&text, errors));
         if let Some(action) = step.action() {
             check_action(action, &scope, &format!("{place}/action"), errors);

@@ -185,6 +185,7 @@ fn reference_errors(text: &str) -> Vec<String> {
             ["parameters", name] => Some(Script::variable(Script::PARAMETER_PREFIX, name)),
             ["matrix", name] => Some(Script::variable(Script::AXIS_PREFIX, name)),
             ["run", name] if run_values::NAMES.contains(&name) => Some(run_values::variable(name)),
+            ["run", run_values::MEMBER, pool] => Some(run_values::member_variable(pool)),
             ["run", ..] | [_] => return None,
             _ => None,
         };

@@ -7,6 +7,7 @@ mod failures;
 mod variables;
 
 use escapement_domain::braces;
+use escapement_domain::run_values::member_variable;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::script::{InterpreterSource, Script};
@@ -104,8 +105,8 @@ impl<'a> Source<'a> {
         found
     }
 
-    /// The findings of the two rules. `values` has the variables of the task's parameters and axes.
-    fn findings(&self, values: &[String]) -> Vec<Warning> {
+    /// The findings of the two rules. `values` has the variables of the task's parameters and axes, and `members` those of its pools.
+    fn findings(&self, values: &[String], members: &[String]) -> Vec<Warning> {
         // The shell never sees the references in a command line.
         let text = braces::replace(self.text, &mut |_| self.interpreter.is_none().then(|| "value".into()));
         let Some(shell) = Shell::parse(&text).filter(Shell::is_understood) else {
@@ -113,7 +114,7 @@ impl<'a> Source<'a> {
                           variables and ignored failures; `bash -n` tells which";
             return vec![Warning { is_strict: false, ..self.warning(Lint::Syntax, detail) }];
         };
-        let unset = variables::unset(self, &shell, values).into_iter().take(FINDINGS_MAX);
+        let unset = variables::unset(self, &shell, values, members).into_iter().take(FINDINGS_MAX);
         failures::ignored(self, &shell).into_iter().take(FINDINGS_MAX).chain(unset).collect()
     }
 }
@@ -125,13 +126,16 @@ pub(super) fn warnings(definition: &Definition) -> Vec<Warning> {
         return found;
     }
 
+    let of_steps = definition.action.steps().iter().flat_map(|step| step.resources.keys());
+    let members =
+        Vec::from_iter(definition.resources.keys().chain(of_steps).map(|pool| member_variable(pool)));
     let mut bytes_left = PARSED_BYTES_MAX;
     for (place, action) in placed_actions(&definition.action) {
         let Some(source) = Source::of(action, &place) else { continue };
         let mut own = source.misuses(&place);
         if SHELLS.contains(&source.program) && source.text.len() <= bytes_left {
             bytes_left -= source.text.len();
-            own.extend(source.findings(&value_variables(definition, &place)));
+            own.extend(source.findings(&value_variables(definition, &place), &members));
         }
 
         let silenced = Vec::from_iter(source.text.lines().flat_map(silenced_in));

@@ -180,6 +180,7 @@ pub(super) fn check(
         axes: Vec::new(),
         ancestors: Vec::new(),
         run: &[],
+        pools: Vec::new(),
         unread,
     };
     workspace.clone().visit_texts(&mut |text| {

@@ -2,7 +2,9 @@
 //!
 //! Invariant: both directions keep the meaning of a document, and leave anything invalid for validation to report.
 
+use escapement_domain::braces;
 use escapement_domain::limits::WORKFLOW_STEPS_MAX;
+use escapement_domain::run_values::MEMBER;
 use serde_json::{Map, Value, json};
 
 use super::SCRIPT_FIELDS;
@@ -35,6 +37,39 @@ pub fn change_steps(task: &mut Value, change: &dyn Fn(&mut Value)) {
             Some(Value::Array(steps)) => steps.iter_mut().for_each(change),
             _ => {}
         }
+    }
+}
+
+/// Takes some pools out of a task and its steps. A reference to a member of one becomes the pool's name.
+#[doc(hidden)]
+pub fn remove_pools(task: &mut Value, is_removed: &dyn Fn(&str) -> bool) {
+    let mut removed = Vec::new();
+    for owner in steps_of(task).map(|(_, step)| step).chain([&*task]) {
+        removed.extend(owner["resources"].as_object().into_iter().flat_map(Object::keys).cloned());
+    }
+    removed.retain(|name| is_removed(name));
+
+    let remove_shares = |owner: &mut Value| {
+        if let Some(Value::Object(shares)) = owner.get_mut("resources") {
+            shares.retain(|name, _| !removed.contains(name));
+        }
+    };
+    remove_shares(task);
+    change_steps(task, &remove_shares);
+    replace_members(task, &removed);
+}
+
+fn replace_members(value: &mut Value, pools: &[String]) {
+    match value {
+        Value::String(text) => {
+            let is_member_of = |inside: &str, pool| inside.trim() == format!("run.{MEMBER}.{pool}");
+            *text = braces::replace(text, &mut |inside| {
+                pools.iter().find(|it| is_member_of(inside, *it)).cloned()
+            });
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| replace_members(item, pools)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| replace_members(field, pools)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
@@ -119,6 +154,52 @@ pub fn expand(document: &mut Value) {
             *interpreter = line.split_whitespace().collect();
         }
     });
+}
+
+/// The inverse of [`expand`] for a [minimal](super::minimal_fields) document: uses each short form that has the same meaning.
+pub fn shorten(document: &mut Value) {
+    if let Some(list) = document["steps"].as_object().and_then(steps_as_list) {
+        document["steps"] = list.into();
+    }
+    unwrap_only(document, "misfire", "policy");
+    if document["trigger"]["type"] == "schedules"
+        && document["trigger"].as_object().is_some_and(|it| it.len() == 2)
+    {
+        document["trigger"] = document["trigger"]["schedules"].take();
+    }
+
+    let shorten_fields = |owner: &mut Value| {
+        if let Some(Value::Object(retry)) = owner.get_mut("retry") {
+            super::minimal::shorten_retry(retry);
+        }
+        unwrap_only(owner, "retry", "max_attempts");
+        unwrap_only(owner, "call", "task");
+        unwrap_only(owner, "wait", "duration");
+        if let Some([only]) = owner["needs"].as_array().map(Vec::as_slice) {
+            owner["needs"] = only.clone();
+        }
+    };
+    shorten_fields(document);
+    change_steps(document, &shorten_fields);
+}
+
+/// Replaces an object that has only the field `inner` with that field.
+fn unwrap_only(owner: &mut Value, name: &str, inner: &str) {
+    if owner[name].as_object().is_some_and(|fields| fields.len() == 1 && fields.contains_key(inner)) {
+        owner[name] = owner[name][inner].take();
+    }
+}
+
+/// The list whose order implies exactly these steps, if there is one.
+fn steps_as_list(steps: &Object) -> Option<Vec<Value>> {
+    let mut list = Vec::new();
+    for (name, mut step) in super::minimal_steps(&json!({ "steps": steps })) {
+        let fields = step.as_object_mut()?;
+        fields.retain(|field, value| field != "needs" && (field != "when" || value != "none_failed"));
+        fields.insert("name".into(), name.into());
+        list.push(step);
+    }
+    (steps_by_name(&list)? == *steps).then_some(list)
 }
 
 /// The steps of a list, with the `needs` and `when` that their order implies. `None` if the list is invalid.

@@ -4,10 +4,9 @@
 //! Pages shared after a fork count once.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::time::Duration;
 
-use crate::procfs::memory_bytes;
+use crate::procfs::{children, memory_bytes, resident_bytes};
 
 /// The assumed maximum growth of a program, in bytes per millisecond.
 const GROWTH_PER_MS: u64 = 4 << 20;
@@ -34,27 +33,17 @@ fn used(limit: u64) -> u64 {
     }
 }
 
-/// A process's memory, with shared pages counted in full.
-fn resident_bytes(pid: u32) -> Option<u64> {
-    memory_bytes(pid, "status", &["RssAnon:", "RssShmem:", "VmSwap:"])
-}
-
 /// A process's memory, with shared pages counted proportionally (PSS).
 fn proportional_bytes(pid: u32) -> Option<u64> {
     memory_bytes(pid, "smaps_rollup", &["Pss_Anon:", "Pss_Shmem:", "SwapPss:"])
 }
 
-/// The descendants of this process, from the `children` files in `/proc`.
+/// The descendants of this process.
 fn descendants() -> BTreeSet<u32> {
     let mut family = BTreeSet::new();
     let mut new = vec![std::process::id()];
     while let Some(parent) = new.pop() {
-        let Ok(threads) = fs::read_dir(format!("/proc/{parent}/task")) else { continue };
-        for thread in threads.flatten() {
-            let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-            let children = children.split_whitespace().filter_map(|child| child.parse().ok());
-            new.extend(children.filter(|child| family.insert(*child)));
-        }
+        new.extend(children(parent).into_iter().filter(|child| family.insert(*child)));
     }
     family
 }

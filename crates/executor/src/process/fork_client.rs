@@ -155,6 +155,10 @@ pub(super) struct GuardianProcess {
 }
 
 impl GuardianProcess {
+    pub(super) fn id(&self) -> u32 {
+        self.pid.as_raw_nonzero().get().cast_unsigned()
+    }
+
     pub(super) async fn wait(&mut self) {
         let _ = self.liveness.read_u8().await;
     }

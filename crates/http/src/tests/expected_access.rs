@@ -55,7 +55,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Nothing, "", NoReach, "deliver_to_hook"),
     (Nothing, "", NoReach, "join_agent"),
     (Nothing, "", NoReach, "POST:/shard-link"),
-    (AgentKey, "", NoReach, "sync_agent list_agent_inputs download_agent_input"),
+    (AgentKey, "", NoReach, "sync_agent report_agent_sample list_agent_inputs download_agent_input"),
     (Bearer, "calendars.manage", LabelOfExecution, "override_calendar"),
     (Bearer, "agents.read", NoReach, "list_agents get_agent"),
     (Bearer, "agents.drain", NoReach, "drain_agent undrain_agent"),
@@ -184,7 +184,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "cluster.manage",
         NoReach,
         "add_node promote_node drain_node undrain_node remove_node transfer_leadership reload_configuration \
-         export_tenant import_tenant resume_tenant \
+         hand_over_node export_tenant import_tenant resume_tenant \
          rotate_master_key create_backup put_quota delete_quota delete_tenant list_tenants move_tenant \
          get_tenant_move abort_tenant_move put_memory",
     ),

@@ -1,9 +1,11 @@
 //! Response types for pools, limits, circuit breakers and queues.
 
+use std::collections::BTreeMap;
+
 use escapement_domain::replica::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
 use escapement_service::limits::gate_input::PoolCapacity;
-use escapement_service::{BreakerView, Claimant, GateView, QueueView};
+use escapement_service::{BreakerView, Caller, Claimant, GateView, QueueView, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -33,6 +35,46 @@ pub struct Pool {
     pub version: u32,
     /// Time of the last change.
     pub updated_at: String,
+}
+
+/// Later fields of a [`Pool`] and of its definition. A client reads both from the same JSON object.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct PoolExtension {
+    /// Names, of which each holder gets one for itself. A request without them keeps them, and `[]` removes them. With
+    /// them, `capacity` defaults to their number, and cannot exceed it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
+    /// In responses: the execution that has each member in use.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub members_held: BTreeMap<String, String>,
+}
+
+/// A pool with all of its fields.
+#[derive(Debug, Serialize)]
+#[doc(hidden)]
+pub struct ExtendedPool {
+    #[serde(flatten)]
+    pool: Pool,
+    #[serde(flatten)]
+    extension: PoolExtension,
+}
+
+impl ExtendedPool {
+    /// Reads the members of a pool that the caller has read.
+    #[must_use]
+    pub fn of(service: &Service, caller: &Caller, view: GateView) -> Self {
+        let members = service.limit_service().members(caller, &view.gate);
+        let extension = PoolExtension {
+            members: members.all.iter().map(ToString::to_string).collect(),
+            members_held: members
+                .held
+                .iter()
+                .map(|(name, holder)| (name.to_string(), holder.to_string()))
+                .collect(),
+        };
+        Self { pool: view.into(), extension }
+    }
 }
 
 /// An execution that holds, or waits for, a share of a pool or limit.

@@ -5,6 +5,7 @@ pub mod history;
 pub mod input;
 mod inventory;
 mod join_tokens;
+pub(crate) mod samples;
 
 pub use self::gateway::LocalCluster;
 pub use input::check_name;

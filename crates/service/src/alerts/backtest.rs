@@ -56,6 +56,10 @@ impl<'a> AlertService<'a> {
         match rule {
             AnyAlertRule::Metric(rule) => self.try_alert(caller, rule, range).await,
             AnyAlertRule::Result(rule) => self.try_result_rule(caller, rule, range).await,
+            AnyAlertRule::Host(_) => Err(refused(
+                "/figure",
+                format!("`{}` cannot be backtested: its history is not recorded", rule.figure()),
+            )),
         }
     }
 

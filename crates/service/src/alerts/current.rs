@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use super::disk_forecast::DiskHistory;
 use super::disk_writers::WriterSamples;
 use super::evaluation::alerts_caller;
-use super::service::read_rule;
-use super::{AlertMetric, AlertRule, AlertService};
+use super::service::read_any_rule;
+use super::{AlertMetric, AlertRule, AlertService, AnyAlertRule};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -67,10 +67,10 @@ impl AlertService<'_> {
         stored: &StoredAlert,
         finding: &AlertFinding,
     ) -> Arc<str> {
-        let Ok(rule) = read_rule(stored) else { return finding.reason.clone() };
+        let Ok(rule) = read_any_rule(stored) else { return finding.reason.clone() };
         let caller = alerts_caller(tenant, name);
-        let text = match finding.about {
-            Some((_, execution)) => self.running_time_text(&caller, &rule, execution).await,
+        let text = match finding.about.zip(rule.metric()) {
+            Some(((_, execution), rule)) => self.running_time_text(&caller, rule, execution).await,
             None => self.metric_text(&caller, &rule, (tenant.into(), name.into(), stored.updated_at)).await,
         };
         text.ok().flatten().unwrap_or_else(|| finding.reason.clone())
@@ -79,7 +79,7 @@ impl AlertService<'_> {
     async fn metric_text(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &AnyAlertRule,
         key: RuleKey,
     ) -> Result<Option<Arc<str>>, ServiceError> {
         let started = self.deps.clock.monotonic();

@@ -1,4 +1,4 @@
-//! Forecasts when a disk will be full, from samples of its free space.
+//! Forecasts when a disk will be full, from samples of its free space, and when a result or a duration will cross its limit.
 //!
 //! Free space is a saw-tooth: it falls steadily, and compaction and pruning return much of it. The slope of a
 //! tooth says nothing, so the rate is taken from the envelope. A period is split into thirds, and the rate is
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use escapement_domain::identifier::NodeId;
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 /// The interval between samples.
 pub const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
@@ -21,6 +21,12 @@ const HISTORY_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const RECENT_PERIODS: [Duration; 2] = [Duration::from_secs(30 * 60), HISTORY_MIN];
 /// A longer gap between samples restarts the history, because peaks may have been missed.
 const GAP_MAX: Duration = Duration::from_secs(30 * 60);
+/// The fewest values of a result or a duration that form a trend: two in each third.
+const TREND_POINTS_MIN: usize = 6;
+/// Such a trend is followed for at most this many times as long as it has been observed.
+const REACH_FACTOR: u64 = 10;
+/// The largest distance from a limit, in the whole numbers with which trends are computed.
+const DISTANCE_UNITS: f64 = 1e12;
 const HOUR_MS: u128 = 60 * 60 * 1_000;
 
 /// A time on the monotonic clock, and the free bytes then.
@@ -70,6 +76,24 @@ impl DiskHistory {
     }
 }
 
+/// When the distance of a value from its limit will reach zero, by the same trend. The distances are from the oldest.
+pub(super) fn time_to_limit(distances: &[(Timestamp, f64)]) -> Option<Span> {
+    let first = distances.first()?.0;
+    let last = distances.last()?.0;
+    let largest = distances.iter().map(|(_, distance)| *distance).fold(f64::MIN_POSITIVE, f64::max);
+    let sample = |(at, distance): &(Timestamp, f64)| {
+        (at.since(first).into(), (distance / largest * DISTANCE_UNITS) as u64)
+    };
+
+    let Forecast::Filling { full_in, .. } = trend(&Vec::from_iter(distances.iter().map(sample)), u64::MAX)?
+    else {
+        return None;
+    };
+    // Noise always has some slope, which would reach any limit in the end.
+    (distances.len() >= TREND_POINTS_MIN && full_in.0 / REACH_FACTOR <= last.since(first).0)
+        .then_some(full_in)
+}
+
 /// Forecasts from a period, if its peaks and troughs fall and the last peak is below `ceiling`.
 fn trend(samples: &[Sample], ceiling: u64) -> Option<Forecast> {
     let start = samples.first()?.0;
@@ -96,6 +120,12 @@ fn fall_per_hour([first, second, last]: [Option<Sample>; 3]) -> Option<u64> {
         u128::from(before.saturating_sub(after)) * HOUR_MS / to.saturating_sub(from).as_millis().max(1)
     };
     Some(narrow(fall(first?, second?).min(fall(second?, last?))))
+}
+
+/// A forecast in whole minutes, or from two days on in whole days.
+pub(super) fn rounded(time: Span) -> Span {
+    let unit = if time < Span::hours(48) { Span::minutes(1) } else { Span::hours(24) };
+    Span((time.0 / unit.0).max(1) * unit.0)
 }
 
 fn narrow(value: u128) -> u64 {

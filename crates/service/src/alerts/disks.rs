@@ -11,7 +11,7 @@ use escapement_domain::replica::alerts::StoredAlert;
 use escapement_domain::timestamp::Span;
 use escapement_executor::WORKSPACES_FACT;
 
-use super::disk_forecast::Forecast;
+use super::disk_forecast::{Forecast, rounded};
 use super::evaluation::{ALERTS_SUBJECT, alerts_caller};
 use super::service::read_rule;
 use super::thresholds::Reading;
@@ -194,8 +194,7 @@ fn lasting_free_bytes(disk: DiskStatus, history_bytes_max: Option<u64>) -> Optio
 }
 
 fn filling_text(node: NodeId, full_in: Span, bytes_per_hour: u64) -> String {
-    let unit = if full_in < Span::hours(48) { Span::minutes(1) } else { Span::hours(24) };
-    let rounded = Span((full_in.0 / unit.0).max(1) * unit.0);
+    let rounded = rounded(full_in);
     format!(
         "the disk of node {node} will be full in {rounded} at {} MiB per hour",
         bytes_per_hour.div_ceil(1 << 20)

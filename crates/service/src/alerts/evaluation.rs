@@ -71,10 +71,11 @@ impl<'a> AlertService<'a> {
     pub async fn check_alert(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let caller = alerts_caller(tenant, name);
         let Some(stored) = self.find_alert(tenant, name) else { return Ok(()) };
-        let AnyAlertRule::Metric(rule) = read_any_rule(&stored)? else { return Ok(()) };
+        let rule = read_any_rule(&stored)?;
+        let on_running_time = rule.metric().filter(|rule| rule.figure == AlertMetric::RunningTime);
         let mut text: Option<Arc<str>> = None;
-        let found = if rule.figure == AlertMetric::RunningTime {
-            self.slow_executions(&caller, &rule).await?
+        let found = if let Some(rule) = on_running_time {
+            self.slow_executions(&caller, rule).await?
         } else {
             // An unknown value neither raises nor resolves an alert.
             let Some(reading) = self.read_metric(&caller, &rule, !stored.raised.is_empty()).await? else {
@@ -93,9 +94,9 @@ impl<'a> AlertService<'a> {
         }
         let has_reasons = self.deps.machine.supports(Capability::AlertSettlement);
         for execution in stored.raised.into_keys().filter(|known| !present.contains(known)) {
-            let reason = match execution {
+            let reason = match execution.zip(on_running_time) {
                 _ if !has_reasons => None,
-                Some(execution) => self.running_time_text(&caller, &rule, execution).await?,
+                Some((execution, rule)) => self.running_time_text(&caller, rule, execution).await?,
                 None => text.clone(),
             };
             let request =
@@ -121,9 +122,14 @@ impl<'a> AlertService<'a> {
     pub(super) async fn read_metric(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &AnyAlertRule,
         is_raised: bool,
     ) -> Result<Option<Reading>, ServiceError> {
+        let rule = match rule {
+            AnyAlertRule::Metric(rule) => rule,
+            AnyAlertRule::Host(rule) => return Ok(rule.read(&self.agent_service().samples(caller).await)),
+            AnyAlertRule::Result(_) => return Ok(None),
+        };
         Ok(match rule.figure {
             AlertMetric::DiskFree => self.read_disk_free(rule).await,
             AlertMetric::DiskFullIn => self.read_disk_forecast(caller, rule, is_raised).await,

@@ -10,13 +10,16 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::result_input::result_rule;
-use super::{AlertMetric, AlertRule, AnyAlertRule, ResultRule};
+use super::host_rule::host_rule;
+use super::result_input::{duration_rule, judges_each_run, result_rule};
+use super::{AlertMetric, AlertRule, AnyAlertRule, HostMetric, ResultRule};
 use crate::limits::gate_input;
 use crate::notifications::input::TaskScope;
 
 /// Response fields that are ignored when a client sends them back.
 pub(super) const READ_ONLY: [&str; 5] = ["name", "version", "updated_at", "updated_by", "raised"];
+/// With these, the fields that make a rule one of another kind. [`check_metric`] refuses them unless they are unset.
+const IGNORED: [&str; 7] = ["name", "version", "updated_at", "updated_by", "raised", "short", "within"];
 /// The longest evaluation window.
 const WINDOW_MAX: Span = Span::hours(24);
 /// Maximum value of `at_least`.
@@ -27,13 +30,13 @@ pub(super) const SPREADS_MAX: u32 = 1_000;
 request_body! {
     /// The definition of an alert rule.
     #[derive(Debug, ToSchema)]
-    pub struct AlertDefinition("an alert rule") ignoring READ_ONLY {
+    pub struct AlertDefinition("an alert rule") ignoring IGNORED {
         /// `failure_rate`, `lateness`, `start_delay`, `duration`, `queue_time`, `running_time`, `disk_free`,
-        /// `disk_full_in`, `queue_length`, `queue_age`, or `result` for a number in the results of `tasks`.
+        /// `disk_full_in`, `queue_length`, `queue_age`, `host_load`, `host_memory_free`, `host_disk_free`, or `result` for a number in the results of `tasks`.
         #[schema(example = "failure_rate")]
         figure: AlertMetric as String = required(Field::word),
-        /// The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for `disk_free`, a
-        /// count for `queue_length`, and a duration such as `5m` for the others. If omitted, the rule alerts
+        /// The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for disks and memory, a
+        /// count for `queue_length`, the load for each processor for `host_load`, and a duration such as `5m` for the others. If omitted, the rule alerts
         /// on values that are unusual for the hour; `disk_full_in` defaults to `1d`. `result` takes `above` and `below` instead.
         limit: Option<AlertLimit> as Option<Value> = optional(|field, errors| limit(figure?, field, errors)),
         /// How far a value must be from the usual level to count as unusual, in multiples of the usual
@@ -123,6 +126,12 @@ pub fn any_alert(node: Node<'_>) -> Result<AnyAlertRule, Vec<ValidationError>> {
     if figure == ResultRule::FIGURE {
         return result_rule(node).map(AnyAlertRule::Result);
     }
+    if figure == AlertMetric::Duration.word() && judges_each_run(node) {
+        return duration_rule(node).map(AnyAlertRule::Result);
+    }
+    if HostMetric::WORDS.iter().any(|(word, _)| *word == figure) {
+        return host_rule(node).map(AnyAlertRule::Host);
+    }
 
     // The figure decides which other fields there are, so they cannot be checked without it.
     let figures: Vec<&str> = AnyAlertRule::figures().collect();
@@ -160,6 +169,11 @@ fn check_metric(
             _ => "the minimum free bytes, such as 10000000000",
         };
         errors.add("/limit", format!("`limit` is required for `{}`: {what}", metric.word()));
+    }
+    if judges_each_run(object.node) {
+        let name = if object.has("within") { "within" } else { "short" };
+        let figures = if object.has("within") { "`duration` and `result`" } else { "`duration`" };
+        errors.add(format!("/{name}"), format!("`{name}` is only allowed with {figures}"));
     }
     if has_queue && !metric.is_queue_metric() {
         errors.add("/queue", "`queue` is only allowed with `queue_length` and `queue_age`");

@@ -9,6 +9,7 @@ mod disk_forecast;
 mod disk_writers;
 mod disks;
 pub(crate) mod evaluation;
+mod host_rule;
 pub mod input;
 mod result_history;
 mod result_input;
@@ -21,8 +22,11 @@ pub(crate) mod service;
 #[cfg(test)]
 mod tests;
 mod thresholds;
+mod usage_trend;
 
 pub use disk_forecast::DISK_SAMPLE_INTERVAL;
+#[doc(hidden)]
+pub use host_rule::{HostMetric, HostRule};
 pub use result_history::{ResultPoint, ResultSeries};
 pub use result_rule::ResultRule;
 pub use result_watch::ResultWatch;

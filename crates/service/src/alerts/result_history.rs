@@ -69,7 +69,8 @@ struct Replay {
 impl Replay {
     fn violation(&mut self, rule: &ResultRule, sample: &Sample) -> Option<String> {
         let violation = rule.read(sample, &self.baseline).violation();
-        if violation.is_none() {
+        self.baseline.is_raised = violation.is_some();
+        if violation.is_none() || rule.within.is_some() {
             rule.remember(&mut self.baseline, sample, true);
         }
         violation
@@ -85,7 +86,7 @@ impl<'a> AlertService<'a> {
         run: &ExecutionRow,
     ) -> Result<Vec<Sample>, ServiceError> {
         let mut samples = Vec::new();
-        if run.workflow.is_some() {
+        if run.workflow.is_some() && !rule.is_duration {
             for row in self.workflow_service().read_step_rows(run.tenant, run.id).await? {
                 if row.status == Status::Succeeded && rule.watches_step(&row) {
                     samples.push(rule.sample(&row));
@@ -95,10 +96,8 @@ impl<'a> AlertService<'a> {
 
         if samples.is_empty() && run.status == Status::Succeeded {
             samples.push(match (&rule.step, &run.workflow) {
-                (None, None) => rule.sample(run),
-                (None, Some(_)) => {
-                    Sample::new(run, Err("is missing: the rule must name a `step` of the workflow"))
-                }
+                (None, workflow) if workflow.is_none() || rule.is_duration => rule.sample(run),
+                (None, _) => Sample::new(run, Err("is missing: the rule must name a `step` of the workflow")),
                 (Some(_), _) => Sample::new(run, Err("is missing: the run succeeded without that step")),
             });
         }
@@ -195,7 +194,7 @@ impl<'a> AlertService<'a> {
         let mut earlier = BTreeMap::<TaskId, SamplesByItem>::new();
         let mut replays = BTreeMap::<(TaskId, Option<Arc<str>>), Replay>::new();
         for sample in self.samples_between(caller, rule, from, to).await?.iter().rev() {
-            if !rule.has_limits() && !earlier.contains_key(&sample.task) {
+            if rule.needs_baseline() && !earlier.contains_key(&sample.task) {
                 let samples = self.latest_samples(caller, rule, sample.task, Some(sample.run)).await?;
                 earlier.insert(sample.task, samples);
             }
@@ -275,8 +274,9 @@ fn series_of(
     let mut points: Vec<ResultPoint> = samples.iter().map(point).collect();
 
     // The replay begins without a baseline. If it ends differently from the rule, it began with a wrong value.
-    if !rule.has_limits() && points.last().is_some_and(|last| last.is_violation != alert.is_some()) {
+    if rule.needs_baseline() && points.last().is_some_and(|last| last.is_violation != alert.is_some()) {
         points.iter_mut().for_each(|point| point.is_violation = point.value.is_none());
     }
-    ResultSeries { subject: rule.subject(item), limits: rule.limits(), alert, points }
+    let unit = if rule.is_duration { ", in seconds" } else { "" };
+    ResultSeries { subject: rule.subject(item) + unit, limits: rule.limits(), alert, points }
 }

@@ -1,8 +1,10 @@
-//! Validates alert rules on results.
+//! Validates alert rules on results, and on the duration of each run.
+
+use std::ops::RangeInclusive;
 
 use escapement_domain::json::steps;
-use escapement_domain::limits::NAME_BYTES_MAX;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::limits::{NAME_BYTES_MAX, SPAN_MAX};
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, read_object, shown};
 use serde_json::Number;
 
@@ -12,6 +14,11 @@ use super::{AlertRule, ResultRule};
 use crate::notifications::TaskScope;
 
 const POINTER_HINT: &str = "a JSON Pointer to a number in the result, such as `/bytes`";
+
+/// How far a trend may be followed.
+const WITHIN: RangeInclusive<Span> = Span::minutes(1)..=SPAN_MAX;
+/// The default of `at_least` for durations, which vary more than results.
+const DEFAULT_MIN_DURATIONS: u32 = 3;
 
 pub(super) fn result_rule(node: Node<'_>) -> Result<ResultRule, Vec<ValidationError>> {
     read_object(node, "an alert rule on a result", |fields, errors| {
@@ -26,6 +33,8 @@ pub(super) fn result_rule(node: Node<'_>) -> Result<ResultRule, Vec<ValidationEr
         let spreads = fields.read("spreads", errors, read::integer(1..=SPREADS_MAX));
         let at_least = fields.read("at_least", errors, read::integer(1..=BASELINE_RESULTS as u32));
         let since: Option<Timestamp> = fields.read("since", errors, Field::instant);
+
+        let within = fields.read("within", errors, read::span(WITHIN));
 
         let errors_before = errors.len();
         let tasks: TaskScope = fields.read("tasks", errors, scope).map(Into::into).unwrap_or_default();
@@ -43,9 +52,56 @@ pub(super) fn result_rule(node: Node<'_>) -> Result<ResultRule, Vec<ValidationEr
             at_least: at_least.unwrap_or(ResultRule::DEFAULT_MIN_RESULTS),
             since,
             tasks,
+            within,
+            is_duration: false,
         };
+        if within.is_some() && !rule.has_limits() {
+            errors.add(
+                "/within",
+                "`within` needs the limit that the trend would cross: add `above` or `below`",
+            );
+        }
         check_limits(&rule, errors);
         Some(rule)
+    })
+}
+
+/// Whether a rule on `duration` judges each run, instead of the median of a window.
+pub(super) fn judges_each_run(node: Node<'_>) -> bool {
+    Field::new(node, "").has("within")
+        || node.field("short").is_some_and(|it| !matches!(it.text(), "false" | "null"))
+}
+
+pub(super) fn duration_rule(node: Node<'_>) -> Result<ResultRule, Vec<ValidationError>> {
+    read_object(node, "an alert rule on the duration of each run", |fields, errors| {
+        fields.ignore(&READ_ONLY);
+        fields.ignore(&["figure", "over", "queue"]);
+        refuse_window_fields(&Field::new(node, ""), "`short` or `within`: each run", errors);
+
+        let is_short = fields.read("short", errors, Field::boolean) == Some(true);
+        let within = fields.read("within", errors, read::span(WITHIN));
+        let limit = fields.read("limit", errors, read::span(Span(1)..=SPAN_MAX));
+        if within.is_some() && is_short {
+            errors.add("/within", "`within` is not allowed with `short`: use two rules");
+        } else if within.is_some() && !Field::new(node, "").has("limit") {
+            errors.add("/within", "`within` needs the `limit` that the trend would cross, such as `2h`");
+        }
+
+        let at_least = fields.read("at_least", errors, read::integer(1..=BASELINE_RESULTS as u32));
+        Some(ResultRule {
+            pointer: String::new(),
+            step: None,
+            above: limit.and_then(|limit| Number::from_f64(limit.0 as f64 / 1_000.0)),
+            below: None,
+            spreads: fields
+                .read("spreads", errors, read::integer(1..=SPREADS_MAX))
+                .unwrap_or(AlertRule::DEFAULT_SPREADS),
+            at_least: at_least.unwrap_or(DEFAULT_MIN_DURATIONS),
+            since: fields.read("since", errors, Field::instant),
+            tasks: fields.read("tasks", errors, scope).map(Into::into).unwrap_or_default(),
+            within,
+            is_duration: true,
+        })
     })
 }
 
@@ -54,10 +110,14 @@ fn refuse_metric_fields(object: &Field<'_>, errors: &mut ValidationErrors) {
     if object.has("limit") {
         errors.add("/limit", "`limit` is ambiguous for `result`: use `above`, `below` or both");
     }
+    refuse_window_fields(object, "`result`: each result", errors);
+}
+
+fn refuse_window_fields(object: &Field<'_>, reason: &str, errors: &mut ValidationErrors) {
     if object.has("over")
         && object.node.field("over").and_then(Node::string).as_deref() != Some(ResultRule::WINDOW)
     {
-        errors.add("/over", "`over` is not allowed with `result`: each result is evaluated on its own");
+        errors.add("/over", format!("`over` is not allowed with {reason} is evaluated on its own"));
     }
     if object.has("queue") {
         errors.add("/queue", "`queue` is only allowed with `queue_length` and `queue_age`");
@@ -73,7 +133,7 @@ fn check_limits(rule: &ResultRule, errors: &mut ValidationErrors) {
     for (name, is_set) in [
         ("spreads", rule.spreads != AlertRule::DEFAULT_SPREADS),
         ("at_least", rule.at_least != ResultRule::DEFAULT_MIN_RESULTS),
-        ("since", rule.since.is_some()),
+        ("since", rule.since.is_some() && rule.within.is_none()),
     ] {
         if is_set && rule.has_limits() {
             let detail = format!("`{name}` is for a comparison with earlier results, which a limit replaces");
@@ -91,7 +151,7 @@ fn pointer(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     Some(text)
 }
 
-fn number(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Number> {
+pub(super) fn number(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Number> {
     let number = field.node.text().parse().ok();
     if number.is_none() {
         let found = shown(&field.node.string().unwrap_or_else(|| field.node.compact()));

@@ -1,4 +1,4 @@
-//! Alert rules on a number in the results of tasks: reading the number, and judging it.
+//! Alert rules on a number in the results of tasks, or on the duration of each run: reading the number, and judging it.
 //!
 //! Invariant: while an alert is raised, results do not enter the baseline, so a wrong value does not become the usual
 //! one by recurring. Does not contain: reading executions.
@@ -10,12 +10,13 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::json::steps;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::item_label;
 use escapement_formats::json::{self, Shape};
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
+use super::disk_forecast::{rounded, time_to_limit};
 use super::thresholds::Reading;
 use crate::notifications::TaskScope;
 use crate::read_models::ExecutionRow;
@@ -26,6 +27,8 @@ pub(super) const BASELINE_RESULTS: usize = 20;
 const USUAL_FACTOR: f64 = 2.0;
 /// A value this many times below the lower quartile is unusual, however large the spread is.
 const COLLAPSE_FACTOR: f64 = 10.0;
+/// A duration this close to the median is usual, however short that is.
+const DURATION_MARGIN_MIN_SECONDS: f64 = 1.0;
 /// The characters of an item of a matrix that a reason names.
 const ITEM_CHARACTERS_MAX: usize = 200;
 
@@ -50,6 +53,14 @@ pub struct ResultRule {
     pub since: Option<Timestamp>,
     /// The tasks that must return the number.
     pub tasks: TaskScope,
+    /// A trend that will cross a limit within this time violates the rule too.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub within: Option<Span>,
+    /// Whether the number is the duration of a run, in seconds.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_duration: bool,
 }
 
 /// What a rule has read from one successful execution.
@@ -92,7 +103,10 @@ impl Sample {
 /// The latest earlier values of one task or item, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Baseline {
-    values: VecDeque<f64>,
+    /// Each with its scheduled time.
+    values: VecDeque<(Timestamp, f64)>,
+    /// Whether the rule's alert is raised, so that a forecast must recede before it counts as in order.
+    pub(super) is_raised: bool,
     /// Whether the rule has accepted the last value.
     is_last_accepted: bool,
 }
@@ -109,6 +123,25 @@ impl ResultRule {
     #[must_use]
     pub fn has_limits(&self) -> bool {
         self.above.is_some() || self.below.is_some()
+    }
+
+    /// Whether it is on runs that are unusually short, which is the rule on durations without a trend.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_on_short_runs(&self) -> bool {
+        self.is_duration && self.within.is_none()
+    }
+
+    /// Whether it compares a number with earlier ones.
+    pub(super) fn needs_baseline(&self) -> bool {
+        !self.has_limits() || self.is_duration || self.within.is_some()
+    }
+
+    /// The limit of a rule on durations.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn longest(&self) -> Option<Span> {
+        self.limits()[1].filter(|_| self.is_duration).map(span_of)
     }
 
     /// The smallest and the largest allowed value.
@@ -137,9 +170,20 @@ impl ResultRule {
         grouped + fraction
     }
 
+    fn text_of(&self, value: f64) -> String {
+        match self.is_duration {
+            true if value >= 10.0 => span_of(value.round()).to_string(),
+            true => span_of(value).to_string(),
+            false => Self::shown(value),
+        }
+    }
+
     /// Names the watched number.
     #[must_use]
     pub fn subject(&self, item: Option<&str>) -> String {
+        if self.is_duration {
+            return "the duration".into();
+        }
         let number =
             if self.pointer.is_empty() { "the result".into() } else { format!("`{}`", self.pointer) };
         let step = self.step.as_ref().map(|step| format!(" of step `{step}`")).unwrap_or_default();
@@ -149,11 +193,18 @@ impl ResultRule {
 
     /// Whether an execution is the watched step. A task that runs on each host or in a workspace has one that needs no name.
     pub(super) fn watches_step(&self, row: &ExecutionRow) -> bool {
-        row.step_name() == Some(self.step.as_deref().unwrap_or(Definition::HOSTS_STEP))
-            || self.step.is_none() && row.options().is_whole_task
+        !self.is_duration
+            && (row.step_name() == Some(self.step.as_deref().unwrap_or(Definition::HOSTS_STEP))
+                || self.step.is_none() && row.options().is_whole_task)
     }
 
     pub(super) fn sample(&self, row: &ExecutionRow) -> Sample {
+        if self.is_duration {
+            return Sample::new(
+                row,
+                row.final_duration().map(|span| span.0 as f64 / 1_000.0).ok_or("is unknown"),
+            );
+        }
         Sample::new(row, self.number_in(row.result.as_ref().and_then(Sealed::text).unwrap_or("null")))
     }
 
@@ -182,13 +233,20 @@ impl ResultRule {
         if baseline.values.len() == BASELINE_RESULTS {
             baseline.values.pop_front();
         }
-        baseline.values.push_back(value);
+        baseline.values.push_back((sample.scheduled_at, value));
         baseline.is_last_accepted = is_accepted;
+    }
+
+    /// Whether a sample violates a rule with limits, whatever the trend is.
+    pub(super) fn is_beyond_limits(&self, sample: &Sample) -> bool {
+        let [low, high] = self.limits();
+        !sample.value.is_ok_and(|it| low.is_none_or(|low| it >= low) && high.is_none_or(|high| it <= high))
     }
 
     /// Whether a number can be judged.
     pub(super) fn can_compare(&self, baseline: &Baseline) -> bool {
-        self.has_limits() || baseline.values.len() >= self.at_least.max(1) as usize
+        self.has_limits() && !self.is_on_short_runs()
+            || baseline.values.len() >= self.at_least.max(1) as usize
     }
 
     pub(super) fn read(&self, sample: &Sample, baseline: &Baseline) -> Reading {
@@ -199,30 +257,63 @@ impl ResultRule {
         };
 
         let (is_violated, comparison) = match self.limits() {
-            [Some(low), _] if value < low => (true, format!("; the minimum is {}", Self::shown(low))),
-            [_, Some(high)] if value > high => (true, format!("; the maximum is {}", Self::shown(high))),
-            [None, None] if self.can_compare(baseline) => {
+            [Some(low), _] if value < low => (true, format!("; the minimum is {}", self.text_of(low))),
+            [_, Some(high)] if value > high => (true, format!("; the maximum is {}", self.text_of(high))),
+            _ if let Some(within) = self.within => {
+                self.read_trend((sample.scheduled_at, value), baseline, within)
+            }
+            _ if self.needs_baseline() && self.can_compare(baseline) => {
                 let usual = self.usual_range(baseline);
-                (!usual.contains(value), format!("; the baseline is {}", Self::shown(usual.median)))
+                let is_unusual = value < usual.low || value > usual.high && !self.has_limits();
+                let is_noise = self.is_duration && (value - usual.median).abs() < DURATION_MARGIN_MIN_SECONDS;
+                (is_unusual && !is_noise, format!("; the baseline is {}", self.text_of(usual.median)))
             }
             _ => (false, String::new()),
         };
-        Reading { is_violated, text: format!("{subject} was {}{comparison}", Self::shown(value)) }
+        Reading { is_violated, text: format!("{subject} was {}{comparison}", self.text_of(value)) }
+    }
+
+    /// Whether the trend up to the `latest` value crosses a limit in time, and the end of the text that says so.
+    fn read_trend(&self, latest: (Timestamp, f64), baseline: &Baseline, within: Span) -> (bool, String) {
+        let mut values = Vec::from_iter(baseline.values.iter().copied().chain([latest]));
+        values.sort_by_key(|(at, _)| *at);
+
+        let [low, high] = self.limits();
+        let crossings =
+            [("minimum", low, 1.0), ("maximum", high, -1.0)].into_iter().filter_map(|(name, limit, sign)| {
+                let limit = limit?;
+                let distances = values.iter().map(|(at, value)| (*at, (sign * (value - limit)).max(0.0)));
+                Some((time_to_limit(&Vec::from_iter(distances))?, name, limit))
+            });
+        let Some((time, name, limit)) = crossings.min_by_key(|(time, ..)| *time) else {
+            return (false, "; no trend leads to a limit".into());
+        };
+
+        // Hysteresis, because a forecast wavers.
+        let bound = within.0.saturating_add(if baseline.is_raised { within.0 / 4 } else { 0 });
+        (
+            time.0 < bound,
+            format!("; at this rate it reaches the {name} of {} in {}", self.text_of(limit), rounded(time)),
+        )
     }
 
     fn usual_range(&self, baseline: &Baseline) -> UsualRange {
-        let mut values = Vec::from(baseline.values.clone());
+        let mut values = Vec::from_iter(baseline.values.iter().map(|(_, value)| *value));
         let range = UsualRange::of(&mut values, self.spreads);
 
         // After a long alert, most stored results are the wrong ones. The value that resolved it tells them apart.
         match baseline.values.back() {
-            Some(last) if baseline.is_last_accepted && !range.contains(*last) => {
+            Some((_, last)) if baseline.is_last_accepted && !range.contains(*last) => {
                 values.retain(|value| (value - last).abs() <= (value - range.median).abs());
                 UsualRange::of(&mut values, self.spreads)
             }
             _ => range,
         }
     }
+}
+
+fn span_of(seconds: f64) -> Span {
+    Span((seconds * 1_000.0).round() as u64)
 }
 
 struct UsualRange {
@@ -264,6 +355,63 @@ mod tests {
     use crate::alerts::input::any_alert;
 
     const GB: f64 = 1e9;
+
+    /// Reads the last of some nightly values against the earlier ones.
+    fn judge_nights(definition: &str, values: &[f64]) -> Reading {
+        let node = json::parse(definition.as_bytes()).expect("JSON");
+        let rule =
+            crate::alerts::input::any_alert(node).expect("valid").result().expect("on each run").clone();
+        let sample = |(night, value): (i64, &f64)| {
+            let at = Timestamp(night * 86_400_000);
+            let (task, execution) = (TaskId(1), ExecutionId(1));
+            Sample {
+                task,
+                execution,
+                run: execution,
+                scheduled_at: at,
+                finished_at: at,
+                item: None,
+                value: Ok(*value),
+            }
+        };
+        let mut samples = Vec::from_iter((0..).zip(values).map(sample));
+        let latest = samples.pop().expect("a value");
+
+        let mut baseline = Baseline::default();
+        samples.iter().for_each(|sample| rule.remember(&mut baseline, sample, true));
+        rule.read(&latest, &baseline)
+    }
+
+    #[test]
+    fn a_run_that_is_far_shorter_than_usual_is_found() {
+        let short = r#"{"figure": "duration", "short": true}"#;
+        let found = judge_nights(short, &[600.0, 640.0, 590.0, 4.0]).violation();
+        assert_eq!(found.as_deref(), Some("the duration was 4s; the baseline is 10m"));
+        for usual in [&[600.0, 640.0, 590.0, 400.0][..], &[0.5, 0.5, 0.5, 0.01], &[600.0, 4.0]] {
+            assert!(!judge_nights(short, usual).is_violated, "{usual:?}");
+        }
+    }
+
+    #[test]
+    fn a_trend_violates_a_rule_if_it_crosses_the_limit_in_time() {
+        let rule = |limit: &str, within: &str| {
+            format!(
+                r#"{{"figure": "result", "pointer": "/n", "tasks": {{"names": ["a"]}}, {limit}, "within": "{within}"}}"#
+            )
+        };
+        let rising = Vec::from_iter((0..9).map(|night| f64::from(50 + 5 * night)));
+        let found = judge_nights(&rule(r#""above": 116"#, "7d"), &rising).violation();
+        assert_eq!(found.as_deref(), Some("`/n` was 90; at this rate it reaches the maximum of 116 in 5d"));
+        assert!(!judge_nights(&rule(r#""above": 116"#, "4d"), &rising).is_violated);
+        assert!(!judge_nights(&rule(r#""below": 10"#, "7d"), &rising).is_violated);
+        assert!(!judge_nights(&rule(r#""above": 116"#, "70d"), &rising[..5]).is_violated, "too few values");
+        assert!(!judge_nights(&rule(r#""above": 1000"#, "365d"), &rising).is_violated, "beyond its reach");
+
+        let falling = Vec::from_iter(rising.iter().rev().copied());
+        assert!(judge_nights(&rule(r#""below": 30"#, "7d"), &falling).is_violated);
+        let one_step = [50.0, 50.0, 50.0, 50.0, 50.0, 50.0, 90.0, 90.0, 90.0];
+        assert!(!judge_nights(&rule(r#""above": 100"#, "7d"), &one_step).is_violated);
+    }
 
     fn rule(fields: &str) -> ResultRule {
         let text = format!(r#"{{"figure": "result", "tasks": {{"names": ["a"]}}, {fields}}}"#);

@@ -240,6 +240,16 @@ impl RuleCheck<'_> {
         for (item, samples) in self.new_samples(task).await? {
             let Some(last) = samples.last() else { continue };
             let alert = match open.remove(&item) {
+                // A forecast must not hide the event of which it warned.
+                Some((execution, Some(raised)))
+                    if rule.within.is_some()
+                        && !rule.is_beyond_limits(&raised)
+                        && let Some(breach) = samples.iter().position(|it| rule.is_beyond_limits(it)) =>
+                {
+                    let reason = "the forecast is replaced by a new alert, because the limit is violated now";
+                    self.submit(execution, self.settlement(execution, reason)).await?;
+                    self.raise_first_violation(&samples[breach..], &mut earlier).await?
+                }
                 Some(alert) => Some(alert),
                 None => self.raise_first_violation(&samples, &mut earlier).await?,
             };
@@ -334,12 +344,14 @@ impl RuleCheck<'_> {
         }
 
         // The baseline from before the alert, for as long as retention keeps it.
-        let mut baseline =
-            self.baseline_before(raised.as_ref().unwrap_or(sample), &sample.item, earlier).await?;
+        // A trend is that of the latest values, whatever they are.
+        let first = raised.as_ref().filter(|_| rule.within.is_none()).unwrap_or(sample);
+        let mut baseline = self.baseline_before(first, &sample.item, earlier).await?;
         if !rule.can_compare(&baseline) {
             baseline = self.baseline_before(sample, &sample.item, earlier).await?;
         }
 
+        baseline.is_raised = true;
         let reading = rule.read(sample, &baseline);
         if !reading.is_violated {
             self.submit(sample.execution, self.settlement(*execution, &reading.text)).await?;
@@ -355,7 +367,7 @@ impl RuleCheck<'_> {
     ) -> Result<Baseline, ServiceError> {
         let WatchedRule { rule, updated_at, .. } = self.watched;
         let mut baseline = Baseline::default();
-        if rule.has_limits() {
+        if !rule.needs_baseline() {
             return Ok(baseline);
         }
         if let Entry::Vacant(entry) = earlier.entry(sample.run) {

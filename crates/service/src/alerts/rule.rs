@@ -1,11 +1,14 @@
 //! Alert rules: a metric and its threshold.
 
+use std::collections::BTreeMap;
+
 use escapement_domain::timestamp::Span;
 use escapement_domain::words::Words;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::ResultRule;
+use super::input::AlertLimit;
+use super::{HostMetric, HostRule, ResultRule};
 use crate::changes::alert_json;
 use crate::notifications::{TaskScope, input};
 
@@ -119,12 +122,23 @@ pub enum AnyAlertRule {
     Metric(AlertRule),
     /// A rule on a number in the results of tasks.
     Result(ResultRule),
+    /// A rule on hosts.
+    #[doc(hidden)]
+    Host(HostRule),
 }
+
+/// The scope of a rule that is not about tasks.
+static ALL_TASKS: TaskScope =
+    TaskScope { names: Vec::new(), labels: BTreeMap::new(), kinds: Vec::new(), opt_in: false };
 
 impl AnyAlertRule {
     /// The values of `figure`.
     pub fn figures() -> impl Iterator<Item = &'static str> {
-        AlertMetric::WORDS.iter().map(|(word, _)| *word).chain([ResultRule::FIGURE])
+        AlertMetric::WORDS
+            .iter()
+            .map(|(word, _)| *word)
+            .chain([ResultRule::FIGURE])
+            .chain(HostMetric::WORDS.iter().map(|(word, _)| *word))
     }
 
     /// The rule, if it is on a metric.
@@ -142,7 +156,23 @@ impl AnyAlertRule {
     /// Its `figure`.
     #[must_use]
     pub fn figure(&self) -> &'static str {
-        self.metric().map_or(ResultRule::FIGURE, |rule| rule.figure.word())
+        match self {
+            Self::Metric(rule) => rule.figure.word(),
+            Self::Result(rule) if rule.is_duration => AlertMetric::Duration.word(),
+            Self::Result(_) => ResultRule::FIGURE,
+            Self::Host(rule) => rule.figure.word(),
+        }
+    }
+
+    /// Its `limit`, as the API has it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limit(&self) -> Option<Value> {
+        match self {
+            Self::Metric(rule) => Some(AlertLimit { figure: rule.figure, value: rule.limit? }.to_json()),
+            Self::Result(rule) => Some(rule.longest()?.to_string().into()),
+            Self::Host(rule) => Some(rule.limit.clone().into()),
+        }
     }
 
     /// The tasks that it watches.
@@ -151,32 +181,51 @@ impl AnyAlertRule {
         match self {
             Self::Metric(rule) => &rule.tasks,
             Self::Result(rule) => &rule.tasks,
+            Self::Host(_) => &ALL_TASKS,
         }
     }
 
     /// The rule as a file has it, with all defaults.
     #[must_use]
     pub fn into_json(self) -> Value {
+        let mut all = json!({
+            "figure": self.figure(), "limit": self.limit(), "spreads": AlertRule::DEFAULT_SPREADS,
+            "over": ResultRule::WINDOW, "at_least": ResultRule::DEFAULT_MIN_RESULTS, "queue": null,
+            "tasks": input::TaskScope::from(self.tasks().clone()),
+        });
         let rule = match self {
             Self::Metric(rule) => return alert_json(rule),
             Self::Result(rule) => rule,
+            Self::Host(_) => return all,
         };
-        json!({
-            "figure": ResultRule::FIGURE, "pointer": rule.pointer, "step": rule.step, "above": rule.above,
-            "below": rule.below, "since": rule.since.map(|since| since.to_string()), "limit": null,
-            "spreads": rule.spreads, "over": ResultRule::WINDOW, "at_least": rule.at_least, "queue": null,
-            "tasks": input::TaskScope::from(rule.tasks),
-        })
+
+        all["spreads"] = rule.spreads.into();
+        all["at_least"] = rule.at_least.into();
+        all["since"] = json!(rule.since.map(|since| since.to_string()));
+        all["within"] = json!(rule.within.map(|within| within.to_string()));
+        if rule.is_duration {
+            all["short"] = json!(rule.is_on_short_runs().then_some(true));
+        } else {
+            all["pointer"] = rule.pointer.into();
+            all["step"] = rule.step.into();
+            all["above"] = json!(rule.above);
+            all["below"] = json!(rule.below);
+        }
+        all
     }
 
     pub(crate) fn to_stored(&self) -> serde_json::Result<String> {
         match self {
             Self::Metric(rule) => serde_json::to_string(rule),
             Self::Result(rule) => serde_json::to_string(rule),
+            Self::Host(rule) => serde_json::to_string(rule),
         }
     }
 
     pub(crate) fn from_stored(text: &str) -> serde_json::Result<Self> {
-        serde_json::from_str(text).map(Self::Metric).or_else(|_| serde_json::from_str(text).map(Self::Result))
+        serde_json::from_str(text)
+            .map(Self::Metric)
+            .or_else(|_| serde_json::from_str(text).map(Self::Result))
+            .or_else(|_| serde_json::from_str(text).map(Self::Host))
     }
 }

@@ -110,9 +110,13 @@ impl<'a> AlertService<'a> {
             Some(AlertMetric::DiskFullIn) => Capability::DiskForecast,
             Some(AlertMetric::StartDelay) => Capability::WaitNotes,
             Some(_) => Capability::AlertRules,
-            None => Capability::ResultAlerts,
+            None if rule.result().is_some_and(|it| !it.is_duration && it.within.is_none()) => {
+                Capability::ResultAlerts
+            }
+            None => Capability::ResourceAlerts,
         };
-        self.require(capability, &format!("alert rules on `{}`", rule.figure())).await?;
+        let such = if capability == Capability::ResourceAlerts { "such " } else { "" };
+        self.require(capability, &format!("{such}alert rules on `{}`", rule.figure())).await?;
         self.settle_in_older_format(caller.tenant(), name).await?;
         let rule = rule.to_stored().map_err(|error| ServiceError::internal(error.to_string()))?;
         let request = AlertRequest::Put { name: name.into(), rule: rule.into(), since: Since };

@@ -120,7 +120,13 @@ impl ChangePart {
                 self.action = "restored"
             }
             Event::Security(SecurityEvent::SecretPut { .. }) => {}
-            event if let Some((_, after)) = Subject::set_by(event) => {
+            Event::Extension(EventExtension::PoolMembers(_, members, _)) => {
+                self.after = self.after.take().map(|pool| pool.with_members(members));
+            }
+            event if let Some((_, mut after)) = Subject::set_by(event) => {
+                if let Some(Saved::Pool(_, members, _)) = &self.before {
+                    after = after.map(|pool| pool.with_members(members));
+                }
                 self.action = if after.is_none() { "deleted" } else { self.action };
                 self.after = after;
             }

@@ -13,6 +13,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::CHANGES_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
+use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::response::Rejection;
 use escapement_domain::start::StartRequest;
 use escapement_domain::task::definition::Definition;
@@ -28,6 +29,7 @@ use crate::access::grants::WantedGrant;
 use crate::alerts::AnyAlertRule;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::limits::pools::PoolDefinition;
 use crate::tasks::apply_order::ordered;
 
 impl<'a> ChangeService<'a> {
@@ -111,6 +113,15 @@ impl<'a> ChangeService<'a> {
         let (name, unreadable) =
             (&subject.key(), || ServiceError::internal("an earlier value cannot be read"));
         match (subject, saved) {
+            (
+                Subject::Limit(ConcurrencyLimit::Pool(pool)),
+                Saved::Limit(capacity, _) | Saved::Pool(capacity, ..),
+            ) => {
+                let members =
+                    if let Saved::Pool(_, members, _) = saved { members.clone() } else { Vec::new() };
+                let definition = PoolDefinition { capacity: *capacity, members: Some(members) };
+                self.limit_service().put_pool(caller, pool, definition).await.map(drop)
+            }
             (Subject::Limit(limit), Saved::Limit(capacity, rate)) => {
                 self.limit_service().put_limit(caller, limit.clone(), *capacity, *rate).await.map(drop)
             }

@@ -113,6 +113,7 @@ impl ChangeService<'_> {
             (Subject::Limit(ConcurrencyLimit::Pool(_)), Saved::Limit(capacity, _)) => {
                 json!({ "capacity": capacity })
             }
+            (_, Saved::Pool(capacity, members, _)) => json!({ "capacity": capacity, "members": members }),
             (_, Saved::Limit(capacity, rate)) => {
                 json!({ "max_concurrent": capacity, "rate": rate.map(|it| it.to_string()) })
             }

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use escapement_actors::disk_space::{DiskSpaceWatch, Level};
+use escapement_actors::host_samples::{AgedSamples, HostSample, SAMPLE_INTERVAL, SampleQuery};
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::{DiskUse, DiskUseExtension};
 use escapement_actors::worker::clocks::TOLERANCE_MS;
 use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
+use escapement_domain::agent::AgentId;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -41,6 +43,16 @@ pub trait Cluster: Send + Sync + 'static {
     #[doc(hidden)]
     fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
         Box::pin(std::future::ready(BTreeMap::new()))
+    }
+    /// Keeps a host's sample on this node, and returns the time until the next one is wanted.
+    #[doc(hidden)]
+    fn record_sample(&self, _host: AgentId, _sample: HostSample) -> Duration {
+        SAMPLE_INTERVAL
+    }
+    /// Requests samples from the members, and returns the newest of each host.
+    #[doc(hidden)]
+    fn samples(&self, _query: SampleQuery) -> BoxFuture<'static, AgedSamples> {
+        Box::pin(std::future::ready(AgedSamples::new()))
     }
     /// The members' API addresses, from local state.
     fn apis(&self) -> Vec<String>;

@@ -22,7 +22,7 @@ use utoipa::ToSchema;
 /// The kinds of limits.
 const KINDS: [&str; 3] = ["label", "queue", "tenant"];
 /// Response fields that are ignored when a client sends them back.
-const READ_ONLY: [&str; 13] = [
+pub(super) const READ_ONLY: [&str; 13] = [
     "name",
     "kind",
     "held",

@@ -102,15 +102,24 @@ impl<'a> LimitService<'a> {
         rate: Option<Rate>,
     ) -> Result<(GateView, bool), ServiceError> {
         caller.may(Permission::ManageLimits)?;
+        let request = match rate {
+            Some(rate) => Request::PutRateLimit { gate: gate.clone(), capacity, rate, since: Since },
+            None => Request::PutGate { gate: gate.clone(), capacity },
+        };
+        self.submit_gate(caller, gate, request).await
+    }
+
+    pub(super) async fn submit_gate(
+        self,
+        caller: &Caller,
+        gate: ConcurrencyLimit,
+        request: Request,
+    ) -> Result<(GateView, bool), ServiceError> {
         let mut before = self.find_gate(caller, &gate);
         if before.is_none() {
             self.barrier().await?;
             before = self.find_gate(caller, &gate);
         }
-        let request = match rate {
-            Some(rate) => Request::PutRateLimit { gate: gate.clone(), capacity, rate, since: Since },
-            None => Request::PutGate { gate: gate.clone(), capacity },
-        };
         let committed = self.execute(caller, Intent::Shared(request)).await?;
         let new = before.is_none() && committed.accepted == Accepted::Gate { version: 1 };
         // It was stored, so if it is missing it has been deleted since.

@@ -7,6 +7,7 @@ mod failed_cases;
 pub mod host_grid;
 #[doc(hidden)]
 pub mod later_runs;
+mod member_retries;
 pub mod publication_input;
 pub(crate) mod publications;
 mod redefined_runs;

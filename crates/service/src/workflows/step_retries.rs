@@ -371,6 +371,7 @@ impl<'a> WorkflowService<'a> {
         for kept in ended.iter_mut().filter(is_repeated).filter(|kept| change.keeps_call(kept.step.into())) {
             kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
         }
+        self.check_members(caller, run, &ended)?;
         if plan.has_workspace() {
             check_workspace(run, &plan, &ended)?;
             ended.insert(0, self.recalled_set_up(run, &steps[0])?);

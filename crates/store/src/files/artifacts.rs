@@ -344,6 +344,14 @@ impl ArtifactStore for DiskArtifacts {
         })
         .boxed()
     }
+
+    fn stored(&self, keys: BTreeSet<ArtifactKey>) -> BoxFuture<'static, io::Result<BTreeSet<ArtifactKey>>> {
+        let inner = self.0.clone();
+        Box::pin(in_background(move || {
+            let indexes = names(&inner.options.data)?.into_iter().filter_map(|name| Index::parse(&name));
+            Ok(indexes.map(|index| index.key).filter(|key| keys.contains(key)).collect())
+        }))
+    }
 }
 
 /// Runs a [`SegmentWriter`] where it may block. Empty after a failure.

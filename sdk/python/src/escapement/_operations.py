@@ -53,6 +53,12 @@ class Operations:
         return Call("POST", "/api/agent/join", body=body)
 
     @Operation
+    def report_agent_sample(self, body: dict[str, Any]) -> Call[m.SampleReceipt]:
+        """Reports the load of an agent's host, and what its programs use. It requires an agent key. The body is
+        internal."""
+        return Call("POST", "/api/agent/samples", body=body)
+
+    @Operation
     def sync_agent(self, body: bytes) -> Call[bytes]:
         """Sends an agent's heartbeat, output and results, and waits up to 20 seconds for attempts. It requires an agent
         key. Both bodies are in Escapement's internal encoding."""
@@ -329,7 +335,8 @@ class Operations:
 
     @Operation
     def remove_node(self, id: int) -> Call[None]:
-        """Removes a node permanently. Its ID is never reused."""
+        """Removes a node permanently. Its ID is never reused. It first spends up to ten seconds on the node's
+        handover."""
         return Call("DELETE", "/api/cluster/nodes/{id}", {"id": id})
 
     @Operation
@@ -337,6 +344,12 @@ class Operations:
         """Drains a node: it finishes its current work and accepts no more. The node stays drained across leader changes
         and restarts until it is undrained. Draining is idempotent, and a leader remains the leader."""
         return Call("POST", "/api/cluster/nodes/{id}/drain", {"id": id}, headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def hand_over_node(self, id: int, *, cursor: str | None = None) -> Call[m.NodeHandover]:
+        """Copies the output and artifacts that only this node has to other nodes, in parts. Call it before the removal,
+        until `next_cursor` is null."""
+        return Call("POST", "/api/cluster/nodes/{id}/handover", {"id": id}, query={"cursor": cursor})
 
     @Operation
     def promote_node(self, id: int) -> Call[m.Cluster]:
@@ -807,7 +820,7 @@ class Operations:
 
     @Operation
     def put_pool(self, name: str, body: m.PoolCapacity, *, idempotency_key: str | None = None) -> Call[m.Pool]:
-        """Creates a pool or changes its capacity. Shares that are already held are not revoked."""
+        """Creates a pool or changes its capacity or its members. Shares that are already held are not revoked."""
         return Call("PUT", "/api/pools/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation

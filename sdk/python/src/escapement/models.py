@@ -13,10 +13,11 @@ AfterTrigger = TypedDict("AfterTrigger", {"by": NotRequired["JoinKey | None"],
     "condition": NotRequired["AfterCondition"], "tasks": list[str], "timezone": NotRequired[str | None],
     "type": Literal['after']})
 Agent = TypedDict("Agent", {"attempts": "list[AgentAttempt]", "changed_at": str, "condition": "AgentCondition",
-    "drain_reason": NotRequired[str | None], "drained_until": NotRequired[str | None], "facts": dict[str, str],
-    "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str], "last_result": "AgentResult | None",
-    "name": str, "node": bool, "online": bool, "problems": dict[str, str], "programs": list[str] | None, "running": int,
-    "slots": int})
+    "disk_free_bytes": NotRequired[int | None], "drain_reason": NotRequired[str | None],
+    "drained_until": NotRequired[str | None], "facts": dict[str, str], "http": bool, "images": list[str],
+    "joined_at": str, "labels": dict[str, str], "last_result": "AgentResult | None", "load": NotRequired[float | None],
+    "memory_free_bytes": NotRequired[int | None], "name": str, "node": bool, "online": bool, "problems": dict[str, str],
+    "programs": list[str] | None, "running": int, "slots": int})
 AgentAttempt = TypedDict("AgentAttempt", {"execution_id": str, "task_id": str, "unreachable": bool})
 AgentInput = TypedDict("AgentInput", {"executable": bool, "optional": bool, "path": str})
 AgentInputs = TypedDict("AgentInputs", {"items": "list[AgentInput]", "links": dict[str, str],
@@ -25,12 +26,14 @@ AgentJoin = TypedDict("AgentJoin", {"key_digest": str, "name": str, "token": str
 AgentResult = TypedDict("AgentResult", {"execution_id": str, "finished_at": str, "status": "Status", "task_id": str})
 Alert = TypedDict("Alert", {"above": NotRequired[float | None], "at_least": int, "below": NotRequired[float | None],
     "figure": str, "limit": Any, "name": str, "over": str, "pointer": NotRequired[str | None], "queue": str | None,
-    "raised": "list[RaisedAlert]", "since": NotRequired[str | None], "spreads": int, "step": NotRequired[str | None],
-    "tasks": "TaskScope", "updated_at": str, "updated_by": str, "version": int})
+    "raised": "list[RaisedAlert]", "short": NotRequired[bool | None], "since": NotRequired[str | None], "spreads": int,
+    "step": NotRequired[str | None], "tasks": "TaskScope", "updated_at": str, "updated_by": str, "version": int,
+    "within": NotRequired[str | None]})
 AlertDefinition = TypedDict("AlertDefinition", {"above": NotRequired[float | None], "at_least": NotRequired[int | None],
     "below": NotRequired[float | None], "figure": str, "limit": NotRequired[Any], "over": NotRequired[str | None],
-    "pointer": NotRequired[str | None], "queue": NotRequired[str | None], "since": NotRequired[str | None],
-    "spreads": NotRequired[int | None], "step": NotRequired[str | None], "tasks": NotRequired["TaskScope | None"]})
+    "pointer": NotRequired[str | None], "queue": NotRequired[str | None], "short": NotRequired[bool | None],
+    "since": NotRequired[str | None], "spreads": NotRequired[int | None], "step": NotRequired[str | None],
+    "tasks": NotRequired["TaskScope | None"], "within": NotRequired[str | None]})
 AlertTrial = TypedDict("AlertTrial", {"from": str, "items": "list[PastAlert]", "to": str})
 ApiKey = TypedDict("ApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
@@ -159,15 +162,16 @@ Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "failed_steps": NotRequired[list[str]], "finished_at": str | None, "fired_at": str | None,
     "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
     "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
-    "missing_watermarks": NotRequired[list[str]], "narrowed_to": NotRequired[list[str]],
-    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
-    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
-    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None,
-    "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str, "scheduled_at": str,
-    "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
-    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None, "warnings": NotRequired[list[str]]})
+    "members": NotRequired[dict[str, str]], "missing_watermarks": NotRequired[list[str]],
+    "narrowed_to": NotRequired[list[str]], "number": NotRequired[int | None],
+    "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
+    "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
+    "retry_items": list[Any] | None, "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str,
+    "running_cpu_seconds": NotRequired[float | None], "running_memory_bytes": NotRequired[int | None],
+    "scheduled_at": str, "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None],
+    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
+    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
+    "trigger": "TriggeredBy", "waiting_for": str | None, "warnings": NotRequired[list[str]]})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 ExecutionCount = TypedDict("ExecutionCount", {"count": int})
 ExecutionRetry = TypedDict("ExecutionRetry", {"latest": NotRequired[bool | None],
@@ -245,17 +249,18 @@ Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "failed_steps": NotRequired[list[str]], "finished_at": str | None, "fired_at": str | None,
     "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
     "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
-    "missing_watermarks": NotRequired[list[str]], "narrowed_to": NotRequired[list[str]],
-    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
-    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
-    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None,
-    "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str, "scheduled_at": str,
-    "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None], "started_at": str | None,
-    "status": "Status", "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "title": NotRequired[str | None], "trigger": "TriggeredBy",
-    "waiting_for": str | None, "warnings": NotRequired[list[str]], "explicit_parameters": NotRequired[list[str]],
-    "headers": NotRequired[dict[str, str]], "lease_ms": int, "lease_token": str, "lease_until": str, "payload": Any,
-    "traceparent": str})
+    "members": NotRequired[dict[str, str]], "missing_watermarks": NotRequired[list[str]],
+    "narrowed_to": NotRequired[list[str]], "number": NotRequired[int | None],
+    "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
+    "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
+    "retry_items": list[Any] | None, "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str,
+    "running_cpu_seconds": NotRequired[float | None], "running_memory_bytes": NotRequired[int | None],
+    "scheduled_at": str, "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None],
+    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
+    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
+    "trigger": "TriggeredBy", "waiting_for": str | None, "warnings": NotRequired[list[str]],
+    "explicit_parameters": NotRequired[list[str]], "headers": NotRequired[dict[str, str]], "lease_ms": int,
+    "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"],
     "explicit_parameters": NotRequired[list[str]], "headers": NotRequired[dict[str, str]], "id": str, "lease_ms": int,
     "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
@@ -372,6 +377,8 @@ Node = TypedDict("Node", {"answers": bool, "api": str, "applied": int | None, "c
     "disk": "Disk | None", "drained": bool, "history_complete": bool | None, "id": int, "lag": int | None, "peer": str,
     "role": str, "running": int, "version": NotRequired[str], "voter": bool, "work": str | None,
     "zone_data": str | None, "zone_data_source": str | None})
+NodeHandover = TypedDict("NodeHandover", {"checked": int, "copied": int, "next_cursor": str | None, "total": int,
+    "warnings": list[str]})
 NotRetried = TypedDict("NotRetried", {"code": str, "detail": str, "execution_id": str, "status": int})
 Notification = TypedDict("Notification", {"after_failures": int, "calendars": list[str], "channel": "Channel",
     "delayed": "Delayed | None", "destinations": NotRequired["list[Destination]"], "escalate": "list[Escalation]",
@@ -404,9 +411,11 @@ PerKey = TypedDict("PerKey", {"max_concurrent": NotRequired[int | None], "parame
     "rate": NotRequired[str | None]})
 PingAddress = TypedDict("PingAddress", {"url": str, "uuid_url": str | None})
 PingKey = TypedDict("PingKey", {"ping_key": str, "url": str})
-Pool = TypedDict("Pool", {"capacity": int, "held_by": "list[Holder]", "waiting_by": "list[Holder]", "held": int,
-    "name": str, "tasks": int, "updated_at": str, "version": int, "waiting": int})
+Pool = TypedDict("Pool", {"capacity": int, "held_by": "list[Holder]", "members": NotRequired[list[str]],
+    "members_held": NotRequired[dict[str, str]], "waiting_by": "list[Holder]", "held": int, "name": str, "tasks": int,
+    "updated_at": str, "version": int, "waiting": int})
 PoolCapacity = TypedDict("PoolCapacity", {"capacity": int, "held_by": NotRequired["list[Holder]"],
+    "members": NotRequired[list[str]], "members_held": NotRequired[dict[str, str]],
     "waiting_by": NotRequired["list[Holder]"]})
 Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": str,
     "errors": NotRequired["list[FieldError]"], "execution_id": NotRequired[str | None], "status": int,
@@ -490,6 +499,7 @@ RunRequest = TypedDict("RunRequest", {"date": NotRequired[str | None], "delay": 
 RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None],
     "latest": NotRequired[bool | None], "override_calendar": NotRequired[str | None],
     "parameters": NotRequired[dict[str, Any] | None], "unset": NotRequired[list[str] | None]})
+SampleReceipt = TypedDict("SampleReceipt", {"interval_ms": int})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
 Secret = TypedDict("Secret", {"allow": NotRequired["SecretScope | None"], "name": str, "updated_at": str,
     "updated_by": str, "version": int})

@@ -135,6 +135,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/agent/samples": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Reports the load of an agent's host, and what its programs use. It requires an agent key. The body is internal. */
+        post: operations["report_agent_sample"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/agent/sync": {
         parameters: {
             query?: never;
@@ -948,7 +965,7 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Removes a node permanently. Its ID is never reused.
+         * Removes a node permanently. Its ID is never reused. It first spends up to ten seconds on the node's handover.
          * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
          */
         delete: operations["remove_node"];
@@ -972,6 +989,27 @@ export interface paths {
          * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
          */
         post: operations["drain_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/nodes/{id}/handover": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Copies the output and artifacts that only this node has to other nodes, in parts. Call it before the removal, until
+         *     `next_cursor` is null.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["hand_over_node"];
         delete?: never;
         options?: never;
         head?: never;
@@ -2230,7 +2268,7 @@ export interface paths {
          */
         get: operations["get_pool"];
         /**
-         * Creates a pool or changes its capacity. Shares that are already held are not revoked.
+         * Creates a pool or changes its capacity or its members. Shares that are already held are not revoked.
          * @description Requires `limits.manage` (granted by the role `admin`).
          */
         put: operations["put_pool"];
@@ -3811,6 +3849,11 @@ export interface components {
             changed_at: string;
             /** @description Its condition. */
             condition: components["schemas"]["AgentCondition"];
+            /**
+             * Format: int64
+             * @description The free space on the disk of its data directory. Absent without a recent sample.
+             */
+            disk_free_bytes?: number | null;
             /** @description Why it is drained. */
             drain_reason?: string | null;
             /** @description When its drain ends automatically. */
@@ -3830,6 +3873,16 @@ export interface components {
                 [key: string]: string;
             };
             last_result: components["schemas"]["AgentResult"] | null;
+            /**
+             * Format: double
+             * @description Its load average of the last minute, divided by its processors. Absent without a recent sample.
+             */
+            load?: number | null;
+            /**
+             * Format: int64
+             * @description Its available memory. Absent without a recent sample.
+             */
+            memory_free_bytes?: number | null;
             /** @description Its name; `node-ID` for a node. */
             name: string;
             /** @description Whether it is a node. A node serves every tenant, and cannot be changed here. */
@@ -3950,6 +4003,8 @@ export interface components {
             queue: string | null;
             /** @description The active alerts. */
             raised: components["schemas"]["RaisedAlert"][];
+            /** @description For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too. */
+            short?: boolean | null;
             /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
             since?: string | null;
             /**
@@ -3969,6 +4024,11 @@ export interface components {
              * @description The version: starts at 1 and increases with each change.
              */
             version: number;
+            /**
+             * @description For `duration` with a `limit`, and `result` with `above` or `below`: a trend that will cross the limit within this
+             *     time raises the alert too.
+             */
+            within?: string | null;
         };
         /** @description The definition of an alert rule. */
         AlertDefinition: {
@@ -3990,13 +4050,13 @@ export interface components {
             below?: number | null;
             /**
              * @description `failure_rate`, `lateness`, `start_delay`, `duration`, `queue_time`, `running_time`, `disk_free`,
-             *     `disk_full_in`, `queue_length`, `queue_age`, or `result` for a number in the results of `tasks`.
+             *     `disk_full_in`, `queue_length`, `queue_age`, `host_load`, `host_memory_free`, `host_disk_free`, or `result` for a number in the results of `tasks`.
              * @example failure_rate
              */
             figure: string;
             /**
-             * @description The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for `disk_free`, a
-             *     count for `queue_length`, and a duration such as `5m` for the others. If omitted, the rule alerts
+             * @description The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for disks and memory, a
+             *     count for `queue_length`, the load for each processor for `host_load`, and a duration such as `5m` for the others. If omitted, the rule alerts
              *     on values that are unusual for the hour; `disk_full_in` defaults to `1d`. `result` takes `above` and `below` instead.
              */
             limit?: unknown;
@@ -4009,6 +4069,8 @@ export interface components {
             pointer?: string | null;
             /** @description For `queue_length` and `queue_age`: only consider this queue of external workers. */
             queue?: string | null;
+            /** @description For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too. */
+            short?: boolean | null;
             /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
             since?: string | null;
             /**
@@ -4020,6 +4082,11 @@ export interface components {
             /** @description For `result`: the step of a workflow that returns the number. */
             step?: string | null;
             tasks?: components["schemas"]["TaskScope"] | null;
+            /**
+             * @description For `duration` with a `limit`, and `result` with `above` or `below`: a trend that will cross the limit within this
+             *     time raises the alert too.
+             */
+            within?: string | null;
         };
         /** @description The alerts that a rule would have raised. */
         AlertTrial: {
@@ -5344,6 +5411,10 @@ export interface components {
             log_index: number;
             /** @description Its item of the step's matrix, with one value of each axis. */
             matrix: Record<string, unknown> | null;
+            /** @description The member that its latest attempt got of each pool that has members. A step also uses those of its run. */
+            members?: {
+                [key: string]: string;
+            };
             /** @description For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks. */
             missing_watermarks?: string[];
             /** @description The hosts to which `on` narrowed its start. Absent in steps and leases. */
@@ -5383,6 +5454,16 @@ export interface components {
              * @description The run that the execution belongs to: its own id, unless it follows other executions in their run.
              */
             run_id: string;
+            /**
+             * Format: double
+             * @description While its program runs: the CPU time so far, from a sample that is a few seconds old. Absent in lists.
+             */
+            running_cpu_seconds?: number | null;
+            /**
+             * Format: int64
+             * @description While its program runs: the memory of all its processes in that sample. Absent in lists.
+             */
+            running_memory_bytes?: number | null;
             /** @description The scheduled time. */
             scheduled_at: string;
             /** @description For a successful run of a workflow: its steps that were skipped. */
@@ -6418,6 +6499,11 @@ export interface components {
                 changed_at: string;
                 /** @description Its condition. */
                 condition: components["schemas"]["AgentCondition"];
+                /**
+                 * Format: int64
+                 * @description The free space on the disk of its data directory. Absent without a recent sample.
+                 */
+                disk_free_bytes?: number | null;
                 /** @description Why it is drained. */
                 drain_reason?: string | null;
                 /** @description When its drain ends automatically. */
@@ -6437,6 +6523,16 @@ export interface components {
                     [key: string]: string;
                 };
                 last_result: components["schemas"]["AgentResult"] | null;
+                /**
+                 * Format: double
+                 * @description Its load average of the last minute, divided by its processors. Absent without a recent sample.
+                 */
+                load?: number | null;
+                /**
+                 * Format: int64
+                 * @description Its available memory. Absent without a recent sample.
+                 */
+                memory_free_bytes?: number | null;
                 /** @description Its name; `node-ID` for a node. */
                 name: string;
                 /** @description Whether it is a node. A node serves every tenant, and cannot be changed here. */
@@ -6513,6 +6609,8 @@ export interface components {
                 queue: string | null;
                 /** @description The active alerts. */
                 raised: components["schemas"]["RaisedAlert"][];
+                /** @description For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too. */
+                short?: boolean | null;
                 /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
                 since?: string | null;
                 /**
@@ -6532,6 +6630,11 @@ export interface components {
                  * @description The version: starts at 1 and increases with each change.
                  */
                 version: number;
+                /**
+                 * @description For `duration` with a `limit`, and `result` with `above` or `below`: a trend that will cross the limit within this
+                 *     time raises the alert too.
+                 */
+                within?: string | null;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -6960,6 +7063,10 @@ export interface components {
                 log_index: number;
                 /** @description Its item of the step's matrix, with one value of each axis. */
                 matrix: Record<string, unknown> | null;
+                /** @description The member that its latest attempt got of each pool that has members. A step also uses those of its run. */
+                members?: {
+                    [key: string]: string;
+                };
                 /** @description For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks. */
                 missing_watermarks?: string[];
                 /** @description The hosts to which `on` narrowed its start. Absent in steps and leases. */
@@ -6999,6 +7106,16 @@ export interface components {
                  * @description The run that the execution belongs to: its own id, unless it follows other executions in their run.
                  */
                 run_id: string;
+                /**
+                 * Format: double
+                 * @description While its program runs: the CPU time so far, from a sample that is a few seconds old. Absent in lists.
+                 */
+                running_cpu_seconds?: number | null;
+                /**
+                 * Format: int64
+                 * @description While its program runs: the memory of all its processes in that sample. Absent in lists.
+                 */
+                running_memory_bytes?: number | null;
                 /** @description The scheduled time. */
                 scheduled_at: string;
                 /** @description For a successful run of a workflow: its steps that were skipped. */
@@ -8121,6 +8238,28 @@ export interface components {
              */
             zone_data_source: string | null;
         };
+        /** @description A part of the handover of a node's output and artifacts. */
+        NodeHandover: {
+            /**
+             * Format: int64
+             * @description The executions that this part has checked.
+             */
+            checked: number;
+            /**
+             * Format: int64
+             * @description The files that this part has copied.
+             */
+            copied: number;
+            /** @description Pass it as `cursor` to continue; null after the last part. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description An estimate of the executions of all parts.
+             */
+            total: number;
+            /** @description In the last part: the files that the removal would lose, and the agents that it would strand. */
+            warnings: string[];
+        };
         /** @description An execution that was not retried. */
         NotRetried: {
             /** @description The error code. */
@@ -8458,6 +8597,15 @@ export interface components {
             capacity: number;
             /** @description The executions that hold a share; at most 100 are listed. */
             held_by?: components["schemas"]["Holder"][];
+            /**
+             * @description Names, of which each holder gets one for itself. A request without them keeps them, and `[]` removes them. With
+             *     them, `capacity` defaults to their number, and cannot exceed it.
+             */
+            members?: string[];
+            /** @description In responses: the execution that has each member in use. */
+            members_held?: {
+                [key: string]: string;
+            };
             /** @description The waiting executions in queue order; at most 100 are listed. */
             waiting_by?: components["schemas"]["Holder"][];
         };
@@ -9208,6 +9356,14 @@ export interface components {
          * @enum {string}
          */
         RunStanding: "running" | "succeeded" | "failed" | "cancelled" | "skipped";
+        /** @description The response to a sample. */
+        SampleReceipt: {
+            /**
+             * Format: int64
+             * @description The time until the next sample is wanted.
+             */
+            interval_ms: number;
+        };
         /** @description At the times of several schedules, and on events. A time that schedules share fires once, and an event starts one run. */
         SchedulesTrigger: {
             /** @description 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`. */
@@ -11016,6 +11172,49 @@ export interface operations {
             };
             /** @description Another agent has the name */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    report_agent_sample: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": Record<string, unknown>;
+            };
+        };
+        responses: {
+            /** @description The sample is kept in this node's memory */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SampleReceipt"];
+                };
+            };
+            /** @description The cluster does not know the agent key */
+            401: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -12918,6 +13117,51 @@ export interface operations {
             };
             /** @description Node not found */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    hand_over_node: {
+        parameters: {
+            query?: {
+                /** @description The `next_cursor` of the previous part */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The node ID */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One part is done */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NodeHandover"];
+                };
+            };
+            /** @description Node not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description No other node can take a copy */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -9,16 +9,17 @@ use crate::agent::instance::{
     TIMEOUT_MARGIN,
 };
 use crate::agent::protocol::AttemptId;
-use crate::agent::{AgentEvent, AgentId, instance, reboot};
+use crate::agent::{AgentEvent, AgentId, IfOffline, instance, reboot};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
-use crate::event::{Event, GiveUpCause};
+use crate::event::{AttemptEnded, Event, GiveUpCause};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::{Failure, FailureClass};
 use crate::execution::state::{CancelCause, Execution};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
@@ -81,6 +82,27 @@ impl Replica {
         } else {
             open.kill_grace()
         })
+    }
+
+    /// Whether `if_offline: fail` ends an attempt: its host is out of contact, and its supervisor has ended it by now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_silent_past_timeout(&self, open: &Execution, now: Timestamp) -> bool {
+        let fails = open.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail);
+        let held = || self.agents.get(&open.agent()?)?.held.get(&open.id);
+        if !fails || !self.supports(Capability::SilentTimeouts) || !held().is_some_and(|it| it.is_unreachable)
+        {
+            return false;
+        }
+
+        match self.acceptance(open) {
+            Some(Acceptance::Accepted { at, .. }) => {
+                let due = at.plus(open.rules.timeout).plus(TIMEOUT_MARGIN);
+                now >= due && now >= due.plus(open.kill_grace()) || Defect::EarlySilentTimeout.is_planted()
+            }
+            Some(Acceptance::Overdue(_)) => true,
+            Some(Acceptance::Offered) | None => false,
+        }
     }
 
     fn offers_to(&self, agent: &AgentId) -> Vec<Arc<Execution>> {
@@ -180,6 +202,9 @@ impl ApplyContext<'_> {
     fn enforce_timeout(&mut self, agent: &AgentId, id: AttemptId, is_asked: bool) {
         match self.held_by(agent, id) {
             Some((open, _)) if open.rules.requirement.reboots() => self.end_overdue_reboot(agent, &open),
+            Some((open, _)) if self.replica.is_silent_past_timeout(&open, self.at) => {
+                self.end_silent(agent, &open, id);
+            }
             Some((open, Some(Acceptance::Accepted { at, .. }))) if self.is_past_timeout(&open, at) => {
                 self.record_acceptance(&open, agent, id.1, true);
             }
@@ -209,6 +234,31 @@ impl ApplyContext<'_> {
 
         let due = timeout_at.plus(TIMEOUT_MARGIN);
         self.at >= due && self.at >= due.plus(open.kill_grace())
+    }
+
+    /// The attempt may have done its work, so it is not retried.
+    fn end_silent(&mut self, (_, name): &AgentId, open: &Execution, id: AttemptId) {
+        self.record_contact(id, true);
+        let error = format!(
+            "the host `{name}` is out of contact, and the timeout of {} has passed: the outcome is unknown",
+            open.rules.timeout
+        );
+        let ended = AttemptEnded {
+            token: id.1,
+            started_at: open.grant().map_or(self.at, |grant| grant.since),
+            finished_at: self.at,
+            failure: Some(FailureClass::TimedOut),
+            error: Some(error.into()),
+            failed_items: None,
+            usage: None,
+            artifacts: Vec::new(),
+        };
+        let cause = GiveUpCause::OutcomeUnknown;
+        self.conclude(
+            open,
+            Event::TaskTimedOut { task: open.task, execution: open.id, ended: Some(ended), cause },
+        );
+        self.continue_after(open);
     }
 
     /// The host is not asked first, because it may never return.

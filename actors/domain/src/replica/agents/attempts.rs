@@ -1,7 +1,7 @@
 //! Commands on the attempts that agents hold: results, and the loss of contact.
 //!
 //! Invariant: silence never takes an attempt from the host that it is bound to, unless the attempt was cancelled, the
-//! agent revoked, or its run stalled.
+//! agent revoked, its run stalled, or its timeout has passed under `if_offline: fail`.
 
 use std::sync::Arc;
 

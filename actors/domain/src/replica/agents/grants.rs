@@ -107,7 +107,9 @@ impl Replica {
     fn end_of_original(&self, open: &Execution) -> Option<Timestamp> {
         let restored_at = self.restored_at(open.tenant)?;
         // An execution from after the backup is unknown here, and must not overlap with a later one either.
-        let conflicts = open.scheduled_at <= restored_at || open.rules.overlap != Overlap::Allow;
+        let run = self.step_of(open).filter(|_| self.supports(Capability::FreshRestores));
+        let whole = run.map_or(open, |(whole, ..)| whole);
+        let conflicts = whole.scheduled_at <= restored_at || whole.rules.overlap != Overlap::Allow;
         let may_run = conflicts && !open.rules.is_bound();
         may_run.then(|| restored_at.plus(open.rules.silence_timeout()))
     }

@@ -92,6 +92,19 @@ impl Queue {
         });
     }
 
+    pub(in crate::replica) fn set_members(
+        &mut self,
+        tenant: TenantId,
+        pool: &Arc<str>,
+        members: &[Arc<str>],
+    ) {
+        self.change(tenant, |tenant_queue| {
+            if let Some(limit_state) = tenant_queue.limits.get_mut(&ConcurrencyLimit::Pool(pool.clone())) {
+                limit_state.members = (!members.is_empty()).then(|| Arc::new(members.to_vec()));
+            }
+        });
+    }
+
     /// Deletes a limit.
     pub(in crate::replica) fn delete_limit<'a>(
         &mut self,

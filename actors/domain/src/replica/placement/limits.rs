@@ -55,11 +55,12 @@ pub struct LimitState {
     /// The part of `held` that runs of workflows have.
     held_by_runs: u64,
     pub(super) window: Option<RateWindow>,
+    pub(super) members: Option<Arc<Vec<Arc<str>>>>,
 }
 
 footprint! {
-    LimitState, 120 {
-        heap: holders, window;
+    LimitState, 128 {
+        heap: holders, window, members;
         flat: capacity, version, updated_at, passed, held, held_by_runs;
     }
 }
@@ -73,6 +74,8 @@ pub(super) struct LimitSnapshot {
     passed: u32,
     #[serde(with = "Since::<21>")]
     window: Option<RateWindow>,
+    #[serde(with = "Since::<25>")]
+    members: Option<Arc<Vec<Arc<str>>>>,
 }
 
 impl LimitState {
@@ -86,6 +89,7 @@ impl LimitState {
             held: 0,
             held_by_runs: 0,
             window: None,
+            members: None,
         }
     }
 
@@ -93,6 +97,13 @@ impl LimitState {
     #[must_use]
     pub fn held(&self) -> u64 {
         self.held
+    }
+
+    /// The named members of a pool.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn members(&self) -> &[Arc<str>] {
+        self.members.as_deref().map_or(&[], Vec::as_slice)
     }
 
     /// Its rate, if it has one.
@@ -144,13 +155,21 @@ impl LimitState {
 
     pub(super) fn to_snapshot(&self) -> LimitSnapshot {
         let Self { capacity, version, updated_at, passed, .. } = *self;
-        LimitSnapshot { capacity, version, updated_at, passed, window: self.window.clone() }
+        LimitSnapshot {
+            capacity,
+            version,
+            updated_at,
+            passed,
+            window: self.window.clone(),
+            members: self.members.clone(),
+        }
     }
 
     pub(super) fn restore(stored: &LimitSnapshot) -> Self {
         Self {
             passed: stored.passed,
             window: stored.window.clone(),
+            members: stored.members.clone(),
             ..Self::new(stored.capacity, stored.version, stored.updated_at)
         }
     }

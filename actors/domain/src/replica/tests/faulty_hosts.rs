@@ -237,6 +237,30 @@ fn an_overdue_attempt_is_retried_only_if_its_host_has_killed_it() {
 }
 
 #[test]
+fn if_offline_fail_ends_an_attempt_on_a_silent_host_after_its_timeout() {
+    let retry = Retry { max_attempts: 2, ..Retry::NONE };
+    for (if_offline, open) in [(IfOffline::Fail, 0), (IfOffline::Wait, 2)] {
+        let hosts = Hosts { if_offline, ..each() };
+        let mut world =
+            World::with_instances("a", &Definition { timeout: Span::minutes(1), retry, ..on(hosts) });
+        world.run_patch();
+        world.accept_on("a", 1);
+        let (agent, id) = (world.host("a"), world.attempt_on("a"));
+        world.observe(AgentRequest::SetContact { silent: vec![id], reached: Vec::new() });
+
+        for (later_ms, open) in [(59_000, 2), (60_000, open)] {
+            world.now += later_ms;
+            world.request_instance(InstanceRequest::Overdue(agent.clone(), vec![(id, false)]));
+            assert_eq!(world.open().len(), open);
+        }
+        let is_unknown = |event: &Event| {
+            matches!(event, Event::TaskTimedOut { cause: crate::event::GiveUpCause::OutcomeUnknown, .. })
+        };
+        assert_eq!(world.count(is_unknown), usize::from(open == 0));
+    }
+}
+
+#[test]
 fn a_silent_host_holds_up_no_other_under_any_overlap_policy() {
     for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::CancelRunning] {
         let mut world = World::with_instances("a b", &Definition { overlap, ..on(each()) });

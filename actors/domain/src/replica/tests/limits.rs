@@ -301,3 +301,51 @@ fn executions_that_need_the_same_two_pools_never_deadlock() {
     }
     assert!(world.open().is_empty(), "everything went through");
 }
+
+fn put_members(world: &mut World, capacity: u32, members: &str) -> Result<Accepted, Rejection> {
+    let members = members.split_whitespace().map(Arc::from).collect();
+    let request =
+        crate::extension::RequestExtension::PutPool("staging".into(), capacity, members, crate::codec::Since);
+    world.client(Request::Extension(request))
+}
+
+fn members_in_use(world: &World, id: u128) -> Vec<String> {
+    let member =
+        |open: &Arc<Execution>| world.replica.members_of(open).get("staging").map(ToString::to_string);
+    let mut members = Vec::from_iter(running(world, id).iter().filter_map(member));
+    members.sort();
+    members
+}
+
+#[test]
+fn each_holder_of_a_pool_gets_a_member_of_its_own() {
+    let mut world = World::with_worker(8);
+    put_members(&mut world, 2, "a b").expect("accepted");
+    task(&mut world, 1, &requesting(1), 5);
+    assert_eq!(members_in_use(&world, 1), ["a", "b"]);
+    end(&mut world, 1);
+    assert_eq!(members_in_use(&world, 1), ["a", "b"]);
+
+    // A member that is removed stays with its holder, and is not given out again.
+    put_members(&mut world, 2, "c d").expect("accepted");
+    assert_eq!(members_in_use(&world, 1), ["a", "b"]);
+    for holder in running(&world, 1) {
+        world.report(holder.id, AttemptOutcome::Succeeded(None)).expect("accepted");
+    }
+    assert_eq!(members_in_use(&world, 1), ["c", "d"]);
+}
+
+#[test]
+fn a_change_of_capacity_keeps_the_members_and_cannot_exceed_them() {
+    let mut world = World::with_worker(8);
+    assert!(matches!(put_members(&mut world, 3, "a b"), Err(Rejection::Extension(_))));
+    put_members(&mut world, 2, "a b").expect("accepted");
+    put(&mut world, staging(), 1);
+    let larger = world.client(Request::PutGate { gate: staging(), capacity: 3 });
+    assert!(matches!(larger, Err(Rejection::Extension(_))));
+
+    task(&mut world, 1, &requesting(1), 2);
+    assert_eq!(members_in_use(&world, 1), ["a"]);
+    put_members(&mut world, 3, "").expect("accepted");
+    assert_eq!((running(&world, 1).len(), members_in_use(&world, 1)), (2, vec!["a".to_owned()]));
+}

@@ -1,6 +1,10 @@
 //! Handlers that list, drain, label and revoke agents.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use actix_web::HttpResponse;
+use escapement_actors::host_samples::HostSample;
 use escapement_responses::List;
 use escapement_responses::agents::{Agent, AgentExtension};
 use escapement_service::Caller;
@@ -20,6 +24,17 @@ struct ExtendedAgent {
     agent: Agent,
     #[serde(flatten)]
     extension: AgentExtension,
+}
+
+impl ExtendedAgent {
+    fn with_sample(mut self, samples: &BTreeMap<Arc<str>, HostSample>) -> Self {
+        if let Some(sample) = samples.get(self.agent.name.as_str()) {
+            self.extension.load = sample.load;
+            self.extension.memory_free_bytes = sample.memory_free;
+            self.extension.disk_free_bytes = sample.disk_free;
+        }
+        self
+    }
 }
 
 fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> ExtendedAgent {
@@ -45,9 +60,9 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let page = Listing::new("agents", caller.tenant()).page(&mut parameters);
     parameters.finish()?;
     let agents = call.service.agent_service().agents(&caller).await?;
-    Ok(HttpResponse::Ok().json(
-        page.of(agents, |agent| agent.name.to_string()).map(|view| agent_response(&call, &caller, view)),
-    ))
+    let samples = call.service.agent_service().samples(&caller).await;
+    let page = page.of(agents, |agent| agent.name.to_string());
+    Ok(HttpResponse::Ok().json(page.map(|view| agent_response(&call, &caller, view).with_sample(&samples))))
 }
 
 /// Returns an agent, or a node that is a host.
@@ -64,7 +79,8 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let view = call.service.agent_service().agent(&caller, call.segment("name")).await?;
-    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
+    let samples = call.service.agent_service().samples(&caller).await;
+    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view).with_sample(&samples)))
 }
 
 /// Drains an agent: it finishes its current attempts and takes no new ones.

@@ -6,11 +6,12 @@ pub(crate) mod system;
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, web};
 use escapement_domain::identifier::NodeId;
-use escapement_responses::cluster::{Cluster, DiskExtension, ReloadedConfiguration};
+use escapement_responses::cluster::{Cluster, DiskExtension, NodeHandover, ReloadedConfiguration};
 use escapement_responses::problem::Subcode;
 use escapement_responses::secrets::MasterKeyRotation;
 use escapement_service::ServiceError;
 use escapement_service::cluster::input::{NewNode, Successor, new_node, successor};
+use escapement_service::shards::SweepCursor;
 use serde_json::{Value, json};
 
 use crate::openapi::parameters::IdempotencyKey;
@@ -117,7 +118,38 @@ async fn set_drained(call: &Call, body: &Content, drained: bool) -> HandlerResul
     Ok(HttpResponse::Ok().json(Cluster::from(status)))
 }
 
-/// Removes a node permanently. Its ID is never reused.
+/// Copies the output and artifacts that only this node has to other nodes, in parts. Call it before the removal, until
+/// `next_cursor` is null.
+#[utoipa::path(
+    post, path = "/api/cluster/nodes/{id}/handover", tag = "cluster",
+    params(
+        ("id" = u64, Path, description = "The node ID"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous part"),
+    ),
+    responses(
+        (status = 200, description = "One part is done", body = NodeHandover),
+        (status = 404, description = "Node not found"),
+        (status = 409, description = "No other node can take a copy"),
+    )
+)]
+pub(crate) async fn hand_over_node(call: Call, body: Content) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let cursor = parameters.read("cursor", |text| text.parse::<SweepCursor>()).unwrap_or_default();
+    parameters.finish()?;
+    call.no_content(&body)?;
+
+    let cluster = call.service.cluster_service();
+    let part = cluster.hand_over(&call.writer(None)?, NodeId(call.node()?), cursor).await?;
+    Ok(HttpResponse::Ok().json(NodeHandover {
+        checked: part.checked,
+        total: cluster.executions_estimate(),
+        copied: part.copied,
+        next_cursor: part.next.map(|next| next.to_string()),
+        warnings: part.warnings,
+    }))
+}
+
+/// Removes a node permanently. Its ID is never reused. It first spends up to ten seconds on the node's handover.
 #[utoipa::path(
     delete, path = "/api/cluster/nodes/{id}", tag = "cluster",
     params(("id" = u64, Path, description = "The node ID")),

@@ -190,7 +190,13 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     parameters.finish()?;
     let row = call.service.execution_service().execution(&caller, call.execution()?).await?;
     let row = await_end(&call, &caller, row, wait).await;
-    Ok(HttpResponse::Ok().json(summarized_response(&call, &caller, &row).await?))
+
+    let mut response = summarized_response(&call, &caller, &row).await?;
+    if let Some(usage) = call.service.agent_service().usage_now(&row).await {
+        response.extension.running_cpu_seconds = Some(usage.cpu_ms as f64 / 1_000.0);
+        response.extension.running_memory_bytes = Some(usage.memory_bytes);
+    }
+    Ok(HttpResponse::Ok().json(response))
 }
 
 pub(crate) fn read_wait(parameters: &mut Parameters) -> Span {

@@ -4,9 +4,10 @@ use actix_web::HttpResponse;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::List;
-use escapement_responses::limits::gate::{Limit, Pool};
+use escapement_responses::limits::gate::{ExtendedPool, Limit, Pool};
 use escapement_service::GateKind;
 use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity, limit, pool};
+use escapement_service::limits::pools::pool_definition;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
@@ -16,7 +17,7 @@ use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
 
-/// Creates a pool or changes its capacity. Shares that are already held are not revoked.
+/// Creates a pool or changes its capacity or its members. Shares that are already held are not revoked.
 #[utoipa::path(
     put, path = "/api/pools/{name}", tag = "limits",
     params(
@@ -35,11 +36,12 @@ pub(crate) async fn put_pool(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
-    let gate = pool(&call.text_segment("name")).map_err(|error| Problem::invalid(vec![error]))?;
-    let capacity = read::document(node, PoolCapacity::read).map_err(Problem::invalid)?.capacity;
-    let (view, new) = call.service.limit_service().put_gate(&caller, gate, capacity).await?;
+    let name = call.text_segment("name");
+    pool(&name).map_err(|error| Problem::invalid(vec![error]))?;
+    let definition = pool_definition(node).map_err(Problem::invalid)?;
+    let (view, new) = call.service.limit_service().put_pool(&caller, &name, definition).await?;
     let location = format!("/api/pools/{}", call.segment("name"));
-    Ok(put_response(new, location).json(Pool::from(view)))
+    Ok(put_response(new, location).json(ExtendedPool::of(&call.service, &caller, view)))
 }
 
 /// Lists pools by name.
@@ -58,7 +60,7 @@ pub(crate) async fn list_pools(call: Call) -> HandlerResult {
         ConcurrencyLimit::Pool(name) => name.to_string(),
         ConcurrencyLimit::Label(_) | ConcurrencyLimit::Queue(_) | ConcurrencyLimit::Tenant => String::new(),
     });
-    Ok(HttpResponse::Ok().json(pools.map(Pool::from)))
+    Ok(HttpResponse::Ok().json(pools.map(|view| ExtendedPool::of(&call.service, &caller, view))))
 }
 
 /// Returns a pool, with its holders and waiting executions.
@@ -79,7 +81,7 @@ pub(crate) async fn get_pool(call: Call) -> HandlerResult {
         .limit_service()
         .gate(&caller, &ConcurrencyLimit::Pool(call.text_segment("name").into()))
         .await?;
-    Ok(HttpResponse::Ok().json(Pool::from(view)))
+    Ok(HttpResponse::Ok().json(ExtendedPool::of(&call.service, &caller, view)))
 }
 
 /// Deletes a pool that no task references.

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::apply::{Change, PlannedChange};
 use super::apply_order::step_pointers;
-use super::export_portability::{change_steps, steps_of};
+use super::export_portability::steps_of;
 use super::manifest::{Definitions, Manifest};
 use super::origin::{located_failure, refusal};
 use super::setting::{Setting, SettingId, SettingKind};
@@ -66,7 +66,7 @@ impl SettingsPlan {
         let mut plan = Self::default();
         for setting in wanted {
             match compare(setting, stored.get(&setting.id)) {
-                Ok(change) => plan.steps.push((setting.clone(), change)),
+                Ok(change) => plan.steps.push((with_removals(setting, stored.get(&setting.id)), change)),
                 Err(errors) => plan.errors.extend(errors.iter().map(|error| setting.located(error))),
             }
             for id in references(&setting.body).filter(|id| !listed.contains(id)) {
@@ -190,13 +190,7 @@ impl SettingsPlan {
             names.retain(|name| !name.as_str().is_some_and(is_new));
         }
         written::remove_business_days(&mut task, &is_new);
-        let remove_pools = |owner: &mut Value| {
-            if let Some(Value::Object(shares)) = owner.get_mut("resources") {
-                shares.retain(|name, _| !is_pending(SettingKind::Pool, name));
-            }
-        };
-        remove_pools(&mut task);
-        change_steps(&mut task, &remove_pools);
+        written::remove_pools(&mut task, &|name| is_pending(SettingKind::Pool, name));
         task
     }
 
@@ -256,8 +250,9 @@ pub(super) fn oversized_shares(
     settings: &mut dyn Iterator<Item = &Setting>,
 ) -> Vec<String> {
     let pools = settings.filter(|setting| setting.id.kind == SettingKind::Pool);
-    let capacities: BTreeMap<&str, Option<u64>> =
-        pools.map(|pool| (&*pool.id.name, pool.body["capacity"].as_u64())).collect_tree();
+    let capacities: BTreeMap<&str, Option<u64>> = pools
+        .map(|pool| (&*pool.id.name, pool.normalized().ok().and_then(|it| it["capacity"].as_u64())))
+        .collect_tree();
     let mut errors = Vec::new();
     for manifest in tasks {
         for owner in step_pointers(&manifest.task).into_iter().chain([String::new()]) {
@@ -301,6 +296,15 @@ fn references(definition: &Value) -> impl Iterator<Item = SettingId> {
 fn notified(task: &Value) -> impl Iterator<Item = SettingId> {
     let names = task["notify"].as_array().into_iter().flatten().filter_map(Value::as_str);
     names.map(|name| SettingId::new(SettingKind::Notification, name))
+}
+
+/// A request keeps the members of a pool unless it lists them, but a file says all that there is.
+fn with_removals(setting: &Setting, stored: Option<&Setting>) -> Setting {
+    let mut setting = setting.clone();
+    if stored.is_some_and(|stored| stored.body["members"].is_array()) && setting.body["members"].is_null() {
+        setting.body["members"] = Value::Array(Vec::new());
+    }
+    setting
 }
 
 /// The change that makes the stored setting match the wanted one, or why there is none.

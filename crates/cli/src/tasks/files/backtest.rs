@@ -21,6 +21,7 @@ use escapement_domain::command::Programs;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::{duration, json};
 use escapement_service::limits::gate_input;
+use escapement_service::limits::pools::pool_definition;
 use escapement_service::schedules::calendar_input::calendar;
 
 use super::check::assumed_id;
@@ -68,7 +69,7 @@ fn proposed_setting(setting: &Setting, tenant: &str) -> Result<Option<(Subject, 
             Proposed::Calendar(calendar(node).map_err(describe)?),
         ),
         SettingKind::Pool => {
-            let capacity = gate_input::capacity(node, "capacity", "a pool").map_err(describe)?;
+            let capacity = pool_definition(node).map_err(describe)?.capacity;
             (
                 Subject::Limit(gate_input::pool(&id.name).map_err(|it| it.detail)?),
                 Proposed::Limit(capacity, None),
@@ -121,6 +122,7 @@ fn is_current(proposed: &Proposed, current: Option<&Saved>) -> bool {
             .definition
             .open_definition()
             .is_ok_and(|it| definition_json(&it) == definition_json(definition)),
+        (Proposed::Limit(capacity, _), Some(Saved::Pool(other, ..))) => capacity == other,
         (Proposed::Calendar(one), Some(Saved::Calendar(other))) => one == &**other,
         (Proposed::Limit(capacity, rate), Some(Saved::Limit(other, other_rate))) => {
             (capacity, rate) == (other, other_rate)

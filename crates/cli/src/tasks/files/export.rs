@@ -44,6 +44,9 @@ pub(crate) struct ExportCommand {
     /// Also print all calendars, pools, limits, notifications, alert rules, hooks and grants, without credentials
     #[arg(long)]
     all: bool,
+    /// Use the short forms that people write, such as `retry: 3` and a list of steps
+    #[arg(long)]
+    short: bool,
 }
 
 impl ExportCommand {
@@ -60,6 +63,9 @@ impl ExportCommand {
         let export = |task: &Value| {
             let mut exported = definition(task, &names, &defaults);
             make_explicit(&mut exported, task);
+            if self.short {
+                tasks::written::shorten(&mut exported);
+            }
             exported
         };
         let tasks: Vec<Value> = stored.iter().map(export).collect();

@@ -152,6 +152,7 @@ impl<T: Serialize> Serialize for Ordered<'_, T> {
 enum OrderedField<'a> {
     Plain(&'a Value),
     Steps(Ordered<'a, &'a Value>),
+    Listed(Vec<Ordered<'a, OrderedField<'a>>>),
 }
 
 /// A definition with the most important fields first, and its steps in dependency order.
@@ -163,6 +164,9 @@ fn ordered(definition: &Value) -> Ordered<'_, OrderedField<'_>> {
                 let names = escapement_documents::tasks::minimal_steps(definition).into_iter();
                 let steps = names.filter_map(|(name, _)| steps.get_key_value(&name));
                 OrderedField::Steps(Ordered(steps.map(|(name, step)| (name.as_str(), step)).collect()))
+            }
+            None if let Some(steps) = value.as_array().filter(|_| name == "steps") => {
+                OrderedField::Listed(steps.iter().map(ordered).collect())
             }
             None => OrderedField::Plain(value),
         };
@@ -178,7 +182,13 @@ fn ordered(definition: &Value) -> Ordered<'_, OrderedField<'_>> {
 /// # Errors
 /// [`Failure`] if serialization fails.
 pub(crate) fn to_yaml(task: &Value) -> Result<String, Failure> {
-    let text = serde_saphyr::to_string(&ordered(task)).map_err(Failure::stopped)?;
+    yaml_document(&ordered(task))
+}
+
+/// Long lines are not folded, because a folded script reads like several commands.
+fn yaml_document(value: &impl Serialize) -> Result<String, Failure> {
+    let options = serde_saphyr::ser_options! { folded_wrap_chars: u32::MAX as usize };
+    let text = serde_saphyr::to_string_with_options(value, options).map_err(Failure::stopped)?;
     Ok(format!("---\n{text}"))
 }
 
@@ -188,10 +198,7 @@ pub(crate) fn print_lists(lists: &[(&str, &[Value])], screen: &mut Screen<'_>) -
     let document = Ordered(lists.collect());
     match screen.output {
         Output::Json => screen.line(&serde_json::to_string(&document).map_err(Failure::stopped)?),
-        Output::Table => {
-            screen.text("---\n")?;
-            screen.text(&serde_saphyr::to_string(&document).map_err(Failure::stopped)?)
-        }
+        Output::Table => screen.text(&yaml_document(&document)?),
     }
 }
 

@@ -20,6 +20,7 @@ use escapement_service::alerts::{AlertRule, ResultRule};
 use escapement_service::changes::notification_json;
 use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
+use escapement_service::limits::pools::pool_definition;
 use escapement_service::notifications::input::{notification, notification_name};
 use escapement_service::schedules::calendar_input::{CalendarBody, calendar, calendar_name};
 use serde_json::{Map, Value, json};
@@ -28,7 +29,7 @@ use super::origin::{Origin, split_pointer};
 use super::setting_credentials::hide_queries;
 
 /// Response fields that are state rather than definition.
-const STATE_FIELDS: [&str; 21] = [
+const STATE_FIELDS: [&str; 22] = [
     "url",
     "problem",
     "deliveries",
@@ -38,6 +39,7 @@ const STATE_FIELDS: [&str; 21] = [
     "updated_by",
     "held",
     "held_by",
+    "members_held",
     "running",
     "running_by",
     "waiting",
@@ -219,6 +221,9 @@ impl Setting {
             // An older node does not return it.
             fields.entry("enforce").or_insert(false.into());
         }
+        if self.id.kind == SettingKind::Pool {
+            fields.entry("members").or_insert(json!([]));
+        }
         if let Some(Value::Array(events)) = fields.get_mut("events") {
             events.sort_by_key(ToString::to_string);
         }
@@ -228,7 +233,17 @@ impl Setting {
     /// A setting that the node returned, as an item of a list: without state, defaults and credentials.
     pub(crate) fn exported(&self) -> Value {
         let mut fields = self.definition();
-        let required = ["capacity", "max_concurrent", "channel", "figure", "limit", "verify", "event"];
+        let required = [
+            "capacity",
+            "max_concurrent",
+            "channel",
+            "figure",
+            "limit",
+            "verify",
+            "event",
+            "short",
+            "within",
+        ];
         let mut smallest = fields.clone();
         smallest.retain(|name, _| required.contains(&name.as_str()));
         let defaults = match self.id.kind {
@@ -266,7 +281,10 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
         .map_err(|error| vec![ValidationError { pointer: String::new(), detail: error.to_string() }])?;
     Ok(match kind {
         SettingKind::Calendar => json!(CalendarBody::from(calendar(node)?)),
-        SettingKind::Pool => json!({ "capacity": gate_input::capacity(node, "capacity", "a pool")? }),
+        SettingKind::Pool => {
+            let pool = pool_definition(node)?;
+            json!({ "capacity": pool.capacity, "members": pool.members.unwrap_or_default() })
+        }
         SettingKind::Limit => {
             json!(json::read::document(node, gate_input::LimitCapacity::read)?)
         }

@@ -276,7 +276,7 @@ impl<'a> Adaptation<'a> {
                 remove(&mut document["parameters"][name], "from");
             }
         }
-        self.drop_missing_pools(document);
+        written::remove_pools(document, &|name| !has_setting(self.file, SettingKind::Pool, name));
 
         // Only a step can have the matrix that stands in for the hosts.
         if task.definition.runs_on_each_host() && document["action"]["type"] != "workflow" {
@@ -298,7 +298,6 @@ impl<'a> Adaptation<'a> {
             if waits_for_others(step) {
                 step["wait"] = json!({ "duration": "1ms" });
             }
-            self.drop_missing_pools(step);
             let has_workspace = has_workspace && step["workspace"] != "none";
             // In one directory, shards and items would overwrite each other's files.
             let shares_directory =
@@ -331,12 +330,6 @@ impl<'a> Adaptation<'a> {
             if action["env"][name].is_null() && task["env"][name].is_null() {
                 action["env"][name] = value.as_str().into();
             }
-        }
-    }
-
-    fn drop_missing_pools(&self, holder: &mut Value) {
-        if let Some(shares) = holder.get_mut("resources").and_then(Value::as_object_mut) {
-            shares.retain(|name, _| has_setting(self.file, SettingKind::Pool, name));
         }
     }
 }

@@ -94,12 +94,18 @@ impl<'t> Uses<'t> {
 }
 
 /// A warning for the first read of each such variable. `values` has the variables of the task's parameters and axes.
-pub(super) fn unset(source: &Source<'_>, shell: &Shell<'_>, values: &[String]) -> Vec<Warning> {
+pub(super) fn unset(
+    source: &Source<'_>,
+    shell: &Shell<'_>,
+    values: &[String],
+    members: &[String],
+) -> Vec<Warning> {
     let Uses { reads, mut handled, tested, is_open } = Uses::of(shell);
     let own = OWN.split_whitespace().map(|name| format!("{OWN_PREFIX}{name}"));
     let mut given =
         Vec::from_iter(own.chain(run_values::NAMES.iter().map(|name| run_values::variable(name))));
     given.extend(source.action.env().into_iter().flatten().map(|(name, _)| name.clone()));
+    given.extend_from_slice(members);
     given.extend(values.iter().filter(|_| source.interpreter.is_some()).cloned());
 
     // An image, a profile and `BASH_ENV` set variables too, but hardly ours.
@@ -121,6 +127,8 @@ pub(super) fn unset(source: &Source<'_>, shell: &Shell<'_>, values: &[String]) -
         let is_value = name.starts_with(Script::PARAMETER_PREFIX) || name.starts_with(Script::AXIS_PREFIX);
         let is_set = name.starts_with(|first: char| first.is_ascii_digit())
             || name.starts_with("BASH")
+            // A task without pools may be called by one that has some.
+            || members.is_empty() && name.starts_with(&run_values::member_variable(""))
             || is_open && !is_value
             || handled.contains(name)
             // As in `exec {descriptor}>file`.

@@ -82,6 +82,13 @@ pub struct AuthenticatedAgent {
 }
 
 impl AuthenticatedAgent {
+    /// Its tenant and its name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn id(&self) -> &AgentId {
+        &self.id
+    }
+
     /// The host inside this node, which has no key.
     #[must_use]
     pub fn of_node(node: NodeId) -> Self {

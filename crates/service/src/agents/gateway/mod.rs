@@ -41,7 +41,7 @@ use self::uploads::Uploads;
 use self::waiters::Waiters;
 use super::AgentService;
 use crate::executions::artifact_exchange::InputCache;
-use crate::shards::attempt_files::IncomingFiles;
+use crate::shards::attempt_files::{CopierState, IncomingFiles};
 use crate::{Service, ServiceError};
 
 /// What a node needs to serve agents.
@@ -65,6 +65,7 @@ pub(crate) struct Gateway {
     uploads: Uploads,
     inputs: InputCache,
     pub(crate) incoming_files: IncomingFiles,
+    pub(crate) copier: CopierState,
 }
 
 impl Gateway {
@@ -95,6 +96,7 @@ impl AgentService<'_> {
                 gateway.waiters.wake(&applied);
                 gateway.uploads.forget_ended(&machine, &applied);
                 gateway.incoming_files.forget_ended(&machine);
+                gateway.copier.follow(&applied);
             }
         });
     }

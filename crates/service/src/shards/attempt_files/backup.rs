@@ -1,6 +1,6 @@
 //! Reads the output and artifacts of all attempts for a backup, from the nodes that have them.
 //!
-//! Invariant: a file is left out only if its node no longer has it. One that cannot be read fails the backup.
+//! Invariant: a file is left out only if no node has it any more. One that cannot be read fails the backup.
 
 use std::io;
 use std::sync::Arc;
@@ -60,14 +60,11 @@ impl ShardService<'_> {
     }
 
     fn write_rows(self, rows: &[Arc<ExecutionRow>], sink: &mut FileSink<'_>) -> io::Result<()> {
-        let members = self.deps.outputs.nodes();
         let attempts = rows.iter().flat_map(|row| row.attempts.iter().map(move |attempt| (row, attempt)));
         let stored = attempts.filter_map(|(row, attempt)| {
             let key =
                 ArtifactKey { tenant: row.tenant, task: row.task, execution: row.id, token: attempt.token };
-            let node = attempt.worker.storing_node().or(attempt.artifact_node())?;
-            (members.contains(&node) || self.is_moved_attempt(key.tenant, key.token))
-                .then_some((key, node, attempt))
+            Some((key, attempt.worker.storing_node().or(attempt.artifact_node())?, attempt))
         });
         let read =
             async |(key, node, attempt)| (key, node, attempt, self.whole_output(key, node, attempt).await);

@@ -1,12 +1,15 @@
-//! The output and artifacts of a tenant that moves. They are stored on single nodes, outside the log.
+//! The output and artifacts of attempts, which are stored outside the log: their second copies, their backup, and their move
+//! to another shard.
 //!
-//! The source sends the files of ended attempts ahead of their records, and all others after the takeover, so none
+//! In a move, the source sends the files of ended attempts ahead of their records, and all others after the takeover, so none
 //! is sent during the pause. Until the move has ended, the target reads what it lacks from the source.
 //!
 //! Invariant: the files of an attempt that another cluster granted are stored under keys that depend on the tenant's
 //! number. Each arrival has a new number, so it shares no file with a copy that an earlier move left behind.
 
 mod backup;
+mod copier;
+mod copies;
 mod reading;
 mod receiving;
 mod sending;
@@ -17,12 +20,16 @@ use bytes::Bytes;
 use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ArtifactKey, ArtifactRange};
 use escapement_domain::codec;
+use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::record::Hash;
 use escapement_domain::shard::original_of;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::backup::files_for_backup;
+pub(crate) use self::copier::CopierState;
+pub use self::copier::{Handover, SweepCursor};
+pub use self::copies::{FileCopy, FileRetention, StoredFile};
 pub(crate) use self::receiving::IncomingFiles;
 pub(super) use self::sending::{FileProgress, FileSender};
 use super::ShardService;
@@ -70,13 +77,17 @@ impl Piece {
     }
 }
 
-/// How the output of an attempt that another cluster granted came here.
+/// How output came to a node, other than from an attempt that this cluster granted.
 #[derive(Clone, Copy)]
 enum OutputOrigin {
-    /// The source sent it, to any node.
+    /// It is a second copy, or the source of a move sent it. Any node may have it.
     Copied = 0,
     /// Its agent or worker sent it again after the takeover, to the node that its row names.
     Uploaded = 1,
+    /// It is the second copy of such an upload.
+    CopiedUpload = 2,
+    /// A node that left had it while its attempt was open. The host may have sent the whole output elsewhere since.
+    Unfinished = 3,
 }
 
 impl OutputOrigin {
@@ -86,6 +97,10 @@ impl OutputOrigin {
         let mask = digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         ExecutionId(execution.0 ^ u128::from(mask))
     }
+}
+
+fn total_bytes(artifacts: &[Artifact]) -> u64 {
+    artifacts.iter().map(|artifact| artifact.bytes).fold(0, u64::saturating_add)
 }
 
 fn uploads_output(worker: &AttemptWorker) -> bool {

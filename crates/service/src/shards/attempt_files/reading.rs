@@ -1,4 +1,4 @@
-//! Finds the files of attempts that another cluster granted: on any node, or on the source during the move.
+//! Finds the files of an attempt: on the node that stored them, in their second copies, or on the source of a move.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,37 @@ use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::shard::{Departure, Place};
 use futures::StreamExt as _;
+use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
 
 use super::{FileRequest, OutputOrigin, uploads_output};
 use crate::caller::Consistency;
 use crate::error::ServiceError;
-use crate::read_models::{AttemptRow, HistoryError, OutputPage, OutputQuery};
+use crate::read_models::{
+    AttemptRow, HistoryError, LineStream, OutputCursor, OutputLine, OutputPage, OutputQuery,
+};
 use crate::shards::ShardService;
 use crate::shards::link::{LinkError, LinkRequest};
 
 /// How long a read of artifacts retries the source, so that its failover does not fail a step.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 const SOURCE_RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// How long a read of artifacts waits for their first node before it also tries the second copy.
+const SECOND_COPY_DELAY: Duration = Duration::from_millis(200);
+
+/// The page of an attempt whose node was removed, and of which no member has a copy.
+fn absence_notice(attempt: &AttemptRow, query: OutputQuery) -> OutputPage {
+    let OutputQuery { attempt: number, node, after: None, .. } = query else { return OutputPage::default() };
+    let text = format!(
+        "no output of attempt {number} is stored: it wrote none, or it has expired, or it was lost with node {node}"
+    );
+    OutputPage {
+        lines: vec![OutputLine { attempt: number, at: attempt.started_at, stream: LineStream::System, text }],
+        places: vec![OutputCursor { attempt: number, pack: 0, line: 0 }],
+        next: None,
+    }
+}
 
 /// A page of an attempt's output.
 pub(crate) struct FoundOutput {
@@ -45,9 +64,8 @@ impl ShardService<'_> {
     ) -> Result<FoundOutput, HistoryError> {
         let page = if self.is_moved_attempt(tenant, attempt.token) {
             let mut uploaded = Ok(None);
-            if uploads_output(&attempt.worker) && self.deps.outputs.nodes().contains(&query.node) {
-                let execution = OutputOrigin::Uploaded.stored_id(tenant, query.execution);
-                uploaded = self.read_if_stored(OutputQuery { execution, ..query }).await;
+            if uploads_output(&attempt.worker) {
+                uploaded = self.read_uploaded_output(tenant, query).await;
             }
             if let Ok(Some(page)) = uploaded {
                 return Ok(FoundOutput { page, is_uploaded_again: true });
@@ -57,9 +75,85 @@ impl ShardService<'_> {
                 None => uploaded?.unwrap_or_default(),
             }
         } else {
-            self.deps.outputs.read(query).await?
+            self.read_own_output(tenant, attempt, query).await?
         };
         Ok(FoundOutput { page, is_uploaded_again: false })
+    }
+
+    pub(super) fn has_left(self, node: NodeId) -> bool {
+        let members = self.deps.outputs.nodes();
+        !members.is_empty() && !members.contains(&node)
+    }
+
+    /// Reads the output of an attempt that this cluster granted. While it is open, it has a copy only if its node has left.
+    async fn read_own_output(
+        self,
+        tenant: TenantId,
+        attempt: &AttemptRow,
+        query: OutputQuery,
+    ) -> Result<OutputPage, HistoryError> {
+        let has_left = self.has_left(query.node);
+        let first = if has_left { Err(HistoryError::Elsewhere) } else { self.deps.outputs.read(query).await };
+        if attempt.outcome.is_none() && !has_left
+            || first.as_ref().is_ok_and(|page| !page.lines.iter().any(OutputLine::marks_loss))
+        {
+            return first;
+        }
+
+        let search = |origin: OutputOrigin| {
+            let execution = origin.stored_id(tenant, query.execution);
+            self.search_output(OutputQuery { execution, ..query }, Some(query.node))
+        };
+        let mut found = search(OutputOrigin::Copied).await;
+        if has_left && matches!(found, Ok(None)) {
+            found = search(OutputOrigin::Unfinished).await;
+        }
+        match found {
+            Ok(Some(copy)) => Ok(copy),
+            Ok(None) if has_left && attempt.outcome.is_some() => Ok(absence_notice(attempt, query)),
+            Ok(None) | Err(_) => first,
+        }
+    }
+
+    async fn read_uploaded_output(
+        self,
+        tenant: TenantId,
+        query: OutputQuery,
+    ) -> Result<Option<OutputPage>, HistoryError> {
+        let stored_as = |origin: OutputOrigin| OutputQuery {
+            execution: origin.stored_id(tenant, query.execution),
+            ..query
+        };
+        let mut first = Ok(None);
+        if !self.has_left(query.node) {
+            first = self.read_if_stored(stored_as(OutputOrigin::Uploaded)).await;
+            if first.is_ok() {
+                return first;
+            }
+        }
+        let copy = self.search_output(stored_as(OutputOrigin::CopiedUpload), Some(query.node)).await;
+        if let Ok(Some(_)) = copy { copy } else { first }
+    }
+
+    /// Reads from the first member that has the output. It fails if none has, and one does not respond.
+    async fn search_output(
+        self,
+        query: OutputQuery,
+        except: Option<NodeId>,
+    ) -> Result<Option<OutputPage>, HistoryError> {
+        let mut reads = FuturesUnordered::new();
+        for node in self.deps.outputs.nodes().into_iter().filter(|node| Some(*node) != except) {
+            reads.push(self.read_if_stored(OutputQuery { node, ..query }));
+        }
+        let mut missing = Ok(None);
+        while let Some(read) = reads.next().await {
+            match read {
+                Ok(Some(_)) => return read,
+                Ok(None) => {}
+                Err(_) => missing = read,
+            }
+        }
+        missing
     }
 
     async fn read_copied_output(
@@ -70,19 +164,10 @@ impl ShardService<'_> {
         // Read first, because the copy may arrive and the move may end during the search.
         let source = self.source_of_files(tenant);
         let execution = OutputOrigin::Copied.stored_id(tenant, query.execution);
-        let mut reads = FuturesUnordered::new();
-        for node in self.deps.outputs.nodes() {
-            reads.push(self.read_if_stored(OutputQuery { execution, node, ..query }));
-        }
-        let mut missing = Ok(None);
-        while let Some(read) = reads.next().await {
-            match read {
-                Ok(Some(_)) => return read,
-                Ok(None) => {}
-                Err(_) => missing = read,
-            }
-        }
-        let Some(Source { shard, tenant }) = source else { return missing };
+        let found = self.search_output(OutputQuery { execution, ..query }, None).await;
+        let Some(Source { shard, tenant }) = source.filter(|_| !matches!(found, Ok(Some(_)))) else {
+            return found;
+        };
         let position =
             OutputPosition { execution: query.execution, attempt: query.attempt, after: query.after };
         let limit = u32::try_from(query.limit).unwrap_or(u32::MAX);
@@ -106,7 +191,7 @@ impl ShardService<'_> {
     /// Reads a part of an attempt's artifacts. The range names the node as the row does.
     pub(crate) async fn read_artifacts(self, range: ArtifactRange) -> Result<Vec<u8>, ArtifactReadError> {
         if !self.is_moved_attempt(range.key.tenant, range.key.token) {
-            return self.deps.outputs.read_artifacts(range).await;
+            return self.read_own_artifacts(range).await;
         }
         let deadline = self.clock().monotonic() + SOURCE_TIMEOUT;
         loop {
@@ -120,6 +205,34 @@ impl ShardService<'_> {
                 Err(_) if self.clock().monotonic() < deadline => tokio::time::sleep(SOURCE_RETRY_DELAY).await,
                 Err(_) => return Err(ArtifactReadError::Unreachable(range.node)),
             }
+        }
+    }
+
+    /// Turns to the second copy if the first fails or is slow, and takes whichever comes first.
+    async fn read_own_artifacts(self, range: ArtifactRange) -> Result<Vec<u8>, ArtifactReadError> {
+        let outputs = &self.deps.outputs;
+        let others = Vec::from_iter(outputs.nodes().into_iter().filter(|node| *node != range.node));
+        let mut first = outputs.read_artifacts(range);
+        if others.is_empty() {
+            return first.await;
+        }
+
+        let delay = if outputs.is_unresponsive(range.node) { Duration::ZERO } else { SECOND_COPY_DELAY };
+        let second = Box::pin(self.search_artifacts(&others, range));
+        let (first, second) = match tokio::time::timeout(delay, &mut first).await {
+            Ok(Ok(content)) => return Ok(content),
+            Ok(Err(error)) => (Err(error), second.await),
+            Err(_) => match select(first, second).await {
+                Either::Left((Ok(content), _)) | Either::Right((Ok(content), _)) => return Ok(content),
+                Either::Left((first, second)) => (first, second.await),
+                Either::Right((second, first)) => (first.await, second),
+            },
+        };
+
+        match first {
+            // A removed node never responds, so only the other nodes can say whether to wait.
+            Err(ArtifactReadError::Unreachable(node)) if self.has_left(node) => second,
+            first => first.or_else(|error| second.map_err(|_| error)),
         }
     }
 

@@ -10,13 +10,12 @@ use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange,
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
-use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::shard::{Departure, Place, ShardStep};
 
-use super::{FileId, FileKind, FileRequest, OutputOrigin, Piece, uploads_output};
+use super::{FileId, FileKind, FileRequest, OutputOrigin, Piece, total_bytes, uploads_output};
 use crate::error::ServiceError;
 use crate::read_models::OutputPage;
 use crate::shards::link::{LinkError, LinkRequest};
@@ -72,13 +71,10 @@ impl StoredAttempt {
 
     fn start_of_output(self, origin: OutputOrigin) -> OutputPosition {
         let ArtifactKey { tenant, execution, .. } = self.key;
-        let execution = if self.is_moved { origin.stored_id(tenant, execution) } else { execution };
+        let is_original = !self.is_moved && matches!(origin, OutputOrigin::Uploaded);
+        let execution = if is_original { execution } else { origin.stored_id(tenant, execution) };
         OutputPosition { execution, attempt: self.number, after: None }
     }
-}
-
-fn total_bytes(artifacts: &[Artifact]) -> u64 {
-    artifacts.iter().map(|artifact| artifact.bytes).fold(0, u64::saturating_add)
 }
 
 /// The execution whose attempt an event may end.
@@ -212,7 +208,7 @@ impl<'a> FileSender<'a> {
         let mut by_node: BTreeMap<NodeId, Vec<StoredAttempt>> = BTreeMap::new();
         let mut copied = Vec::new();
         for attempt in attempts.iter().filter(|it| !self.progress.sent.contains(&it.file(FileKind::Output))) {
-            if !attempt.is_moved || attempt.is_uploaded && self.members.contains(&attempt.node) {
+            if (!attempt.is_moved || attempt.is_uploaded) && self.members.contains(&attempt.node) {
                 by_node.entry(attempt.node).or_default().push(*attempt);
             } else {
                 copied.push(*attempt);
@@ -305,7 +301,12 @@ impl<'a> FileSender<'a> {
         let StoredAttempt { key, artifact_node: node, artifact_bytes: file_bytes, .. } = attempt;
         let file = attempt.file(FileKind::Artifacts);
         for offset in (0..file_bytes).step_by(ARTIFACT_CHUNK_BYTES as usize) {
-            let nodes = if attempt.is_moved { self.members.clone() } else { vec![node] };
+            let mut nodes = self.members.clone();
+            if !attempt.is_moved {
+                // The files of a removed node are in its archive, or in their second copies.
+                nodes.retain(|_| !self.members.contains(&node));
+                nodes.push(node);
+            }
             let (mut down, up): (Vec<_>, Vec<_>) =
                 nodes.into_iter().partition(|node| !attempt.is_needed && self.is_given_up(*node, file.kind));
             let bytes = u32::try_from(file_bytes - offset).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);

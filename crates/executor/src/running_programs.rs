@@ -1,0 +1,67 @@
+//! The programs that this process watches, and what they use right now.
+//!
+//! The list belongs to the process, like the process tree that it describes: a node has both guardians and supervisors.
+
+use std::collections::BTreeMap;
+
+use escapement_actors::host_samples::{PROGRAMS_MAX, ProgramSample};
+use escapement_domain::identifier::ExecutionId;
+use parking_lot::Mutex;
+
+use crate::procfs::{children, cpu_ticks, resident_bytes};
+
+/// `USER_HZ` is 100 on every architecture that Escapement runs on.
+const TICK_MS: u64 = 10;
+
+/// By process id: the execution, and how many generations of our own processes are above its program.
+static WATCHED: Mutex<BTreeMap<u32, (ExecutionId, usize)>> = Mutex::new(BTreeMap::new());
+
+/// Keeps a program in the list.
+#[derive(Debug)]
+pub struct WatchedProgram(u32);
+
+impl WatchedProgram {
+    pub(crate) fn below_guardian(pid: u32, execution: ExecutionId) -> Self {
+        WATCHED.lock().insert(pid, (execution, 1));
+        Self(pid)
+    }
+
+    /// A supervisor starts a fork server, which starts the guardian.
+    #[must_use]
+    pub fn below_supervisor(pid: u32, execution: ExecutionId) -> Self {
+        WATCHED.lock().insert(pid, (execution, 3));
+        Self(pid)
+    }
+}
+
+impl Drop for WatchedProgram {
+    fn drop(&mut self) {
+        WATCHED.lock().remove(&self.0);
+    }
+}
+
+/// Measures the programs that are running. It blocks while it reads `/proc`.
+#[must_use]
+pub fn measure() -> Vec<ProgramSample> {
+    let watched = WATCHED.lock().clone();
+    let sample = |(pid, (execution, depth))| measure_below(pid, depth, execution);
+    watched.into_iter().filter_map(sample).take(PROGRAMS_MAX).collect()
+}
+
+fn measure_below(root: u32, depth: usize, execution: ExecutionId) -> Option<ProgramSample> {
+    let next = |parents: &[u32]| Vec::from_iter(parents.iter().flat_map(|pid| children(*pid)));
+    let guardians = (1..depth).fold(vec![root], |parents, _| next(&parents));
+    let mut generation = next(&guardians);
+    generation.first()?;
+
+    // The time of a process that has exited is with the parent that reaped it, which may be the guardian.
+    let mut ticks: u64 = guardians.iter().filter_map(|pid| cpu_ticks(*pid)).map(|it| it.reaped).sum();
+    let mut memory_bytes = 0;
+    while !generation.is_empty() {
+        ticks +=
+            generation.iter().filter_map(|pid| cpu_ticks(*pid)).map(|it| it.own + it.reaped).sum::<u64>();
+        memory_bytes += generation.iter().filter_map(|pid| resident_bytes(*pid)).sum::<u64>();
+        generation = next(&generation);
+    }
+    Some(ProgramSample { execution: execution.to_string(), cpu_ms: ticks * TICK_MS, memory_bytes })
+}
