@@ -69,6 +69,12 @@ def endurance(reports: list[Report]) -> str:
     return f"{table(header, loads)}\n{table(['check', 'result'], checks)}"
 
 
+def availability(reports: list[Report]) -> str:
+    fields = ["due", "on_time_percent", "longest_gap_seconds", "lost", "doubled"]
+    rows = [[f"`{report['task']}`", *(f"{report[field]:,}" for field in fields)] for report in reports]
+    return table(["task", "due", "% started within 5 s", "longest gap, s", "lost", "doubled"], rows)
+
+
 def campaigns(reports: list[Report]) -> str:
     [report] = reports
     times = [
@@ -134,4 +140,5 @@ SCRIPTS: dict[str, tuple[list[str], Callable[[list[Report]], str]]] = {
     "backtest": ([""], backtest),
     "waits": ([""], waits),
     "endurance": ([""], endurance),
+    "availability": ([""], availability),
 }
