@@ -166,6 +166,30 @@ fn kept_workspaces_give_way_oldest_first() {
 
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_program_that_finds_no_space_to_start_does_not_use_up_its_attempt() {
+    let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
+    let cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let api = cluster.any();
+
+    // Only the working directories are full, so that the node keeps running.
+    let mut mount = Command::new("nsenter");
+    mount.args(["--target", &disk.holder.id().to_string(), "--user", "--mount", "--preserve-credentials"]);
+    mount
+        .args(["mount", "-t", "tmpfs", "-o", "nr_inodes=32", "work"])
+        .arg(disk.mount_point.path().join("data/work"));
+    assert!(mount.status().expect("it runs").success());
+    let ballast = (0..).map(|number| disk.path(&format!("data/work/ballast-{number}")));
+    let ballast = Vec::from_iter(ballast.take_while(|file| fs::write(file, "").is_ok()));
+
+    let once = json!({ "retry": { "max_attempts": 1 } });
+    let id = run(&api, &api.create_id(&with(script("once", &manual(), "true"), once)));
+    until("it waits", || cluster.node(1).printed().contains("no disk space to start a program"));
+    ballast.iter().try_for_each(fs::remove_file).expect("removed");
+    await_status(&api, &id, "succeeded");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_node_starts_on_a_disk_without_free_space() {
     let Some(disk) = SmallDisk::mount(64 << 20).map(Arc::new) else { return skip(NO_TMPFS) };
     let mut cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });

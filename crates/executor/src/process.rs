@@ -69,6 +69,9 @@ pub use workspace_directory::run_of_workspace;
 #[doc(hidden)]
 pub use workspace_directory::{WORKSPACES_FACT, execution_of_directory};
 
+/// How long a program waits for the disk space with which it can start.
+const DISK_SPACE_WAIT: Duration = Duration::from_secs(20);
+const DISK_SPACE_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Grace period after the SIGTERM on timeout.
 const GRACE_AT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Grace period after the SIGTERM on cancellation.
@@ -273,20 +276,42 @@ impl Context<'_> {
         };
         program.workspace = workspace;
 
-        let mut prepared = DirectoryGuard(Some(&directory));
-        let end =
-            self.inner.run(&program, &mut prepared, self.started, self.cancel.clone(), transcript).await;
-        prepared.0 = None;
-        drop(prepared);
-        // The guardian has removed it, unless it was killed or never started.
-        if directory.exists() {
-            remove_in_background(directory.clone(), program.container()).await;
+        let waits_until = self.inner.clock.monotonic() + DISK_SPACE_WAIT;
+        loop {
+            let mut prepared = DirectoryGuard(Some(&directory));
+            let end =
+                self.inner.run(&program, &mut prepared, self.started, self.cancel.clone(), transcript).await;
+            prepared.0 = None;
+            // The guardian has removed it, unless it was killed or never started.
+            if directory.exists() {
+                remove_in_background(directory.clone(), program.container()).await;
+            }
+
+            let may_wait = self.inner.clock.monotonic() < waits_until;
+            match end {
+                Ok(end) => return end,
+                // Nothing has run, so the attempt is not used up. If the node stops meanwhile, another one takes it.
+                Err(error) if error.kind() == io::ErrorKind::StorageFull && may_wait => {
+                    tracing::warn!(execution = %order.execution, "no disk space to start a program; will retry");
+                    tokio::time::sleep(DISK_SPACE_RETRY_DELAY).await;
+                }
+                Err(error) => return refuse(no_guardian(error), transcript),
+            }
         }
-        end
     }
 }
 
+fn refuse(error: String, transcript: &Transcript) -> Finished {
+    transcript.system(error.clone());
+    failed(error).into()
+}
+
+fn no_guardian(error: impl std::fmt::Display) -> String {
+    format!("cannot start the program's guardian process: {error}")
+}
+
 impl Inner {
+    /// An error means that the program has not started.
     async fn run(
         &self,
         program: &Program<'_>,
@@ -294,15 +319,10 @@ impl Inner {
         started: Duration,
         cancel: CancellationToken,
         transcript: &Transcript,
-    ) -> Finished {
+    ) -> io::Result<Finished> {
         let timeout = program.order.timeout;
-        let refuse = |error: String| -> Finished {
-            transcript.system(error.clone());
-            failed(error).into()
-        };
         let time_left =
             || Duration::from(timeout).saturating_sub(self.clock.monotonic().saturating_sub(started));
-        let no_guardian = |error: io::Error| format!("cannot start the program's guardian process: {error}");
         let mut delay_reason = "the artifacts of earlier steps are still being fetched";
         let ready = async {
             let files =
@@ -319,33 +339,29 @@ impl Inner {
             biased;
             () = cancel.cancelled() => {
                 transcript.system("cancelled before the program was started");
-                return AttemptEnd::NotStarted.into();
+                return Ok(AttemptEnd::NotStarted.into());
             }
             ready = ready => Some(ready),
             () = tokio::time::sleep(time_left()) => None,
         };
         let (files, start_permit, guardian) = match ready {
             Some(Ok(_)) if UsedDirectories::of(program).are_evicted() => {
-                return eviction::killed(transcript).into();
+                return Ok(eviction::killed(transcript).into());
             }
             Some(Ok(ready)) => ready,
-            Some(Err(error)) => return refuse(error),
+            Some(Err(error)) => return Ok(refuse(error, transcript)),
             None => {
                 transcript.system(format!("not started within {timeout}: {delay_reason}"));
-                return AttemptEnd::overran(timeout).into();
+                return Ok(AttemptEnd::overran(timeout).into());
             }
         };
         // Fetching artifacts and waiting for a start permit count toward the timeout.
         let left = time_left();
-        match Attempt::begin(self, program, guardian, start_permit, left).await {
-            Ok(attempt) => {
-                // The guardian is now responsible for the directory.
-                prepared.0 = None;
-                let _watched = WatchedProgram::below_guardian(attempt.guardian.id(), program.order.execution);
-                attempt.supervise(left, program, cancel, transcript, files).await
-            }
-            Err(error) => refuse(no_guardian(error)),
-        }
+        let attempt = Attempt::begin(self, program, guardian, start_permit, left).await?;
+        // The guardian is now responsible for the directory.
+        prepared.0 = None;
+        let _watched = WatchedProgram::below_guardian(attempt.guardian.id(), program.order.execution);
+        Ok(attempt.supervise(left, program, cancel, transcript, files).await)
     }
 }
 
