@@ -21,7 +21,6 @@ use escapement_domain::codec;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::agent_credentials::AgentKey;
 use escapement_security::certificates;
-use escapement_telemetry::keepalive::with_keepalive;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
@@ -31,6 +30,10 @@ use serde::Deserialize;
 use super::rotation::Rotation;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A waiting request gets no new work from a node that is cut off, so the kernel probes it.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node may leave probes or data unacknowledged before the agent turns to another.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 /// A request that is abandoned this long after its `wait` counts as failed. The agent's loop allows a second or more.
 const OVERDUE: Duration = Duration::from_millis(900);
 /// Bytes of an error response that are read.
@@ -85,7 +88,10 @@ impl Nodes {
     pub(crate) fn new(addresses: Vec<Url>, ca_file: Option<&Path>, data: &Path) -> Result<Self, Failure> {
         // This fails only if a provider is already installed, which then stays.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let builder = with_keepalive(Client::builder())
+        let builder = Client::builder()
+            .tcp_keepalive(PROBE_INTERVAL)
+            .tcp_keepalive_interval(PROBE_INTERVAL)
+            .tcp_user_timeout(SILENCE_TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(reqwest::redirect::Policy::none())
             .retry(reqwest::retry::never());
