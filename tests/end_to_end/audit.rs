@@ -230,7 +230,16 @@ fn assert_verify_fails_with(data: &Path, expected: &str) {
 
 #[test]
 fn a_changed_byte_is_reported() {
-    let (mut development, ..) = with_history();
+    let (mut development, api, _) = with_history();
+    // Damage in the last append to a file looks like a torn write, so there must be a later one.
+    until("the first events are written", || {
+        let mut files = fs::read_dir(development.data().join("events")).into_iter().flatten().flatten();
+        files.any(|file| {
+            file.file_name().to_string_lossy().starts_with("0-1-")
+                && file.metadata().is_ok_and(|it| it.len() > 100)
+        })
+    });
+    api.create(&noop("later", &manual()));
     let copied = copy_of(&mut development, "changed");
     let file = &events_of(&copied, 1)[0];
     let mut bytes = fs::read(file).expect("readable");
