@@ -10,6 +10,7 @@
 
 mod artifacts;
 mod checkout;
+mod cleanup;
 mod commits;
 mod end;
 mod environment;
@@ -40,15 +41,13 @@ use futures::future::{BoxFuture, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, pipe};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::cgroups::Cgroups;
-use super::container::ContainerHandle;
 use super::files::AttemptFiles;
 use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
-use super::removal::remove;
 use super::rules::ProcessRules;
 use super::running_programs::WatchedProgram;
 use super::secrets::{MaskingExecutor, SecretUse};
@@ -56,6 +55,7 @@ use super::tenant_threads::TenantShares;
 use super::{ExecutorError, failed, failure};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{Prepared, receive};
+use cleanup::{DirectoryGuard, remove_in_background, remove_or_warn};
 use end::{Stopped, Written, end, note_move};
 pub(crate) use environment::own_variables;
 use eviction::UsedDirectories;
@@ -177,27 +177,6 @@ fn prepare(work: &Path) -> io::Result<PathBuf> {
         remove_or_warn(&entry?.path());
     }
     std::fs::canonicalize(work)
-}
-
-/// Removes a program's working directory, and logs a warning on failure.
-fn remove_or_warn(directory: &Path) {
-    if let Err(error) = remove(directory) {
-        tracing::warn!(directory = %directory.display(), %error, "cannot remove a program's working directory; remove it manually");
-    }
-}
-
-/// Removes a working directory and a container on a separate thread, so that nothing else is blocked.
-async fn remove_in_background(directory: PathBuf, container: Option<ContainerHandle>) {
-    let (done, is_done) = oneshot::channel();
-    let work = move || {
-        container.iter().for_each(|container| container.remove(|problem| tracing::warn!("{problem}")));
-        remove_or_warn(&directory);
-        let _ = done.send(());
-    };
-    // If no thread can be spawned, the directory stays until the node restarts.
-    if std::thread::Builder::new().spawn(work).is_ok() {
-        let _ = is_done.await;
-    }
 }
 
 impl Executor for ProcessExecutor {
@@ -378,17 +357,6 @@ struct Attempt {
     kill_grace: Option<Duration>,
     /// The start permit, held until the program has started.
     start_permit: Option<OwnedSemaphorePermit>,
-}
-
-/// Removes a directory if the attempt is dropped before the guardian has taken it over.
-struct DirectoryGuard<'a>(Option<&'a Path>);
-
-impl Drop for DirectoryGuard<'_> {
-    fn drop(&mut self) {
-        if let Some(directory) = self.0 {
-            remove_or_warn(directory);
-        }
-    }
 }
 
 impl Attempt {

@@ -15,9 +15,10 @@ use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::{Workspace, WorkspaceRun};
 
 use super::checkout::{Checkout, Revision};
+use super::cleanup::{DirectoryGuard, remove_in_background};
 use super::commits::StepCommits;
 use super::workspace_directory::{GONE, OpenWorkspace, create, run_of_workspace};
-use super::{Context, DirectoryGuard, attempt_name, remove_in_background};
+use super::{Context, attempt_name};
 use crate::container::TOKEN_FILE;
 use crate::output::Transcript;
 use crate::{failure, run_for_tenant};
