@@ -57,7 +57,16 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a node on a directory, without forming anything.
     pub(crate) async fn start(id: NodeId, path: PathBuf, listen: &str, options: Options) -> Self {
-        let directory = DataDirectory::open(&path, CLUSTER, id).unwrap();
+        let mut directory = DataDirectory::open(&path, CLUSTER, id);
+        // In one process, a task of the stopped node may still hold the directory's lock.
+        for _ in 0..100 {
+            if directory.is_ok() {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            directory = DataDirectory::open(&path, CLUSTER, id);
+        }
+        let directory = directory.unwrap();
         let mut transport = TcpTransport::listen(directory.local(), listen).await;
         // Another test may have been given the port while this node was stopped.
         for _ in 0..300 {
