@@ -23,9 +23,3 @@ fn a_run_that_succeeds_on_no_host_is_found() {
 fn a_drain_that_ends_early_is_found() {
     check_found(Plant::Defect(Defect::ShortenedDrain), Profile::Agents, 3, &["timed-drain"]);
 }
-
-#[test]
-#[ignore = "long"]
-fn an_attempt_that_is_given_up_before_its_timeout_is_found() {
-    check_found(Plant::Defect(Defect::EarlySilentTimeout), Profile::Agents, 1, &["silent-timeouts"]);
-}

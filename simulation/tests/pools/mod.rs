@@ -9,5 +9,5 @@ use super::check_found;
 #[test]
 #[ignore = "long"]
 fn a_member_with_two_holders_is_found() {
-    check_found(Plant::Defect(Defect::SharedMember), Profile::Workflows, 1, &["members"]);
+    check_found(Plant::Defect(Defect::SharedMember), Profile::Workflows, 3, &["members"]);
 }
