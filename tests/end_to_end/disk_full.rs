@@ -11,10 +11,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use escapement_domain::record::Hash;
 use serde_json::json;
 
+use crate::harness::agent::{Agent, join_token};
 use crate::harness::api::text;
 use crate::harness::cluster::{Cluster, Hosts, Settings};
 use crate::harness::definitions::{
-    await_status, await_successes, failing_in_workspace, manual, noop, replace, run, script, with,
+    await_status, await_successes, event_log, failing_in_workspace, manual, noop, replace, run, script, with,
 };
 use crate::harness::notice::skip;
 use crate::harness::program::{prefixed, run_cli};
@@ -186,6 +187,30 @@ fn a_program_that_finds_no_space_to_start_does_not_use_up_its_attempt() {
     until("it waits", || cluster.node(1).printed().contains("no disk space to start a program"));
     ballast.iter().try_for_each(fs::remove_file).expect("removed");
     await_status(&api, &id, "succeeded");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn an_agent_hands_back_a_program_that_finds_no_space_to_start() {
+    let Some(disk) = SmallDisk::mount(1 << 20) else { return skip(NO_TMPFS) };
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+
+    // Only the working directories are full, so that the agent accepts the attempt.
+    let holder = disk.holder.id().to_string();
+    let enter = ["nsenter", "--target", &holder, "--user", "--mount", "--preserve-credentials"];
+    let agent = Agent::join_as(&cluster, "web", &join_token(&api), |command| prefixed(&enter, &command));
+    let mut mount = Command::new("mount");
+    mount.arg("--bind").args([disk.mount_point.path(), &agent.data().join("work")]);
+    assert!(prefixed(&enter, &mount).status().expect("it runs").success());
+    disk.fill(0);
+
+    let task =
+        json!({ "name": "once", "script": "true", "interpreter": "/bin/sh", "hosts": { "names": ["web"] } });
+    let id = run(&api, &api.create_id(&task));
+    until("it is handed back", || event_log(&api).iter().any(|it| it.to_string().contains("not_started")));
+    fs::remove_file(disk.path("ballast")).expect("removed");
+    assert_eq!(await_status(&api, &id, "succeeded")["attempt"], 1);
 }
 
 #[test]

@@ -20,6 +20,7 @@ use std::time::Duration;
 use escapement_actors::ports::Clock as _;
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::AttemptId;
+use escapement_domain::command::AttemptOutcome;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::procfs::boot_id;
 use escapement_node::clock::SystemClock;
@@ -265,10 +266,14 @@ impl MovableFiles {
         }
 
         // Without the record of a reboot, the program's end would pass for the attempt's.
-        if let Some(agent) = self.agent.take().filter(|_| self.reboot.is_none())
-            && send_end(agent, end).await.is_err()
-        {
-            self.is_detached.set(true);
+        if let Some(agent) = self.agent.take().filter(|_| self.reboot.is_none()) {
+            if send_end(agent, end).await.is_err() {
+                self.is_detached.set(true);
+            } else if matches!(end, AgentEnd::Finished(result) if result.outcome == AttemptOutcome::NotStarted)
+            {
+                // The disk may be full, and another host can start the attempt only once this process has exited.
+                return self.write_end(end);
+            }
         }
         self.store(end).await?;
         if self.is_detached.get() && self.reboot.is_none() && *end != AgentEnd::Lost {

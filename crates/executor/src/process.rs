@@ -57,7 +57,7 @@ pub use workspace_directory::run_of_workspace;
 #[doc(hidden)]
 pub use workspace_directory::{WORKSPACES_FACT, execution_of_directory};
 
-/// How long a program waits for the disk space with which it can start.
+/// How long a program on a node waits for the disk space with which it can start.
 const DISK_SPACE_WAIT: Duration = Duration::from_secs(20);
 const DISK_SPACE_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum concurrent program starts per CPU. A thousand simultaneous starts would starve the node until it
@@ -256,6 +256,11 @@ impl Context<'_> {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull && may_wait => {
                     tracing::warn!(execution = %order.execution, "no disk space to start a program; will retry");
                     tokio::time::sleep(DISK_SPACE_RETRY_DELAY).await;
+                    // An agent does not stop. It reports its full disk, and is offered nothing meanwhile.
+                    if self.rules.files.workspaces.is_some() {
+                        transcript.system("not started: the host has no disk space");
+                        return AttemptEnd::NotStarted.into();
+                    }
                 }
                 Err(error) => return refuse(no_guardian(error), transcript),
             }

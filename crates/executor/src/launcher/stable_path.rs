@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The first of these that a user can write to has the directory of that user's links.
 const PLACES: [&str; 2] = ["/run", "/tmp"];
+const FOREIGN_LINK_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const TRAVERSABLE: u32 = 0o711;
 
 /// A link to the parent of a directory, so that no path that a program gets ends in a link.
@@ -55,7 +56,7 @@ impl StablePath {
 
         // Removed workspaces and killed guardians leave their links behind.
         for entry in fs::read_dir(links).into_iter().flatten().flatten() {
-            if matches!(entry.path().try_exists(), Ok(false)) {
+            if is_stale(&entry.path()) {
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -92,6 +93,15 @@ impl StablePath {
             stable: self.clone(),
         })
     }
+}
+
+/// Whether a link's directory was removed. An agent in another mount namespace has links whose data directory is
+/// merely invisible here, so such a link must also be old.
+fn is_stale(link: &Path) -> bool {
+    let is_visible = || fs::read_link(link).is_ok_and(|target| target.parent().is_some_and(Path::exists));
+    let age = || link.symlink_metadata().ok()?.modified().ok()?.elapsed().ok();
+    matches!(link.try_exists(), Ok(false))
+        && (is_visible() || age().is_some_and(|age| age > FOREIGN_LINK_AGE_MAX))
 }
 
 /// Creates a directory unless it exists, and fails if another user has taken its name.
@@ -167,8 +177,9 @@ mod tests {
         assert!(stable.path.is_dir());
 
         fs::remove_dir_all(new).unwrap();
+        symlink(root.path().join("other-namespace/work/run"), links.join("foreign")).unwrap();
         StablePath::create(root.path(), "other", &old).unwrap();
-        assert!(!stable.link.is_symlink());
+        assert!(!stable.link.is_symlink() && links.join("foreign").is_symlink());
 
         fs::remove_dir_all(links).and_then(|()| symlink(root.path(), links)).unwrap();
         assert!(StablePath::create(root.path(), "run", &old).is_none(), "the directory's name is taken");
