@@ -271,6 +271,7 @@ impl AddOptions {
         let mut notified = false;
         let mut unreported = Stopwatch::start();
         let mut unshown = Stopwatch::start();
+        let mut shown = Vec::new();
         loop {
             match has_history(&status, self.node.id) {
                 Some(true) => return Ok(()),
@@ -288,7 +289,9 @@ impl AddOptions {
                     }
                     // The warnings say how far it has come, or what holds it up.
                     if unshown.elapsed() > PROGRESS_INTERVAL {
-                        status.warnings.iter().for_each(|warning| note(warning));
+                        let news = status.warnings.iter().filter(|warning| !shown.contains(*warning));
+                        news.for_each(|warning| note(warning));
+                        shown.clone_from(&status.warnings);
                         unshown = Stopwatch::start();
                     }
                     unreported = Stopwatch::start();
