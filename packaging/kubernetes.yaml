@@ -44,7 +44,7 @@ data:
     # and add its IPv6 ranges if it has any. They leave out the metadata services of cloud providers.
     egress_allow = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/11"]
     # Programs can use only these paths and their own directory. It needs Linux 5.15 (docs/guides/programs.md).
-    sandbox = { read = ["/usr", "/bin", "/lib", "/etc", "/proc"], write = [], network = true }
+    sandbox = { read = ["/usr", "/bin", "/lib", "/etc", "/proc"], write = ["/dev/shm"], network = true }
     env_deny = [                 # variables that tasks may not set, because they make an allowed program load other code
       "LD_*", "GCONV_PATH", "GLIBC_TUNABLES", "OPENSSL_CONF", "OPENSSL_ENGINES", "OPENSSL_MODULES",
       "ENV", "BASH_ENV", "BASH_FUNC_*", "BASHOPTS", "SHELLOPTS", "PS4", "ZDOTDIR",

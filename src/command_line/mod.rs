@@ -18,6 +18,7 @@ mod restore;
 mod restore_shard;
 mod schema;
 mod serve;
+mod steps;
 mod storage;
 mod synonyms;
 
@@ -134,6 +135,7 @@ enum Command {
     Bench(BenchCommand),
     Check(escapement_cli::tasks::files::CheckCommand),
     Schema(schema::SchemaCommand),
+    Steps(steps::StepsCommand),
     Completion(completion::CompletionCommand),
     #[command(hide = true)]
     Man(completion::ManCommand),
@@ -315,6 +317,7 @@ impl Command {
             Self::Bench(command) => command.run(connection, screen),
             Self::Check(command) => command.run(screen),
             Self::Schema(command) => command.run(screen),
+            Self::Steps(command) => command.run(screen),
             Self::Completion(command) => command.run(screen),
             Self::Man(command) => command.run(),
         }

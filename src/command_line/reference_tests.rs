@@ -52,6 +52,26 @@ fn every_command_is_listed_with_the_example_of_its_help() {
 }
 
 #[test]
+fn every_standard_step_is_listed_with_its_inputs() {
+    let mut text = String::new();
+    for step in escapement_documents::tasks::standard_steps() {
+        text += &format!("\n## {}\n\n{}", step.name, step.description());
+        text += "\n| input | type | meaning | default |\n| --- | --- | --- | --- |\n";
+
+        let mut inputs = Vec::from_iter(step.document["inputs"].as_object().expect("inputs"));
+        inputs.sort_by_key(|(name, _)| step.text.find(&format!("\n  {name}:")));
+        for (name, schema) in inputs {
+            let word = |keyword: &str| schema[keyword].as_str().expect("a type and a description");
+            let literal = if schema["literal"] == true { ", without values" } else { "" };
+            let default = schema.get("default").map(|value| format!("`{value}`")).unwrap_or_default();
+            text +=
+                &format!("| `{name}` | {}{literal} | {} | {default} |\n", word("type"), word("description"));
+        }
+    }
+    check("standard-steps.md", &text);
+}
+
+#[test]
 fn every_metric_is_listed() {
     // A family is encoded only when it has a member.
     let metrics = Metrics::new(1);

@@ -181,7 +181,7 @@ impl RestoreCommand {
         let storage = Arc::new(storage);
         let mut extras = RestoreExtras::default();
         extras.format = Some(config.storage.format);
-        if backup.has_files() {
+        if backup.needs_artifact_store() {
             let artifacts =
                 restored_artifacts(config, node, keys.clone()).map_err(|error| Failure::caused_by(&error))?;
             extras.artifacts = Some(Arc::new(artifacts));

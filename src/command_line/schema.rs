@@ -112,7 +112,12 @@ fn requires(field: &str, other: &str) -> Value {
 fn add_scripts(definitions: &mut Value) {
     let actions = ["ProcessAction", "ContainerAction"];
     for owner in actions.into_iter().chain(["TaskDefinition"]) {
-        for (field, name) in [("script", "Script"), ("interpreter", "Interpreter"), ("env", "Environment")] {
+        for (field, name) in [
+            ("script", "Script"),
+            ("interpreter", "Interpreter"),
+            ("env", "Environment"),
+            ("path", "SearchPath"),
+        ] {
             if let Some(schema) = definitions[owner]["properties"].get_mut(field) {
                 let description = schema["description"].take();
                 *schema = reference(name);
@@ -125,11 +130,14 @@ fn add_scripts(definitions: &mut Value) {
         definitions[action]["allOf"] = json!([requires("interpreter", "script")]);
     }
 
-    let owners =
-        [("TaskDefinition", "script steps action"), ("WorkflowStep", "script action approval call wait")];
+    let owners = [("TaskDefinition", "steps action"), ("WorkflowStep", "action approval call wait")];
+    let has_script = json!({ "anyOf": [has("script"), has("uses")] });
     for (owner, alternatives) in owners {
+        let is_task = owner == "TaskDefinition";
         let owner = &mut definitions[owner];
-        let mut rules = vec![json!({ "oneOf": alternatives.split(' ').map(has).collect::<Value>() })];
+        let alternatives: Value =
+            [has_script.clone()].into_iter().chain(alternatives.split(' ').map(has)).collect();
+        let mut rules = vec![json!({ "oneOf": alternatives }), requires("with", "uses")];
         rules.extend(owner["properties"].get("steps").map(|_| requires("finally", "steps")));
 
         for (field, schema) in [&process, &container].into_iter().filter_map(Value::as_object).flatten() {
@@ -139,13 +147,13 @@ fn add_scripts(definitions: &mut Value) {
                 continue;
             }
             owner["properties"][field] = schema.clone();
-            let mut rule = requires(field, "script");
-            // Steps inherit it from their task.
-            if field == "directory" && owner["properties"].get("steps").is_some() {
-                rule["then"] = json!({ "anyOf": [has("script"), has("steps")] });
+            let mut rule = json!({ "if": has(field), "then": has_script });
+            // Steps inherit these from their task.
+            if ["directory", "path", "image"].contains(&field.as_str()) && is_task {
+                rule["then"] = json!({ "anyOf": [has_script, has("steps")] });
             }
             rules.push(rule);
-            if process.get(field).is_none() {
+            if process.get(field).is_none() && is_task {
                 rules.push(requires(field, "image"));
             } else if container.get(field).is_none() {
                 rules.push(

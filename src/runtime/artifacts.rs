@@ -3,6 +3,7 @@
 //!
 //! Invariant: one task does all three, so an upload cannot restore what was just removed.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +12,16 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{ArtifactKey, Clock as _};
 use escapement_actors::projection::Projections;
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::shard::original_of;
+use escapement_domain::task::parameter_kinds::Upload;
 use escapement_domain::timestamp::Timestamp;
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_security::{DataKeys, Vault};
 use escapement_service::Service;
 use escapement_service::shards::FileRetention;
+use escapement_service::tasks::uploads::UNUSED_UPLOAD_RETENTION;
 use escapement_store::{ArtifactStoreOptions, DiskArtifacts};
 use escapement_telemetry::Metrics;
 
@@ -83,19 +87,29 @@ pub(super) async fn keep_second_copies(service: Service, retention: FileRetentio
     service.shard_service().keep_second_copies(retention).await;
 }
 
+/// The uploads of each task that one pruning run has looked up, unless they are unknown.
+type UploadsInUse = RefCell<BTreeMap<(TenantId, TaskId), Option<BTreeMap<ExecutionId, Upload>>>>;
+
 /// See the [module](self).
 #[derive(Clone)]
 pub(super) struct ArtifactUpkeep {
     artifacts: DiskArtifacts,
     machine: Arc<Machine>,
     projections: Projections,
+    service: Service,
     keep: Duration,
 }
 
 impl ArtifactUpkeep {
     pub(super) fn new(artifacts: DiskArtifacts, node: &Node, config: &Config) -> Self {
         let keep = config.execution.keep_artifacts;
-        Self { artifacts, machine: node.machine.clone(), projections: node.projections.clone(), keep }
+        Self {
+            artifacts,
+            machine: node.machine.clone(),
+            projections: node.projections.clone(),
+            service: node.service.clone(),
+            keep,
+        }
     }
 
     /// Runs for the lifetime of the node.
@@ -112,9 +126,10 @@ impl ArtifactUpkeep {
             if is_due || deletions != erased {
                 let this = self.clone();
                 let cutoff = is_due.then(|| SystemClock.now().minus(span(self.keep)));
+                let uploads = UploadsInUse::default();
                 match self
                     .artifacts
-                    .prune(move |key, stored_at| this.may_remove(key, stored_at, cutoff))
+                    .prune(move |key, stored_at| this.may_remove(key, stored_at, cutoff, &uploads))
                     .await
                 {
                     Ok(_) => {
@@ -139,7 +154,23 @@ impl ArtifactUpkeep {
         }
     }
 
-    fn may_remove(&self, key: ArtifactKey, stored_at: Timestamp, cutoff: Option<Timestamp>) -> bool {
+    fn is_used(&self, key: ArtifactKey, uploads: &UploadsInUse) -> bool {
+        let find = || self.service.task_service().uploads_in_use(key.tenant, key.task);
+        let mut known = uploads.borrow_mut();
+        known
+            .entry((key.tenant, key.task))
+            .or_insert_with(find)
+            .as_ref()
+            .is_none_or(|ids| ids.contains_key(&key.execution))
+    }
+
+    fn may_remove(
+        &self,
+        key: ArtifactKey,
+        stored_at: Timestamp,
+        cutoff: Option<Timestamp>,
+        uploads: &UploadsInUse,
+    ) -> bool {
         // Fencing tokens grow with the tenant's log, so they tell a deleted tenant from its successor.
         let deleted_at = self
             .machine
@@ -154,9 +185,22 @@ impl ArtifactUpkeep {
         if is_copy && self.machine.read(|state| state.is_gone(key.tenant)) {
             return true;
         }
-        if cutoff.is_none_or(|cutoff| stored_at >= cutoff) {
+        if Upload::bytes_of_token(key.token).is_some() {
+            let has_task = self.machine.read(|state| state.task(key.tenant, key.task).is_some());
+            if deleted_at.is_some() && !has_task && !is_copy {
+                return true;
+            }
+            // Its executions can be retried for as long as they exist.
+            if cutoff.is_none()
+                || SystemClock.now().since(stored_at) < UNUSED_UPLOAD_RETENTION
+                || self.is_used(key, uploads)
+            {
+                return false;
+            }
+        } else if cutoff.is_none_or(|cutoff| stored_at >= cutoff) {
             return false;
         }
+
         // Later steps of an open run still need its files and those of its calls, for example after a long wait for an approval.
         let find = |id| self.projections.execution(key.tenant, id);
         let Ok(row) = find(key.execution) else { return false };

@@ -106,6 +106,7 @@ pub(super) fn build_environment(
             executor_clock.clone(),
             backup_vault,
             backup_entropy,
+            service.clone(),
         );
         service.start_service().link_runs_to(&public_url);
         service.agent_service().issue_id_tokens_with(options.id_tokens.clone());

@@ -193,7 +193,7 @@ fn mistakes_during_the_setup_are_named() {
     says("agent token", 1, "Not prepared: the cluster has not formed");
     says("--ca-file b/tls/ca.pem status", 1, "b/tls/ca.pem is not");
 
-    fs::write(&file, text.replace("write = []", "write = ['/no/such']")).expect("written");
+    fs::write(&file, text.replace("write = [", "write = ['/no/such', ")).expect("written");
     says("config reload", 0, "warning: execution.sandbox: /no/such");
     if rustix::process::geteuid().is_root() {
         fs::write(&file, text.replace("# process_user", "process_user")).expect("written");

@@ -77,6 +77,7 @@ mod offline;
 mod overdue;
 mod overlap;
 mod owner_rights;
+mod parameter_kinds;
 mod parameters;
 mod pipelines;
 mod probes;

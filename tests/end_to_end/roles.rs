@@ -59,6 +59,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("POST", "/api/scheduled-tasks/by-name/{name}/run", "operator", 404, ""),
     ("POST", "/api/scheduled-tasks/by-name/{name}/runs", "operator", 404, "{}"),
     ("POST", "/api/scheduled-tasks/{id}/run", "operator", 404, ""),
+    ("POST", "/api/scheduled-tasks/by-name/{name}/files", "operator", 404, "{}"),
+    ("POST", "/api/scheduled-tasks/{id}/files", "operator", 404, "{}"),
     ("POST", "/api/scheduled-tasks/{id}/runs", "operator", 404, r#"{"runs": [{}]}"#),
     ("POST", "/api/scheduled-tasks/{id}/pause", "operator", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/resume", "operator", 404, ""),

@@ -311,3 +311,20 @@ alerts: [{name: a, figure: result, tasks: {names: [dump]}}]
 hooks: [{name: a, verify: gitea, event: a}]
 # invalid: a grant without labels
 grants: [{name: a, subject: ada, role: runner}]
+
+# valid: reusable steps, with a file and a secret as parameters
+name: a
+parameters:
+  orders: {type: file}
+  password: {type: string, secret: true}
+workspace: {git: "git@git.example:shop", ssh_key: "{{secrets.key}}", lfs: true, submodules: true}
+path: [.venv/bin]
+steps:
+- {name: python, uses: python, with: {packages: [openpyxl]}}
+- {name: load, uses: ssh, with: {host: db, script: load, files: ["{{parameters.orders}}"]}}
+- {name: tell, action: {type: http, base_url: "{{secrets.shop}}", url: /loaded}}
+
+# valid: a task that only uses a step
+name: a
+uses: sql
+with: {url: "sqlite:/srv/shop.db", query: vacuum, transaction: false}

@@ -130,11 +130,12 @@ def over_ssh(terminal: Terminal) -> None:
         terminal.check(f"(cd {home} && mkdir cache && touch cache/new && touch -d '9 days ago' cache/old)")
         terminal.check(f"escapement secret put ssh-key -f {home}/user")
         with ssh_server(Path(home)) as address:
-            apply(terminal, "over-ssh", servers=[f"ssh://deploy@{address}"], known_hosts=f"{home}/known")
-            terminal.check("escapement task run over-ssh --wait", "… Host key verification failed …")
+            terminal.check(f'echo "* $(cat {home}/user.pub)" | escapement secret put ssh-hosts')
+            apply(terminal, "over-ssh", servers=[f"ssh://deploy@{address}"])
+            terminal.check("escapement task run over-ssh --wait", "… the host key of … is unknown or has changed …")
             terminal.check(f"ls {home}/cache", "new old")
 
-            terminal.check(f'echo "* $(cat {home}/host.pub)" > {home}/known')
+            terminal.check(f'echo "* $(cat {home}/host.pub)" | escapement secret put ssh-hosts')
             terminal.check("escapement task run over-ssh --follow", "… cache/old … succeeded")
             terminal.check(f"ls {home}/cache", "new")
 
@@ -182,7 +183,7 @@ def sales(terminal: Terminal) -> None:
     apply(terminal, "sales", database=terminal.directory / "shop.db")
     terminal.check("escapement task run sales --wait && escapement artifact download sales --to kept")
     terminal.check("escapement try sales.yaml --var-file vars.json --at 2026-03-01")
-    terminal.check("cat kept/sales.csv sales.csv", "jam,7 tea,42")
+    terminal.check("cat kept/sales.csv sales.csv", "item,cents jam,7 item,cents tea,42")
 
 
 def certificate(terminal: Terminal) -> None:

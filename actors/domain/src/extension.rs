@@ -227,6 +227,10 @@ pub struct DefinitionExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub offsets: Option<crate::schedule::ZoneOffsets>,
+    /// Whether a parameter is secret or a file, or a reference is the base of a URL. An older release could not run it.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub has_special_values: bool,
 }
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
@@ -318,6 +322,22 @@ pub struct ActionExtension {
     pub workspace: Option<Workspace>,
     /// Whether it is the program of a step that [reboots](crate::agent::reboot) its host.
     pub reboots: bool,
+    /// The name or the file of the reusable step that its script came from.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub uses: Option<String>,
+    /// The directories before its `PATH`. A relative one is in its workspace.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub path: Vec<String>,
+    /// The later fields of its workspace.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub checkout: Option<Box<crate::workflow::CheckoutOptions>>,
+    /// The processors that a container may use, in thousandths.
+    #[doc(hidden)]
+    #[serde(with = "Since::<25>")]
+    pub millicpus: Option<u32>,
 }
 
 /// Implements [`Sparse`] for a struct whose empty value has these fields.
@@ -334,7 +354,14 @@ macro_rules! sparse {
 }
 
 sparse! {
-    DefinitionExtension { has_env: false, triggers: Vec::new(), reads_previous: false, host_order: None, offsets: None }
+    DefinitionExtension {
+        has_env: false,
+        triggers: Vec::new(),
+        reads_previous: false,
+        host_order: None,
+        offsets: None,
+        has_special_values: false,
+    }
     ActivityExtension { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
     StepExtension {
         description: String::new(),
@@ -350,7 +377,16 @@ sparse! {
         rollout: None,
         is_whole_task: false,
     }
-    ActionExtension { script: None, inherited: BTreeSet::new(), workspace: None, reboots: false }
+    ActionExtension {
+        script: None,
+        inherited: BTreeSet::new(),
+        workspace: None,
+        reboots: false,
+        uses: None,
+        path: Vec::new(),
+        checkout: None,
+        millicpus: None,
+    }
     BindingExtension {
         key: None,
         delay: None,

@@ -67,6 +67,11 @@ pub trait ArtifactStore: Send + Sync + 'static {
     fn stored(&self, _keys: BTreeSet<ArtifactKey>) -> BoxFuture<'static, io::Result<BTreeSet<ArtifactKey>>> {
         Box::pin(async { Ok(BTreeSet::new()) })
     }
+    /// The files that were uploaded for a tenant's parameters, and that this node has.
+    #[doc(hidden)]
+    fn uploads(&self, _tenant: TenantId) -> BoxFuture<'static, io::Result<Vec<ArtifactKey>>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 }
 
 /// Writes the artifacts of one attempt. If it is dropped before [`ArtifactWriter::finish`], nothing is kept.

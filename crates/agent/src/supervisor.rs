@@ -273,10 +273,10 @@ fn check_action(action: &Action, settings: &HostSettings) -> Result<bool, String
         Action::Http(_) => Ok(true),
         // It needs git only for a checkout, and the executor checks that.
         Action::Process(_) if action.workspace().is_some_and(|workspace| workspace.is_set_up) => Ok(false),
-        Action::Process(process) if matches!(&settings.programs.policy, ProcessPolicy::Listed(listed) if !listed.iter().any(|entry| may_be_program(entry, &process.program))) => {
+        Action::Process(process) if matches!(&settings.programs.policy, ProcessPolicy::Listed(listed) if !listed.iter().any(|entry| may_be_program(entry, process.started_program()))) => {
             Err(format!(
                 "this host does not allow {}: list it in `--allow` or `execution.process_allow`",
-                process.program
+                process.started_program()
             ))
         }
         Action::Process(_) | Action::Container(..) => Ok(false),

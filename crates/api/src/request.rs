@@ -62,6 +62,12 @@ pub struct Report {
 pub struct Content(web::Bytes);
 
 impl Content {
+    /// The body as it was sent.
+    #[doc(hidden)]
+    pub fn into_bytes(self) -> web::Bytes {
+        self.0
+    }
+
     /// The raw bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.0

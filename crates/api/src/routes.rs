@@ -6,6 +6,7 @@
 //! The first path that matches wins, so a fixed segment is listed before a parameter in the same place.
 
 use escapement_domain::agent::protocol::MESSAGE_BYTES_MAX;
+use escapement_domain::task::parameter_kinds::FILE_BYTES_MAX;
 use escapement_security::Permission::{
     Audit, AuditAllTenants, ChangeTasks, CreateTasks, DrainAgents, ManageAgents, ManageCalendars,
     ManageCluster, ManageHooks, ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues,
@@ -27,7 +28,9 @@ use crate::handlers::limits::{breakers, gates, quotas};
 use crate::handlers::monitors::{self, ping_keys, pings};
 use crate::handlers::reports::{self, statistics};
 use crate::handlers::schedules::{self, calendars, occurrences};
-use crate::handlers::tasks::{self, apply, batch, bulk, by_name, owners, reruns, versions};
+use crate::handlers::tasks::{
+    self, apply, batch, bulk, by_name, files as task_files, owners, reruns, versions,
+};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{
@@ -83,6 +86,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(by_name::plan, token(CreateTasks, Tasks)),
     operation!(by_name::run, token(OperateTasks, Tasks)),
     operation!(by_name::run_many, token(OperateTasks, Tasks)),
+    operation!(task_files::upload_by_name, token(OperateTasks, Tasks), FILE_BYTES_MAX),
     operation!(tasks::get, token(Read, Task)),
     operation!(tasks::update, token(ChangeTasks, Task)),
     operation!(tasks::delete, token(ChangeTasks, Task)),
@@ -94,6 +98,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(changes::undo, token(Read, Closed)),
     operation!(tasks::run, token(OperateTasks, Task)),
     operation!(tasks::run_many, token(OperateTasks, Task)),
+    operation!(task_files::upload, token(OperateTasks, Task), FILE_BYTES_MAX),
     operation!(tasks::pause, token(OperateTasks, Task)),
     operation!(tasks::resume, token(OperateTasks, Task)),
     operation!(tasks::next, token(Read, Task)),

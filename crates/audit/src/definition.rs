@@ -1,6 +1,7 @@
 //! Task definitions and calendars as audit JSON.
 
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ pub(crate) fn sealed_definition(sealed: &Sealed) -> Value {
 /// Renders the JSON text in an envelope.
 pub(crate) fn sealed_text(sealed: &Sealed) -> Value {
     match sealed.open().map(std::str::from_utf8) {
-        Ok(Ok(text)) => parsed(text),
+        Ok(Ok(text)) => parsed(&concealed(text)),
         Ok(Err(_)) | Err(_) => undecodable(sealed),
     }
 }

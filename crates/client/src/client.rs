@@ -59,7 +59,8 @@ pub struct Request {
     path: Vec<String>,
     query: Vec<(&'static str, String)>,
     headers: HeaderMap,
-    body: Option<String>,
+    /// With its media type.
+    body: Option<(&'static str, Bytes)>,
     idempotent: bool,
     is_read: bool,
     timeout: Duration,
@@ -145,7 +146,14 @@ impl Request {
 
     /// Sets the JSON body.
     pub fn body(mut self, body: impl Into<String>) -> Self {
-        self.body = Some(body.into());
+        self.body = Some(("application/json", body.into().into()));
+        self
+    }
+
+    /// Sets the content of a file as the body.
+    #[doc(hidden)]
+    pub fn file(mut self, content: Vec<u8>) -> Self {
+        self.body = Some(("application/octet-stream", content.into()));
         self
     }
 
@@ -509,7 +517,7 @@ impl Client {
             self.correlation_id.iter().fold(builder, |builder, id| builder.header("x-correlation-id", id));
         let builder = self.members.iter().fold(builder, |builder, _| builder.header(MEMBERS_HEADER, "?"));
         Ok(match &request.body {
-            Some(body) => builder.header(CONTENT_TYPE, "application/json").body(body.clone()),
+            Some((kind, body)) => builder.header(CONTENT_TYPE, *kind).body(body.clone()),
             None => builder,
         })
     }

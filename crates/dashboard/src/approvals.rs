@@ -5,6 +5,7 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::response::Rejection;
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json;
@@ -159,8 +160,9 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     }
 
     let artifact_count = artifacts.len();
+    let values = concealed(&approval.parameters);
     let parameters: std::collections::BTreeMap<String, &RawValue> =
-        serde_json::from_str(&approval.parameters).unwrap_or_default();
+        serde_json::from_str(&values).unwrap_or_default();
     let refusal = approval.may_decide(&visitor.caller, true).err();
     let status = if comment_error.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
     Ok(visitor.render_with_status(

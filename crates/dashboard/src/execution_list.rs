@@ -10,6 +10,7 @@ use escapement_domain::execution::cause::pattern_of;
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_security::Permission;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
@@ -102,9 +103,10 @@ pub(crate) fn trigger_name(row: &ExecutionRow) -> &'static str {
 pub(crate) fn parameter_values(row: &ExecutionRow) -> Vec<(String, String)> {
     let text = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
     let values: BTreeMap<String, serde_json::Value> =
-        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        text.and_then(|text| serde_json::from_str(&concealed(text)).ok()).unwrap_or_default();
     let shown = |(name, value): (String, serde_json::Value)| {
-        let mut text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let file_name = value.get("upload").and(value["name"].as_str());
+        let mut text = value.as_str().or(file_name).map_or_else(|| value.to_string(), str::to_owned);
         cut_text(&mut text, VALUE_BYTES_MAX);
         (name, text)
     };

@@ -1,15 +1,24 @@
 //! Starts a task manually, with a form for its hosts and parameters.
 
+use std::convert::Infallible;
+
 use actix_web::http::StatusCode;
-use actix_web::web::Form;
+use actix_web::http::header::CONTENT_TYPE;
+use actix_web::web::{Bytes, Form, Payload};
+use actix_web::{FromRequest as _, HttpRequest};
 use askama::Template;
 use escapement_api::problem::Problem;
+use escapement_api::request::Content;
+use escapement_api::router::BODY_BYTES_MAX;
 use escapement_documents::tasks::{host_terms, is_required_parameter, typed_value};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
+use escapement_domain::task::parameter_kinds::{FILE_BYTES_MAX, ParameterKind};
 use escapement_domain::task::parameters::Parameter;
 use escapement_formats::json::{self, ValidationError, read};
+use escapement_responses::tasks::uploaded_file::UploadedFile;
 use escapement_service::{ServiceError, TaskView};
+use futures::stream;
 use serde_json::Value;
 
 use super::formatting::counted;
@@ -23,8 +32,17 @@ const INPUT_PREFIX: &str = "parameter.";
 const HOSTS_INPUT: &str = "parameter..on";
 const PREVIEW_BUTTON: &str = "parameter..preview";
 const HOSTS_SHOWN_MAX: usize = 100;
+/// A form with all its files.
+pub(crate) const FORM_BYTES_MAX: usize = FILE_BYTES_MAX + BODY_BYTES_MAX;
 
 type Entries = Vec<(String, String)>;
+
+/// A file in a form.
+struct ChosenFile {
+    parameter: String,
+    name: String,
+    content: Bytes,
+}
 
 #[derive(Template)]
 #[template(path = "run_form.html")]
@@ -37,6 +55,12 @@ struct RunFormPage {
     inputs: Vec<ParameterInput>,
     /// The errors that belong to no input.
     errors: Vec<String>,
+}
+
+impl RunFormPage {
+    fn has_files(&self) -> bool {
+        self.inputs.iter().any(|input| input.private_type == Some("file"))
+    }
 }
 
 struct HostsInput {
@@ -55,6 +79,8 @@ struct ParameterInput {
     /// The allowed values, if there is a list of them.
     choices: Vec<String>,
     is_multiline: bool,
+    /// The `type` of an input whose value is never sent back: `password` or `file`.
+    private_type: Option<&'static str>,
     hint: String,
     error: String,
 }
@@ -119,6 +145,11 @@ impl ParameterInput {
             id,
             name: name.to_owned(),
             is_multiline: is_json || value.contains('\n'),
+            private_type: match ParameterKind::of(parameter) {
+                ParameterKind::Secret => Some("password"),
+                ParameterKind::File => Some("file"),
+                ParameterKind::Plain => None,
+            },
             value,
             choices,
             hint: hints.into_iter().flatten().collect::<Vec<_>>().join(" · "),
@@ -225,16 +256,50 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     page(&visitor, task, &Entries::new(), Vec::new()).await
 }
 
+/// Reads a form with or without files.
+async fn read_form(request: &HttpRequest, payload: Payload) -> Result<(Entries, Vec<ChosenFile>), String> {
+    let payload = &mut payload.into_inner();
+    let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let Some(boundary) = content_type.and_then(|kind| multer::parse_boundary(kind).ok()) else {
+        return match Form::<Entries>::from_request(request, payload).await {
+            Ok(form) => Ok((form.into_inner(), Vec::new())),
+            // A button without inputs may send no body at all.
+            Err(error) if error.as_response_error().status_code() == StatusCode::UNSUPPORTED_MEDIA_TYPE => {
+                Ok(Default::default())
+            }
+            Err(error) => Err(error.to_string()),
+        };
+    };
+
+    let body = Content::from_request(request, payload).await;
+    let body =
+        body.map_err(|error| format!("{error}; its files may have {} MiB together", FILE_BYTES_MAX >> 20))?;
+    let mut parts = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(body.into_bytes())]), boundary);
+    let mut entered = Entries::new();
+    let mut files = Vec::new();
+    while let Some(part) = parts.next_field().await.map_err(|error| error.to_string())? {
+        let input = part.name().unwrap_or_default().to_owned();
+        let file_name = part.file_name().map(str::to_owned);
+        let content = part.bytes().await.map_err(|error| error.to_string())?;
+        match file_name.zip(input.strip_prefix(INPUT_PREFIX)) {
+            // An input without a file has an empty name.
+            Some((name, _)) if name.is_empty() => entered.push((input, String::new())),
+            Some((name, parameter)) => {
+                files.push(ChosenFile { parameter: parameter.to_owned(), name, content })
+            }
+            None if content.len() > BODY_BYTES_MAX => return Err(format!("`{input}` is too long")),
+            None => entered.push((input, String::from_utf8_lossy(&content).into_owned())),
+        }
+    }
+    Ok((entered, files))
+}
+
 /// Starts the task. If it [needs its form](needs_form), other buttons lead there.
-pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_web::Error>) -> Page {
+pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Payload) -> Page {
     let service = visitor.call.service.task_service();
     let task = service.task(&visitor.caller, visitor.call.task()?).await?;
-    let entered = match form {
-        Ok(form) => form.into_inner(),
-        // A button without inputs may send no body at all.
-        Err(error) if error.as_response_error().status_code() == StatusCode::UNSUPPORTED_MEDIA_TYPE => {
-            Vec::new()
-        }
+    let (entered, files) = match read_form(&request, payload).await {
+        Ok(form) => form,
         Err(error) => {
             let detail = format!("cannot read the form: {error}");
             return page(
@@ -246,16 +311,27 @@ pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_we
             .await;
         }
     };
-    if entered.is_empty() && needs_form(&task) {
+    if entered.is_empty() && files.is_empty() && needs_form(&task) {
         return Ok(see_other(&format!("/tasks/{}/run", task.id)));
     }
     if !entry(&entered, PREVIEW_BUTTON).is_empty() {
         return page(&visitor, task, &entered, Vec::new()).await;
     }
 
+    let mut uploads = Vec::new();
+    for ChosenFile { parameter, name, content } in files {
+        let upload = match service.upload_file(&visitor.caller, task.id, content).await {
+            Err(ServiceError::Invalid { faults }) => return page(&visitor, task, &entered, faults).await,
+            upload => upload?,
+        };
+        let value = serde_json::to_string(&UploadedFile::new(&name, upload)).unwrap_or_default();
+        uploads.push((parameter, Json::Plain(value)));
+    }
+
     // Finding a value's type can match its patterns.
     let form = (task.clone(), entered.clone());
-    let body = visitor.call.service.compute(&visitor.caller, move || request_body(&form.0, &form.1)).await;
+    let body =
+        visitor.call.service.compute(&visitor.caller, move || request_body(&form.0, &form.1, uploads)).await;
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
     match service.run_task_with(&visitor.caller, task.id, Some(node)).await {
         Ok(execution) => Ok(see_other(&format!("/executions/{}", execution.id))),
@@ -265,7 +341,7 @@ pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_we
 }
 
 /// An unchanged input gives no value. Nor does an empty one, unless the user has cleared a default text.
-fn request_body(task: &TaskView, entered: &Entries) -> String {
+fn request_body(task: &TaskView, entered: &Entries, uploads: Vec<(String, Json)>) -> String {
     let values = entered.iter().filter_map(|(input, text)| {
         let name = input.strip_prefix(INPUT_PREFIX).filter(|_| input != HOSTS_INPUT)?;
         let parameter = task.definition.parameters.get(name);
@@ -278,5 +354,5 @@ fn request_body(task: &TaskView, entered: &Entries) -> String {
         is_given.then(|| (name.to_owned(), Json::Plain(typed_value(&schema, &text))))
     });
     let on = entered_hosts(entered).map(|terms| format!(r#","on":{terms}"#)).unwrap_or_default();
-    format!(r#"{{"parameters":{}{on}}}"#, Json::Object(values.collect()))
+    format!(r#"{{"parameters":{}{on}}}"#, Json::Object(values.chain(uploads).collect()))
 }

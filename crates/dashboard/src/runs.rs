@@ -10,6 +10,7 @@ use askama::Template;
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::item_label;
 use escapement_service::executions::causes::error_of;
@@ -114,7 +115,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let repeats_output = is_monitor && log.is_whole();
     let mut result = row.result_text().filter(|_| !repeats_output).map(indented).unwrap_or_default();
     let values = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
-    let mut values = values.filter(|text| *text != "{}").map(indented);
+    let mut values = values.filter(|text| *text != "{}").map(|text| indented(&concealed(text)));
     let cut = |text: &mut String| !is_full && cut_text(text, VALUE_BYTES_MAX);
     let expected = expected_end(&visitor, &row).await?;
     let is_open = !row.status.is_final();

@@ -329,7 +329,9 @@ fn kind_of<'a>(document: &'a Value, selector: &str) -> &'a str {
         ("action", _) if document["approval"].is_object() => "approval",
         ("action", _) if document["call"].is_object() => "call",
         ("action", _) if document["wait"].is_object() => "wait",
-        ("action", "process") if !document["action"]["script"].is_null() => "script",
+        ("action", "process") if ["script", "uses"].iter().any(|it| !document["action"][it].is_null()) => {
+            "script"
+        }
         ("action", "process") if document["action"]["program"].is_null() => "shell",
         ("trigger", _) if document["trigger"].is_null() => "manual",
         (_, kind) => kind,

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_domain::task::action::{ContainerAction, ProcessLimits, Pull};
+use escapement_domain::task::script::Script;
 use escapement_formats::json::shown;
 use serde::{Deserialize, Serialize};
 
@@ -123,7 +124,8 @@ impl<'a> Container<'a> {
             );
         }
         rules.allow_image(&action.image)?;
-        action.env.iter().try_for_each(|(name, value)| check_container_variable(name, value))?;
+        let mut in_file = action.env.iter().filter(|(name, _)| !is_input(action, name));
+        in_file.try_for_each(|(name, value)| check_container_variable(name, value))?;
         let mut mounts = Vec::new();
         for mount in &action.mounts {
             mounts.push(mount_option(&rules.resolve_mount(&mount.source)?, &mount.target, mount.read_only)?);
@@ -152,6 +154,9 @@ impl<'a> Container<'a> {
         let keeps_files = launch.wanted.is_some();
         let output = if launch.workspace.is_some() { WORKSPACE } else { OUTPUT_DIRECTORY };
         own.extend(keeps_files.then(|| ("ESCAPEMENT_OUTPUT_DIR".to_owned(), output.to_owned())));
+        let (inputs, in_file): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            env.clone().into_iter().partition(|(name, _)| is_input(self.action, name));
+        own.extend(inputs);
         let mut args = vec![
             "run".to_owned(),
             "--rm".to_owned(),
@@ -171,6 +176,12 @@ impl<'a> Container<'a> {
         let sandbox = launch.files.sandbox.take();
         args.extend(sandbox.filter(|sandbox| !sandbox.network).map(|_| "--network=none".to_owned()));
         args.extend(limit_options(limits));
+        let cpus = self
+            .action
+            .extension
+            .millicpus
+            .map(|count| format!("--cpus={}.{:03}", count / 1_000, count % 1_000));
+        args.extend(cpus);
         args.extend(self.mounts.iter().cloned());
         args.extend(share_attempt_files(&launch.directory, keeps_files, self.action)?);
         if let Some(workspace) = launch.workspace.as_deref().map(Path::to_string_lossy) {
@@ -181,18 +192,15 @@ impl<'a> Container<'a> {
         if let Some(token) = self.action.extension.workspace.as_ref().and_then(|it| it.token.as_deref()) {
             args.push(token::share(&self.handle.name, token)?);
         }
-        let script = self.action.extension.script.as_ref();
-        let entrypoint = match script {
-            Some(script) => {
-                &script::script_command(script, entrypoint, &Launch::script(Path::new(ATTEMPT_FILES)))
-            }
+        let entrypoint = match &self.action.extension.script {
+            Some(script) => &self.script_command(script, launch, &own, &mut args)?,
             None => entrypoint,
         };
         // Docker's option takes one word, so the others precede the command.
         args.extend(entrypoint.first().map(|program| format!("--entrypoint={program}")));
         args.push(image.clone());
         args.extend(entrypoint.iter().skip(1).chain(command).cloned());
-        let variables = env.iter().filter(|(name, _)| !name.starts_with("ESCAPEMENT_"));
+        let variables = in_file.iter().filter(|(name, _)| !name.starts_with("ESCAPEMENT_"));
         launch.stdin = Some(variables.flat_map(|(name, value)| [name.as_str(), "=", value, "\n"]).collect());
         launch.program = self.handle.engine.program.to_string_lossy().into_owned();
         launch.args = args;
@@ -201,6 +209,41 @@ impl<'a> Container<'a> {
         launch.container = Some(self.handle.clone());
         Ok(())
     }
+
+    /// The entry point that runs a script. Adds what that needs to the engine's `options`.
+    fn script_command(
+        &self,
+        script: &Script,
+        launch: &Launch,
+        variables: &BTreeMap<String, String>,
+        options: &mut Vec<String>,
+    ) -> io::Result<Vec<String>> {
+        let ContainerAction { entrypoint, extension, .. } = self.action;
+        let inside = Path::new(ATTEMPT_FILES);
+        let mut file = Launch::script(inside);
+        let imports = entrypoint.first().is_some_and(|program| script::imports_beside_itself(program));
+        if let Some(workspace) = launch.workspace.as_deref().filter(|_| imports) {
+            file =
+                inside.join(script::link_modules(&launch.directory, [workspace, Path::new(WORKSPACE)], "")?);
+            let [source, target] = [&launch.directory, inside].map(|it| it.join(script::MODULES_DIRECTORY));
+            options.push(format!("--volume={}:{}:ro,Z", source.display(), target.display()));
+        }
+
+        let mut words = Vec::new();
+        if !extension.path.is_empty() {
+            // Only the image knows its own `PATH`.
+            words.extend(["sh", "-c", r#"PATH=$0$PATH; exec "$@""#].map(String::from));
+            words.push(crate::process::search_path(&extension.path, variables));
+        }
+        words.extend(script::script_command(script, entrypoint, &file));
+        Ok(words)
+    }
+}
+
+/// The inputs of a reusable step can have several lines, so they pass through the engine's environment, where they mean nothing.
+fn is_input(action: &ContainerAction, name: &str) -> bool {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    action.extension.uses.is_some() && name.starts_with("INPUT_") && is_plain
 }
 
 fn mount_option(source: &str, target: &str, read_only: bool) -> Result<String, String> {

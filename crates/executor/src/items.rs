@@ -50,10 +50,16 @@ pub(crate) fn result_of_file(text: &str, bytes_max: usize) -> Result<String, Str
     let node = json::parse(text.as_bytes()).map_err(|error| format!("invalid JSON: {error}"))?;
     let result = node.compact();
     if result.len() > bytes_max {
-        return Err(format!("the limit is {bytes_max} bytes, but the result has {}", result.len()));
+        return Err(format!(
+            "the limit is {bytes_max} bytes, but the result has {}{LARGER_RESULTS}",
+            result.len()
+        ));
     }
     Ok(result)
 }
+
+const LARGER_RESULTS: &str =
+    "; keep more as an artifact, which a call can pass to a parameter of `type: file`";
 
 /// As [`result_of_file`]. A script may also write lines.
 pub(crate) fn result_of_program(text: &str, bytes_max: usize, is_script: bool) -> Result<String, String> {
@@ -62,7 +68,10 @@ pub(crate) fn result_of_program(text: &str, bytes_max: usize, is_script: bool) -
     }
     // The guardian cuts off a file that is far too long, perhaps at the end of a line.
     if text.len() > STEP_RESULTS_BYTES_MAX {
-        return Err(format!("the limit is {bytes_max} bytes, but the file has at least {}", text.len()));
+        return Err(format!(
+            "the limit is {bytes_max} bytes, but the file has at least {}{LARGER_RESULTS}",
+            text.len()
+        ));
     }
     result_of_file(&crate::script::result_json(text)?, bytes_max)
 }

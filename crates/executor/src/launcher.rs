@@ -81,6 +81,8 @@ pub(crate) struct Launch {
     pub(crate) stable_path: Option<StablePath>,
     /// The link through which it sees `workspace`.
     pub(crate) stable_workspace: Option<StablePath>,
+    /// The link through which it sees its temporary directory. The guardian removes it.
+    pub(crate) short_temp: Option<StablePath>,
     /// Replaces [`Launch::working_directory`], and is never removed.
     pub(crate) chosen_directory: Option<PathBuf>,
     /// As `chosen_directory`, which takes precedence, but the program owns everything in it.

@@ -81,6 +81,8 @@ pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use script::{script_command, script_file};
+#[doc(hidden)]
+pub use secrets::{BASE_URL_RULE, base_reference, diverts_credentials, secret_values};
 pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
     with_secrets,

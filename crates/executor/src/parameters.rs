@@ -59,7 +59,7 @@ pub fn check_values(values: &AttemptValues) -> Result<(), String> {
             let source = source.unwrap_or_else(|| "none was given".into());
             return Err(format!(
                 "the parameter `{name}` has no value: {source}, or the values exceed {PARAMETER_VALUES_BYTES_MAX} \
-                 bytes in total"
+                 bytes in total; a larger value must be a parameter of `type: file`"
             ));
         };
         let checked = ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(&value));

@@ -13,6 +13,7 @@ mod end;
 mod environment;
 mod eviction;
 mod fork_client;
+mod git_access;
 mod pattern;
 mod program;
 mod rules;
@@ -29,13 +30,14 @@ use std::time::Duration;
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::Action;
+use escapement_domain::task::parameter_kinds::FILES_DIRECTORY;
 use escapement_security::reloadable::Reloadable;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::cgroups::Cgroups;
-use super::launcher::LAUNCH_PROCESS;
+use super::launcher::{LAUNCH_PROCESS, Launch};
 use super::output::Transcript;
 use super::rules::ProcessRules;
 use super::secrets::{MaskingExecutor, SecretUse};
@@ -45,7 +47,7 @@ pub use artifacts::{ArtifactExchange, InputArtifact};
 use attempt::Attempt;
 use cleanup::{DirectoryGuard, remove_in_background, remove_or_warn};
 use end::note_move;
-pub(crate) use environment::own_variables;
+pub(crate) use environment::{own_variables, search_path};
 use eviction::UsedDirectories;
 pub use eviction::{evict, is_evicted};
 use fork_client::ForkClient;
@@ -170,6 +172,14 @@ impl Executor for ProcessExecutor {
 }
 
 impl MaskingExecutor for ProcessExecutor {
+    fn files_directory(&self, order: &AttemptOrder) -> Option<PathBuf> {
+        let attempt = match order.action {
+            Action::Container(..) => PathBuf::from(crate::ATTEMPT_FILES),
+            _ => self.0.work.join(attempt_name(order)),
+        };
+        Some(Launch::artifacts(&attempt).join(FILES_DIRECTORY))
+    }
+
     fn run_masked(
         &self,
         order: AttemptOrder,

@@ -20,6 +20,9 @@ use crate::launcher::{GuardianMessage, Launch};
 pub(crate) const BASH_OPTIONS: [&str; 2] = ["-eEo", "pipefail"];
 /// Chooses the default interpreter inside an image.
 const BASH_OR_SH: &str = r#"command -v bash >/dev/null && exec bash -eEo pipefail "$0"; exec sh -e "$0""#;
+/// Below an attempt's directory: see [`link_modules`].
+pub(crate) const MODULES_DIRECTORY: &str = "modules";
+const MODULES_SCRIPT: &str = "escapement-script";
 /// Precedes the number of the line that has failed.
 const FAILED_LINE: &str = "failed in line ";
 
@@ -77,6 +80,38 @@ pub(crate) fn write(
     // An image chooses its user. The attempt's directory keeps other users out.
     std::fs::set_permissions(&path, Permissions::from_mode(0o755))?;
     Ok(path)
+}
+
+/// Whether an interpreter looks for modules in the directory of its script.
+pub(crate) fn imports_beside_itself(interpreter: &str) -> bool {
+    let name = interpreter.rsplit('/').next().unwrap_or_default();
+    ["python", "pypy", "node", "nodejs"]
+        .contains(&name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
+}
+
+/// Copies an attempt's script into a directory that links to everything in its working directory, so that it imports as
+/// if it were there. A file in the workspace itself could be committed. Returns its path below the attempt's directory.
+pub(crate) fn link_modules(
+    directory: &Path,
+    [workspace, seen_as]: [&Path; 2],
+    start: &str,
+) -> io::Result<PathBuf> {
+    let modules = directory.join(MODULES_DIRECTORY);
+    std::fs::create_dir(&modules)?;
+    std::fs::set_permissions(&modules, Permissions::from_mode(0o755))?;
+    std::fs::copy(Launch::script(directory), modules.join(MODULES_SCRIPT))?;
+
+    // A link in the workspace must not make this process list another directory for the job's user.
+    let root = workspace.canonicalize()?;
+    let listed = root.join(start).canonicalize().ok().filter(|listed| listed.starts_with(&root));
+    for entry in listed.into_iter().flat_map(std::fs::read_dir).flatten() {
+        let name = entry?.file_name();
+        // Its `type` would decide for the script whether it has `require`.
+        if name != MODULES_SCRIPT && name != "package.json" {
+            std::os::unix::fs::symlink(seen_as.join(start).join(&name), modules.join(name))?;
+        }
+    }
+    Ok(Path::new(MODULES_DIRECTORY).join(MODULES_SCRIPT))
 }
 
 /// The number in the report of a failed line.
@@ -139,8 +174,14 @@ pub(crate) fn find_interpreter(
             // A configured path precedes the one that a development node has inherited.
             None => format!("{default_path}:{node_path}"),
         };
+        let advice = match own_path {
+            Some(own_path) if own_path.contains('$') => {
+                "; `$` in `env` stays text, so list the directories in `path`"
+            }
+            _ => "",
+        };
         return on_path(name, &path)
-            .ok_or_else(|| format!("there is no `{}` on the PATH of this host", shown(name)));
+            .ok_or_else(|| format!("there is no `{}` on the PATH of this host{advice}", shown(name)));
     };
     let mut allowed = listed.iter().filter(|entry| may_be_program(entry, name));
     let found = on_path(name, own_path.unwrap_or(default_path));
@@ -151,7 +192,8 @@ pub(crate) fn find_interpreter(
     match (found, own_path) {
         // Another interpreter of that name would lack what the task has put on its path, such as a virtual environment.
         (Some(found), Some(_)) => Err(format!(
-            "the task's PATH leads to {found}, which `execution.process_allow` of this host does not list"
+            "the task's PATH leads to {found}, which `execution.process_allow` of this host does not list; with the \
+             directory in `path`, the host need only allow bash"
         )),
         (found, _) => {
             allowed.find(|entry| is_executable(Path::new(entry))).cloned().ok_or_else(|| match found {

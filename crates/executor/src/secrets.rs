@@ -11,6 +11,7 @@ mod url_credentials;
 mod value_tests;
 mod values;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use escapement_actors::ports::{
@@ -18,8 +19,10 @@ use escapement_actors::ports::{
     OutputStream,
 };
 use escapement_domain::json::Json;
+use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::template::run_references;
+use escapement_domain::task::parameter_kinds::ParameterKind;
+use escapement_domain::template::{as_text, run_references};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +31,10 @@ use super::failure;
 use super::mask::Mask;
 use place::Place;
 use substitution::{Refusal, Substitution};
-pub use values::{ValueReference, chooses_credential_host, value_references};
+pub use values::{
+    BASE_URL_RULE, ValueReference, base_reference, chooses_credential_host, diverts_credentials,
+    value_references,
+};
 
 const MASKED_RESULT: &str = "warning: the result contains a secret, so later steps get `***` in its place; give them \
                              the secret in their own `env`";
@@ -73,6 +79,29 @@ pub(crate) fn parse_values(document: &str) -> Result<Json, String> {
     Json::parse(document).ok_or_else(|| "a parameter or the result of a step is nested too deep".to_owned())
 }
 
+/// The values of an attempt's secret parameters, which its node has decrypted.
+#[must_use]
+pub fn secret_values(order: &AttemptOrder) -> Vec<String> {
+    let Some(values) = &order.values else { return Vec::new() };
+    let names = Vec::from_iter(ParameterKind::Secret.names(&values.parameters));
+    let document = if names.is_empty() { None } else { Json::parse(&values.document) };
+    let value =
+        |name: &String| Some(as_text(document.as_ref()?.field("parameters")?.field(name)?).into_owned());
+    names.into_iter().filter_map(value).collect()
+}
+
+/// An attempt's values with the path of each file in its place, if there are files.
+fn with_file_paths(values: &AttemptValues, directory: &dyn Fn() -> Option<PathBuf>) -> Option<AttemptValues> {
+    ParameterKind::File.names(&values.parameters).next()?;
+    let directory = directory()?;
+    let mut document = Json::parse(&values.document)?;
+    for name in ParameterKind::File.names(&values.parameters) {
+        let path = Json::Text(directory.join(name).to_string_lossy().into_owned());
+        document.put(&format!("/parameters/{name}"), path).ok()?;
+    }
+    Some(AttemptValues { document: document.to_string(), parameters: values.parameters.clone() })
+}
+
 /// The secrets that were substituted into an action. The default is none.
 #[derive(Default)]
 pub(crate) struct SecretUse {
@@ -93,6 +122,11 @@ pub(crate) trait MaskingExecutor: Send + Sync {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished>;
+
+    /// Where an attempt will find the files of its parameters, if it gets any.
+    fn files_directory(&self, _: &AttemptOrder) -> Option<PathBuf> {
+        None
+    }
 }
 
 /// Replaces the references in an attempt's action.
@@ -104,12 +138,14 @@ pub(crate) fn substitute(
     id_tokens: &IdTokenSource,
 ) -> Result<SecretUse, AttemptFailure> {
     let id_token = |audience: &str| id_tokens(order, audience);
-    let written = url_credentials::written_in(action);
+    let mut written = url_credentials::written_in(action);
+    written.extend(secret_values(order));
     let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
     let done = values.map_err(Refusal::of_value).and_then(|values| {
         let mut substitution = Substitution::new(&order.tenant, secrets, &id_token)
             .guarded_by(guard)
-            .with_values(values.as_ref());
+            .with_values(values.as_ref())
+            .with_parameters(order.values.as_ref().map(|values| &values.parameters));
         match action {
             Action::Http(action) => substitution.apply_to_call(action)?,
             Action::Process(action) => substitution.apply_to_program(action)?,
@@ -117,8 +153,12 @@ pub(crate) fn substitute(
             Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
         }
         if let Some(mut workspace) = action.workspace().cloned() {
-            substitution.apply_to_workspace(&mut workspace)?;
-            action.change_extension(|extension| extension.workspace = Some(workspace));
+            let mut checkout = action.extension().checkout.clone();
+            substitution.apply_to_workspace(&mut workspace, checkout.as_deref_mut())?;
+            action.change_extension(|extension| {
+                extension.workspace = Some(workspace);
+                extension.checkout = checkout;
+            });
         }
         Ok(substitution.finish(&written))
     });
@@ -141,6 +181,11 @@ impl Executor for SecretInjector {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
+        let directory = || self.inner.files_directory(&order);
+        if let Some(values) = order.values.as_ref().and_then(|values| with_file_paths(values, &directory)) {
+            order.values = Some(Arc::new(values));
+        }
+
         // Moved out, because the rest of the order is borrowed while the action is modified.
         let mut action = std::mem::replace(
             &mut order.action,

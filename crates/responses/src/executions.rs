@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_formats::string_enum;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
 use escapement_service::read_models::{AttemptRow, AttemptWorker, ExecutionRow, OutputLine};
@@ -407,10 +408,9 @@ impl Execution {
             },
             matrix: row.matrix_text().and_then(escapement_formats::json::raw),
             host: row.host().map(str::to_owned),
-            parameters: row
-                .binding
-                .as_ref()
-                .and_then(|binding| escapement_formats::json::raw(binding.parameters.as_ref()?.text()?)),
+            parameters: row.binding.as_ref().and_then(|binding| {
+                escapement_formats::json::raw(&concealed(binding.parameters.as_ref()?.text()?))
+            }),
             task_version: row.task_version,
             tenant: tenant.to_owned(),
             trigger: OpenEnum::parse(row.trigger()),

@@ -36,6 +36,14 @@ def test_a_write_without_a_key_is_repeated_only_if_it_had_no_effect(call, server
     assert server.requests.qsize() == 2
 
 
+def test_an_uploaded_file_is_the_value_of_a_parameter(client):
+    action = {"type": "builtin", "operation": "noop"}
+    task = client.create_task({"name": "upload", "parameters": {"orders": {"type": "file"}}, "action": action})
+    orders = client.upload_file(task["id"], b"\0\xff\n", filename="orders.bin")
+    assert (orders["name"], orders["bytes"]) == ("orders.bin", 3)
+    assert client.run_task(task["id"], {"parameters": {"orders": orders}})["parameters"]["orders"]["bytes"] == 3
+
+
 def test_a_node_that_hangs_is_skipped(call, server):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         addresses = [f"http://127.0.0.1:{silent.getsockname()[1]}", server.url]

@@ -124,6 +124,29 @@ export async function unwrap<Data>(call: Promise<Reply<Data>>): Promise<Data> {
 }
 
 /**
+ * Uploads a file for a task's parameter of `type: file`, and returns the value to give to that parameter.
+ *
+ * @example const orders = await uploadFile(client, id, await readFile("orders.csv"), "orders.csv");
+ * @throws ApiError if the task takes no file, or the file is too large.
+ */
+export function uploadFile(
+  client: Client,
+  taskId: string,
+  content: Uint8Array,
+  filename?: string,
+): Promise<Schemas["UploadedFile"]> {
+  return unwrap(
+    client.POST("/api/scheduled-tasks/{id}/files", {
+      params: { path: { id: taskId }, query: filename === undefined ? {} : { filename } },
+      headers: { "content-type": "application/octet-stream" },
+      // The description can only call the bytes a string.
+      body: "",
+      bodySerializer: () => content,
+    }),
+  );
+}
+
+/**
  * Yields the items of all pages of a list.
  *
  * @example paginate((cursor) => client.GET("/api/executions", { params: { query: { cursor } } }))

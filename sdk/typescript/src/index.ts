@@ -1,5 +1,5 @@
 export { App, type AppOptions } from "./app.js";
-export { createClient, paginate, unwrap, type Client, type ClientOptions, type Schemas } from "./client.js";
+export { createClient, paginate, unwrap, uploadFile, type Client, type ClientOptions, type Schemas } from "./client.js";
 export type { TaskOptions } from "./definition.js";
 export * from "./errors.js";
 export type { FanInOptions } from "./fan-in.js";

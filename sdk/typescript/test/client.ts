@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { ConnectionError, createClient, unwrap } from "@escapement/sdk";
-import { addresses, noop, serve } from "./harness.js";
+import { ConnectionError, createClient, unwrap, uploadFile } from "@escapement/sdk";
+import { addresses, client, noop, serve } from "./harness.js";
 
 export function clientTests() {
   it("a write is repeated after a lost response only with an idempotency key", async (t) => {
@@ -20,6 +20,15 @@ export function clientTests() {
     const codes = ["no_leader", "unknown_outcome", "busy"];
     const address = await serve(t, (_, response) => response.writeHead(503).end(`{"code": "${codes.shift()}"}`));
     await assert.rejects(unwrap(createClient({ address }).POST("/api/ping-key/rotate")), { code: "unknown_outcome" });
+  });
+
+  it("an uploaded file is the value of a parameter", async () => {
+    const action = { type: "builtin", operation: "noop" } as const;
+    const body = { name: "upload", trigger: { type: "manual" }, parameters: { orders: { type: "file" } }, action } as const;
+    const { id } = await unwrap(client.POST("/api/scheduled-tasks", { body }));
+    const orders = await uploadFile(client, id, Uint8Array.of(0, 255, 10), "orders.bin");
+    assert.deepEqual([orders.name, orders.bytes], ["orders.bin", 3]);
+    await unwrap(client.POST("/api/scheduled-tasks/{id}/run", { params: { path: { id } }, body: { parameters: { orders } } }));
   });
 
   it("a node that hangs is skipped, and retries end", async (t) => {

@@ -11,7 +11,8 @@ use crate::task::retry_on::{Numbers, RetryOn};
 use crate::task::rules::{After, Requirement, Rules};
 use crate::task::script::Script;
 use crate::workflow::{
-    Approval, Axis, Call, CallAuthor, Plan, PlannedStep, Step, StepWork, Workspace, WorkspaceRun,
+    Approval, Axis, Call, CallAuthor, CheckoutOptions, Plan, PlannedStep, Step, StepWork, Workspace,
+    WorkspaceRun,
 };
 
 footprint! {
@@ -87,8 +88,12 @@ footprint! {
         flat: is_join, allows_failure, workspace, split, is_whole_task, reads_commit;
     }
     ActionExtension, 304 {
-        heap: script, inherited, workspace;
-        flat: reboots;
+        heap: script, inherited, workspace, uses, path, checkout;
+        flat: reboots, millicpus;
+    }
+    CheckoutOptions, 56 {
+        heap: ssh_key, known_hosts;
+        flat: lfs, submodules;
     }
     HttpAction, 120 {
         heap: method, url, headers, body;

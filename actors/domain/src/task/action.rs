@@ -216,6 +216,15 @@ impl ProcessAction {
         self.directory.as_deref().filter(|path| !path.starts_with(['/', '~']))
     }
 
+    /// The program that its host starts, and must allow. The interpreter of a script with a `path` may be any file that
+    /// the task has put there, so a shell looks it up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn started_program(&self) -> &str {
+        let is_looked_up = !self.extension.path.is_empty() && !self.program.starts_with('/');
+        if is_looked_up { "bash" } else { &self.program }
+    }
+
     /// A program without arguments, variables or input.
     #[must_use]
     pub fn new(program: impl Into<String>) -> Self {
@@ -277,6 +286,8 @@ impl ContainerAction {
             ("artifacts", !self.artifacts.is_empty()),
             ("junit", self.junit.is_some()),
             ("limits.cpu_time", self.limits.cpu_time.is_some()),
+            ("limits.cpus", self.extension.millicpus.is_some()),
+            ("path", !self.extension.path.is_empty()),
             ("limits.open_files", self.limits.open_files.is_some()),
             ("limits.processes", self.limits.processes.is_some()),
         ];

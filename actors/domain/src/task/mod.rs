@@ -19,6 +19,8 @@ pub mod forecast;
 pub mod inputs;
 pub mod listening;
 mod misfire;
+#[doc(hidden)]
+pub mod parameter_kinds;
 pub mod parameters;
 pub mod plan;
 pub mod retry_on;

@@ -202,7 +202,7 @@ impl Requirement {
         match action {
             Action::Workflow { .. } => Self::Workflow { since: Since },
             Action::Http(_) => Self::Http,
-            Action::Process(process) => Self::Process(process.program.as_str().into()),
+            Action::Process(process) => Self::Process(process.started_program().into()),
             Action::Container(container, _) => Self::Container(container.image.as_str().into(), Since),
             Action::Queue { queue, .. } => Self::Queue(queue.as_str().into()),
             Action::Builtin { .. } => Self::Builtin,

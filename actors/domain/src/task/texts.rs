@@ -13,7 +13,7 @@ use super::script::{InterpreterSource, Script};
 use super::trigger::Trigger;
 use crate::agent::{HostSelector, Hosts};
 use crate::extension::{ActionExtension, DefinitionExtension, StepExtension, TriggerExtension};
-use crate::workflow::{Approval, Axis, Call, CallAuthor, Step, StepWork, Workspace};
+use crate::workflow::{Approval, Axis, Call, CallAuthor, CheckoutOptions, Step, StepWork, Workspace};
 
 /// The owner of the texts of a task's workspace. Each action has a copy of them, so they are visited repeatedly.
 pub const WORKSPACE: &str = "/workspace";
@@ -180,8 +180,14 @@ impl Definition {
             title,
             extension,
         } = self;
-        let DefinitionExtension { has_env: _, triggers, reads_previous: _, host_order: _, offsets: _ } =
-            &**extension;
+        let DefinitionExtension {
+            has_env: _,
+            triggers,
+            reads_previous: _,
+            host_order: _,
+            offsets: _,
+            has_special_values: _,
+        } = &**extension;
 
         // Every execution shows its parameters and its cause, so a mask on their sources would hide nothing.
         for Parameter { schema: _, default: _, from: _ } in parameters.values() {}
@@ -399,12 +405,27 @@ fn interpreter_field(extension: &ActionExtension) -> Option<&'static str> {
 }
 
 fn visit_extension(extension: &mut ActionExtension, fields: &mut Fields<'_>) {
-    let ActionExtension { script, inherited: _, workspace, reboots: _ } = extension;
+    let ActionExtension {
+        script,
+        inherited: _,
+        workspace,
+        reboots: _,
+        uses: _,
+        path,
+        checkout,
+        millicpus: _,
+    } = extension;
+    fields.items("path", NAME, path);
     if let Some(Script { text, interpreter: _ }) = script {
         fields.text("script", Class(Content::Words, References::Literal), text);
     }
     if let Some(workspace) = workspace {
         workspace.visit_texts(fields.visitor);
+    }
+    if let Some(CheckoutOptions { lfs: _, submodules: _, ssh_key, known_hosts }) = checkout.as_deref_mut() {
+        let mut fields = Fields { owner: WORKSPACE, visitor: fields.visitor };
+        fields.optional("ssh_key", INPUT, ssh_key);
+        fields.optional("known_hosts", INPUT, known_hosts);
     }
 }
 

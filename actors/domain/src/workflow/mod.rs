@@ -25,6 +25,8 @@ pub use plan::{Plan, PlannedStep};
 pub use rollout::{HostOrder, KeptRollout};
 #[doc(hidden)]
 pub use waiting::{AwaitedEvent, Poll, Wait};
+#[doc(hidden)]
+pub use workspace::CheckoutOptions;
 pub(crate) use workspace::add_set_up;
 pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};
 

@@ -37,6 +37,20 @@ pub struct Workspace {
     pub run: Option<WorkspaceRun>,
 }
 
+/// What a checkout includes, and how it signs in with SSH.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct CheckoutOptions {
+    /// Whether it fetches the files of Git LFS. If that is left open, it warns of pointers.
+    pub lfs: Option<bool>,
+    /// Whether it fetches submodules. If that is left open, it notes that there are some.
+    pub submodules: Option<bool>,
+    /// A reference to the secret with a private key.
+    pub ssh_key: Option<String>,
+    /// The only host keys that it accepts.
+    pub known_hosts: Option<String>,
+}
+
 /// What an attempt must know about its run's workspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -88,6 +102,7 @@ impl Workspace {
         let mut git = ProcessAction::new(Self::GIT);
         git.extension.change(|extension| {
             extension.workspace = Some(Self { is_set_up: true, ..self.clone() });
+            extension.checkout.clone_from(&action.extension().checkout);
         });
 
         // The variables of a container describe its image, and not the host.

@@ -162,6 +162,8 @@ struct Variables<'a> {
     secret_name: &'a str,
     entries: Vec<Value>,
     secret: Map<String, Value>,
+    /// The values of secret parameters.
+    hidden: &'a [String],
 }
 
 /// Kubernetes would expand `$(NAME)`.
@@ -170,8 +172,12 @@ fn escaped(text: &str) -> String {
 }
 
 impl Variables<'_> {
+    fn is_public(&self, written: &str, value: &str) -> bool {
+        references(written).is_empty() && !self.hidden.iter().any(|hidden| value.contains(hidden))
+    }
+
     fn add(&mut self, name: &str, written: &str, value: &str) {
-        if references(written).is_empty() {
+        if self.is_public(written, value) {
             return self.entries.push(json!({ "name": name, "value": escaped(value) }));
         }
         let key = format!("value-{}", self.secret.len());
@@ -183,7 +189,7 @@ impl Variables<'_> {
     fn words(&mut self, written: &[String], values: &[String]) -> Value {
         let mut words = Vec::new();
         for (written, value) in written.iter().zip(values) {
-            if references(written).is_empty() {
+            if self.is_public(written, value) {
                 words.push(escaped(value));
             } else {
                 let name = format!("ESCAPEMENT_ARGUMENT_{}", self.secret.len());
@@ -277,14 +283,17 @@ impl JobBuilder<'_> {
         };
         let (namespace, mut template) = self.allowed(&written).map_err(not_allowed)?;
         let (secrets, tokens) = (std::mem::take(&mut order.secrets), std::mem::take(&mut order.id_tokens));
-        let masked: Vec<String> = secrets.values().chain(tokens.values()).flatten().cloned().collect();
+        let mut masked: Vec<String> = secrets.values().chain(tokens.values()).flatten().cloned().collect();
         let (order, name) = (attempt_order(id, order), name_of(id));
+        let hidden = escapement_executor::secret_values(&order);
+        masked.extend_from_slice(&hidden);
         let (action, own) = prepare_remote_container(
             &order,
             &(Arc::new(move |_: &str, name: &str| sent(&secrets, "secret", name)) as _),
             &(Arc::new(move |_: &_, audience: &str| sent(&tokens, "ID token for", audience)) as _),
         )?;
-        let mut variables = Variables { secret_name: &name, entries: Vec::new(), secret: Map::new() };
+        let mut variables =
+            Variables { secret_name: &name, entries: Vec::new(), secret: Map::new(), hidden: &hidden };
         let container = main_container(&mut template).map_err(not_allowed)?;
         variables.pass(container, [&written, &action], own).map_err(not_allowed)?;
         let container = text(&container["name"]).to_owned();

@@ -46,6 +46,7 @@ pub struct Contents {
     /// The encryption key, and its wrapped form that is stored in the backup.
     key: Option<(DataKeys, WrappedKeys)>,
     files: Option<FileSource>,
+    uploads: Option<FileSource>,
 }
 
 impl std::fmt::Debug for Contents {
@@ -76,7 +77,7 @@ impl Contents {
         // These never change, so a later state has the same.
         let numbers = (0..).map(TenantId).take(state.tenants().len());
         let arrived_after = machine.read(|later| numbers.map(|tenant| later.chain_begin(tenant)).collect());
-        Self { manifest, state, arrived_after, events, hold, key: None, files: None }
+        Self { manifest, state, arrived_after, events, hold, key: None, files: None, uploads: None }
     }
 
     /// Encrypts the backup with a fresh key, wrapped by the master key. It stays unencrypted without a master
@@ -96,6 +97,13 @@ impl Contents {
     #[must_use]
     pub fn with_files(self, files: FileSource) -> Self {
         Self { files: Some(files), ..self }
+    }
+
+    /// Includes the files of parameters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_uploads(self, uploads: FileSource) -> Self {
+        Self { uploads: Some(uploads), ..self }
     }
 
     /// The manifest.
@@ -136,7 +144,7 @@ impl Contents {
     }
 
     fn write(self, to: &mut dyn Write, must_decode: bool) -> io::Result<()> {
-        let Self { manifest, state, arrived_after, events, hold, key, files } = self;
+        let Self { manifest, state, arrived_after, events, hold, key, files, uploads } = self;
         let mut writer = Writer::begin(to)?;
         writer.section(Kind::Manifest, &[manifest.to_json().to_string().as_bytes()])?;
         if let Some((keys, wrapped)) = key {
@@ -156,10 +164,12 @@ impl Contents {
             let begin = pruned.filter(|pruned| pruned.sequence > 0).unwrap_or(arrived_after);
             write_chain(&mut writer, tenant, begin, head, &events)?;
         }
-        if let Some(files) = files {
-            drop(hold);
+        drop(hold);
+        if files.is_some() {
             writer.section(Kind::HasFiles, &[])?;
-            for tenant in tenants {
+        }
+        for files in files.into_iter().chain(uploads) {
+            for tenant in tenants.clone() {
                 files(tenant, &mut |file| writer.section(Kind::File, &[&codec::encode(&file)]))?;
             }
         }

@@ -114,8 +114,9 @@ pub struct Backup {
     heading: BaseHeader,
     /// The blocks of each tenant, by the sequence of their first record.
     chains: BTreeMap<TenantId, BTreeMap<u64, SectionLocation>>,
-    /// The output and artifacts of attempts, if they were included.
-    files: Option<Vec<SectionLocation>>,
+    /// The files of parameters, and the output and artifacts of attempts if `has_files`.
+    files: Vec<SectionLocation>,
+    has_files: bool,
 }
 
 /// The result of a successful verification.
@@ -150,7 +151,7 @@ impl Backup {
         let manifest = manifest.ok_or(BackupError::Disordered("it has no valid manifest"))?;
         let mut state = Vec::new();
         let mut base = Vec::new();
-        let (mut wrapped, mut files) = (None, None::<Vec<_>>);
+        let (mut wrapped, mut files, mut has_files) = (None, Vec::new(), false);
         let mut chains = BTreeMap::<_, BTreeMap<_, _>>::new();
         loop {
             let section = reader.section()?;
@@ -159,8 +160,8 @@ impl Backup {
             match section.kind {
                 Kind::State => state.push(location),
                 Kind::Base => base.push(location),
-                Kind::HasFiles => files = Some(Vec::new()),
-                Kind::File => files.get_or_insert_default().push(location),
+                Kind::HasFiles => has_files = true,
+                Kind::File => files.push(location),
                 Kind::Events => {
                     let (tenant, first) = parse_block_header(&section.content)
                         .ok_or(BackupError::Disordered("a block of events has no valid header"))?;
@@ -181,7 +182,7 @@ impl Backup {
         }
         drop(reader);
         let (keys, heading) = Default::default();
-        let backup = Self { file, manifest, wrapped, keys, state, base, heading, chains, files };
+        let backup = Self { file, manifest, wrapped, keys, state, base, heading, chains, files, has_files };
         if backup.wrapped.is_some() { Ok(backup) } else { backup.with_heading() }
     }
 
@@ -262,11 +263,18 @@ impl Backup {
     /// Whether it includes the output and artifacts of attempts.
     #[must_use]
     pub fn has_files(&self) -> bool {
-        self.files.is_some()
+        self.has_files
+    }
+
+    /// Whether a restore needs a store of artifacts, if only for the files of parameters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_artifact_store(&self) -> bool {
+        self.has_files || !self.files.is_empty()
     }
 
     pub(super) fn attempt_files(&self) -> impl Iterator<Item = Result<AttemptFile, BackupError>> + '_ {
-        self.files.iter().flatten().map(|location| {
+        self.files.iter().map(|location| {
             let file = codec::decode::<_, CONTENT_BYTES_MAX>("file of an attempt", &self.read(*location)?);
             file.map_err(|_| BackupError::Disordered("a file of an attempt cannot be read"))
         })

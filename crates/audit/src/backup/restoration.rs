@@ -24,6 +24,7 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::shard::{ShardRequest, original_of};
+use escapement_domain::task::parameter_kinds::Upload;
 use escapement_domain::task::plan::TimetableError;
 use escapement_domain::timestamp::{Stamp, Timestamp};
 use escapement_raft::{Address, Foundation};
@@ -173,14 +174,17 @@ pub async fn restore_with(
     let read_models = Projections::start(machine.clone(), storage, files)?;
     fill(&read_models, backup.clone(), &machine, progress).await?;
     let (stamp, format) = (Stamp::from(options.now), extras.format.unwrap_or(codec::VERSION));
-    let artifacts = extras.artifacts.filter(|_| backup.has_files());
+    let artifacts = extras.artifacts.filter(|_| backup.needs_artifact_store());
+    let has_files = artifacts.is_some() && backup.has_files();
     machine.settle(|state, index| {
-        Ok::<_, TimetableError>(state.begin_restore(index, stamp, format, artifacts.is_some()))
+        Ok::<_, TimetableError>(state.begin_restore(index, stamp, format, has_files))
     })?;
     if let Some(artifacts) = artifacts {
         // The backup also has the files of attempts after the restored point.
-        let is_restored =
-            |key: ArtifactKey| machine.read(|state| state.is_inherited_token(key.tenant, key.token));
+        let is_restored = |key: ArtifactKey| {
+            Upload::bytes_of_token(key.token).is_some()
+                || machine.read(|state| state.is_inherited_token(key.tenant, key.token))
+        };
         restore_files(&backup, is_restored, read_models.output(), &*artifacts).await?;
     }
     let relocations = machine.read(relocations);

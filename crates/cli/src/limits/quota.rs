@@ -57,7 +57,7 @@ pub(crate) struct Bounds {
     /// Maximum number of unfinished executions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     open_executions: Option<u32>,
-    /// Maximum size of the tenant's events on each node, in bytes
+    /// Maximum size of the tenant's events and uploaded files on each node, in bytes
     #[arg(long, value_name = "BYTES")]
     stored_bytes: Option<u64>,
 }

@@ -16,4 +16,5 @@ pub(crate) mod task_run;
 pub(crate) mod task_selection;
 pub(crate) mod task_view;
 pub mod trial;
+mod uploads;
 pub(crate) mod versions;

@@ -1,6 +1,7 @@
 //! `task run`: starts tasks with values for their parameters, and waits for their executions.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -24,11 +25,13 @@ use serde_json::value::RawValue;
 use super::task::ResolvedTask;
 use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
+use super::uploads::upload_files;
 use crate::executions::causes::causes_of;
 use crate::executions::correction::with_fields;
 use crate::executions::execution::with_summary;
 use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
+use crate::secrets::secret;
 use crate::workflows::host_grid::{NAMES_IN_LINE_MAX, host_names};
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
@@ -42,9 +45,12 @@ pub(crate) const FAILED_POLLS_MAX: u32 = 60;
 pub(crate) struct RunOptions {
     #[command(flatten)]
     tasks: TaskSelection,
-    /// A value for a parameter, converted to the type of its schema; JSON for a list or an object
+    /// A value for a parameter, converted to the type of its schema; JSON for a list or an object, and a path for a file
     #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     parameters: Vec<(String, String)>,
+    /// Read the value of a secret parameter from a file, or from standard input with `-`, so that no command line has it
+    #[arg(long = "secret-param", value_name = "NAME=FILE", value_parser = parse_assignment)]
+    secret_parameters: Vec<(String, String)>,
     /// Run only on those of the task's hosts that have one of these names and all of these labels, such as web-1 or
     /// zone=eu. Can be repeated or separated by commas
     #[arg(long, value_name = "NAME|LABEL", value_delimiter = ',')]
@@ -99,7 +105,11 @@ pub(crate) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<
 
 impl RunOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let given = by_name(&self.parameters)?;
+        let mut parameters = self.parameters.clone();
+        for (name, file) in &self.secret_parameters {
+            parameters.push((name.clone(), secret::value(Some(Path::new(file)))?));
+        }
+        let given = by_name(&parameters)?;
         if self.on.iter().any(|term| term.trim().is_empty()) {
             return Err(Failure::Usage(
                 "--on has an empty value: give a host or a label, such as web-1 or zone=eu".into(),
@@ -146,8 +156,19 @@ impl RunOptions {
         client: &Client,
     ) -> Result<ApiResponse, Failure> {
         let mut fields = self.options();
+        let is_public = |name: &&String| declared.get(*name).is_some_and(|schema| schema["secret"] != true);
+        if let Some(name) = self.secret_parameters.iter().map(|(name, _)| name).find(is_public) {
+            let text = format!(
+                "--secret-param: the task does not declare `{}` as secret, so its value would be recorded",
+                visible(name)
+            );
+            return Err(Failure::Usage(text));
+        }
         if !given.is_empty() {
-            fields.insert("parameters".into(), typed_values(declared, given));
+            let mut values = typed_values(declared, given);
+            let is_file = |name: &str| declared.get(name).is_some_and(|schema| schema["type"] == "file");
+            upload_files(&mut values, &is_file, &task.0.to_string(), client).await?;
+            fields.insert("parameters".into(), values);
         }
         client.execute(&with_fields(Request::post(task.path(&["run"])).with_fresh_key()?, fields)).await
     }
@@ -191,6 +212,17 @@ impl RunOptions {
                 "no task with the label `{label}` has a parameter `{name}`"
             )));
         }
+        let is_mixed = |name: &str| {
+            let schemas = tasks.iter().filter_map(|task| task.definition.parameters.get(name));
+            schemas.clone().any(|it| it["secret"] == true) && schemas.clone().any(|it| it["secret"] != true)
+        };
+        if let Some(name) = given.keys().find(|name| is_mixed(name)) {
+            return Err(Failure::stopped(format!(
+                "`{}` is secret in only some of these tasks, and the others would record its value",
+                visible(name)
+            )));
+        }
+
         let waits = self.wait || self.follow;
         let mut outcomes = Outcomes::default();
         let mut started = Vec::new();

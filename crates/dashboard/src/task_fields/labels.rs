@@ -138,6 +138,8 @@ const ACTION: &[Label] = &[
     )
     .with(Script)
     .of("script container"),
+    label("action.uses", "Or a standard step", "`sql`, `ssh`, `mail` or `python`").of("script container"),
+    label("action.with", "Inputs of that step", "YAML, such as `query: select 1`").of("script container"),
     label("action.operation", "Operation", ""),
     label("action.parameters", "Operation settings", "YAML, such as `directory: /backups`"),
     label("call.task", "Called task", "Its name or id"),
@@ -155,6 +157,7 @@ const ACTION: &[Label] = &[
 ];
 
 const ACTION_OPTIONS: &[Label] = &[
+    label("action.base_url", "Base URL", "Such as `{{secrets.server}}`; the URL is then a path"),
     label("action.headers", "Headers", "One `Name=value` per line"),
     label("action.body", "Body", "JSON or YAML"),
     label("action.completion", "An attempt ends with the", ""),
@@ -162,6 +165,7 @@ const ACTION_OPTIONS: &[Label] = &[
     label("action.env", "Environment variables", "One `NAME=value` per line"),
     label("action.interpreter", "Interpreter of the script", "Such as `python3`; one argument per line")
         .of("script container"),
+    label("action.path", "First in the PATH", "One directory per line, such as `.venv/bin`"),
     label("action.directory", "Working directory", "Default: a temporary one"),
     label("action.user", "Run as user", ""),
     label("action.stdin", "Standard input", "").with(Script),
@@ -176,6 +180,7 @@ const ACTION_OPTIONS: &[Label] = &[
     label("action.kubernetes.template", "Pod template", "`spec: {nodeSelector: {pool: batch}}`"),
     label("action.kill_grace", "Time to clean up", "Between SIGTERM and SIGKILL, such as `1m`"),
     label("action.limits.cpu_time", "CPU time limit", "Such as `10m`"),
+    label("action.limits.cpus", "Processors", "Such as `0.5`").of("container"),
     label("action.limits.memory", "Memory limit", "In bytes"),
     label("action.limits.open_files", "Open files limit", ""),
     label("action.limits.output", "Stored output limit", "In bytes"),
@@ -278,6 +283,10 @@ const WORKSPACE: &[Label] = &[
     label("workspace.git", "Repository", "The URL to check out"),
     label("workspace.ref", "Branch, tag or commit", "Default: the default branch"),
     label("workspace.token", "Repository token", "Such as `{{secrets.git}}`"),
+    label("workspace.ssh_key", "SSH key", "Such as `{{secrets.deploy-key}}`"),
+    label("workspace.known_hosts", "Known hosts", "Default: those of the job's user").with(Script),
+    label("workspace.lfs", "Fetch the files of Git LFS", ""),
+    label("workspace.submodules", "Fetch submodules", ""),
     label("workspace.depth", "Commits to fetch", "0 for all. Default: 1"),
 ];
 

@@ -5,10 +5,12 @@ use std::mem::take;
 use std::ops::RangeInclusive;
 
 use escapement_domain::codec::Since;
+use escapement_domain::extension::ActionExtension;
 use escapement_domain::limits::NAME_BYTES_MAX;
 use escapement_domain::task::action as domain;
 use escapement_domain::task::script::InterpreterSource;
 use escapement_domain::timestamp::Span;
+use escapement_executor::base_reference;
 use escapement_formats::json::{Encode, Field, Fields, Node, ValidationErrors, raw};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -19,7 +21,7 @@ use super::kubernetes::KubernetesJob;
 use super::program::{self, PATH_BYTES_MAX, is_program};
 use super::program_limits::Limits;
 use super::steps::{self, OrderedSteps, WorkflowStep};
-use super::{TaskNames, ValidationContext, http_call, names};
+use super::{TaskNames, ValidationContext, http_call, names, reusable, task_env};
 
 /// The allowed lengths of a report's period.
 pub const REPORT_PERIODS: RangeInclusive<Span> = Span::hours(1)..=Span::hours(92 * 24);
@@ -36,9 +38,13 @@ pub(crate) enum Action {
         /// The HTTP method. Default: `POST`.
         #[serde(default)]
         method: String,
-        /// An absolute http or https URL.
+        /// An absolute http or https URL, or the path that follows `base_url`.
         #[schema(example = "https://runner.example/suites/7")]
         url: String,
+        /// The start of the URL, such as `{{secrets.server}}`. A value without an `enum` can stand here only if the call sends
+        /// no credentials.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        base_url: Option<String>,
         /// Headers to send in addition to the scheduler's own.
         #[serde(default)]
         headers: BTreeMap<String, String>,
@@ -74,6 +80,17 @@ pub(crate) enum Action {
         /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         interpreter: Vec<String>,
+        /// The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
+        /// may then leave `script` out.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        uses: Option<String>,
+        /// The inputs of that step. Responses have them in `env`, as `INPUT_NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        with: Option<()>,
+        /// Directories that come first in its `PATH`. A relative one is in the workspace.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        path: Vec<String>,
         /// Environment variables to set in addition to the scheduler's own.
         #[serde(default)]
         env: BTreeMap<String, String>,
@@ -145,6 +162,17 @@ pub(crate) enum Action {
         /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         interpreter: Vec<String>,
+        /// The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
+        /// may then leave `script` out.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        uses: Option<String>,
+        /// The inputs of that step. Responses have them in `env`, as `INPUT_NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<Object>)]
+        with: Option<()>,
+        /// Directories that come first in its `PATH`. A relative one is in the workspace.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        path: Vec<String>,
         /// Environment variables to set in addition to the scheduler's own. A value is a single line.
         #[serde(default)]
         env: BTreeMap<String, String>,
@@ -204,11 +232,13 @@ impl From<domain::Action> for Action {
         let inherited = action.extension().inherited.clone();
         action.env_mut().into_iter().for_each(|env| env.retain(|name, _| !inherited.contains(name)));
         let (script, interpreter) = take_script(&mut action);
+        let ActionExtension { uses, path, millicpus, .. } = action.extension().clone();
 
         let json = |text: Option<String>| text.as_deref().and_then(raw);
         match action {
-            domain::Action::Http(http) => Self::Http {
+            domain::Action::Http(mut http) => Self::Http {
                 method: http.method,
+                base_url: base_reference(&http.url).map(|end| http.url.drain(..end).collect()),
                 url: http.url,
                 headers: http.headers,
                 body: json(http.body),
@@ -229,9 +259,12 @@ impl From<domain::Action> for Action {
                 args: process.args,
                 script,
                 interpreter,
+                uses,
+                with: None,
+                path,
                 env: process.env,
                 stdin: process.stdin,
-                limits: process.limits.into(),
+                limits: Limits::of(process.limits, None),
                 user: process.user,
                 directory: process.directory,
                 artifacts: process.artifacts,
@@ -255,9 +288,12 @@ impl From<domain::Action> for Action {
                 entrypoint: container.entrypoint,
                 script,
                 interpreter,
+                uses,
+                with: None,
+                path,
                 env: container.env,
                 mounts: container.mounts.into_iter().map(Into::into).collect(),
-                limits: container.limits.into(),
+                limits: Limits::of(container.limits, millicpus),
                 pull: container.pull.into(),
                 artifacts: container.artifacts,
                 junit: container.junit,
@@ -308,11 +344,12 @@ pub(super) fn read_of_task(
     task.refuse("outputs", advice, errors);
     let finally = task.take("finally");
     let script = task.take("script");
+    let has_step = task.has("uses");
     let Some(steps) = task.take("steps") else {
         if let Some(finally) = finally {
             errors.add(&finally.pointer, "`finally` requires `steps`; make the action a step");
         }
-        let Some(script) = script else {
+        if script.is_none() && !has_step {
             let Some(action) = task.take("action") else {
                 return missing_work(
                     task,
@@ -321,11 +358,12 @@ pub(super) fn read_of_task(
                 );
             };
             return read(&action, context, names, errors);
-        };
-        if task.take("action").is_some() {
-            errors.add(&script.pointer, "`script` replaces `action`: leave one of them out");
         }
-        return read_script(&script, task, context, errors);
+        if task.take("action").is_some() {
+            let field = if script.is_some() { "script" } else { "uses" };
+            errors.add(task.pointer_to(field), format!("`{field}` replaces `action`: leave one of them out"));
+        }
+        return read_script(script.as_ref(), task, None, context, errors);
     };
     if task.take("action").is_some() {
         errors.add(&steps.pointer, "`steps` replaces `action`: leave one of them out");
@@ -334,10 +372,17 @@ pub(super) fn read_of_task(
     if let Some(script) = script {
         errors.add(&script.pointer, "a task has either `script` or `steps`; make the script a step");
     }
-    let directory = task.take("directory");
-    let mut workflow = steps::read(&steps, finally.as_ref(), context, names, errors)?;
+    let [directory, path, image] = ["directory", "path", "image"].map(|name| task.take(name));
+    let of_steps = task_env::context_of_steps(path.as_ref(), context);
+    let mut workflow = steps::read(&steps, finally.as_ref(), image.as_ref(), &of_steps, names, errors)?;
     if let Some(directory) = directory {
-        super::task_env::inherit_directory(&mut workflow, &directory, errors);
+        task_env::inherit_directory(&mut workflow, &directory, errors);
+    }
+    if let Some(path) = path {
+        task_env::inherit_path(&mut workflow, &path, context, errors);
+    }
+    if let Some(image) = image {
+        task_env::check_image(&workflow, &image, errors);
     }
     Some(workflow)
 }
@@ -358,23 +403,40 @@ pub(super) fn missing_work<T>(
     errors: &mut ValidationErrors,
 ) -> Option<T> {
     errors.add(owner.pointer_to("action"), detail);
-    for name in ["interpreter", "env", "image", "directory", "user", "limits", "artifacts", "junit"] {
+    for name in [
+        "script",
+        "uses",
+        "interpreter",
+        "env",
+        "image",
+        "directory",
+        "user",
+        "limits",
+        "artifacts",
+        "junit",
+        "path",
+        "with",
+    ] {
         owner.take(name);
     }
     None
 }
 
-/// Reads a `script` that stands in place of `action`, with the fields beside it.
+/// Reads a `script` or a `uses` that stands in place of `action`, with the fields beside it. `image` is that of its task.
 pub(super) fn read_script(
-    script: &Field<'_>,
+    script: Option<&Field<'_>>,
     owner: &mut Fields<'_>,
+    image: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
-    match owner.take("image") {
-        Some(image) => container::read(owner, Some(image), Some(script), context, errors),
-        None => program::read(owner, script, Some(script), context, errors).map(domain::Action::Process),
-    }
+    reusable::read(script, owner, errors, &mut |script, owner, errors| {
+        let own = owner.take("image");
+        match own.as_ref().or(image) {
+            Some(image) => container::read(owner, Some(image), script, context, errors),
+            None => program::read(owner, script?, script, context, errors).map(domain::Action::Process),
+        }
+    })
 }
 
 /// Reads the action of a step.
@@ -404,18 +466,22 @@ fn read(
         "http" => http_call::read(&mut fields, errors).map(domain::Action::Http),
         "process" => {
             let script = fields.take("script");
-            program::read(&mut fields, &kind, script.as_ref(), context, errors).map(domain::Action::Process)
+            reusable::read(script.as_ref(), &mut fields, errors, &mut |script, fields, errors| {
+                program::read(fields, &kind, script, context, errors).map(domain::Action::Process)
+            })
         }
         "container" => {
             let image = fields.required("image", errors);
             let script = fields.take("script");
-            container::read(&mut fields, image, script.as_ref(), context, errors)
+            reusable::read(script.as_ref(), &mut fields, errors, &mut |script, fields, errors| {
+                container::read(fields, image.as_ref(), script, context, errors)
+            })
         }
         "builtin" => builtin(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
         "workflow" => fields
             .required("steps", errors)
-            .and_then(|field| steps::read(&field, None, context, names, errors)),
+            .and_then(|field| steps::read(&field, None, None, context, names, errors)),
         other => {
             kind.unknown(other, "an action", &AVAILABLE, errors);
             return None;

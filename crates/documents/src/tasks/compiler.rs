@@ -18,8 +18,8 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 use super::action::is_placeholder;
 use super::{
     Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
-    http_call, inputs, no_occurrence_error, offline, parameters, predecessors, rates, references,
-    step_references, task_env, trigger_settings, trigger_values, waiting, watermarks, workspace,
+    http_call, inputs, no_occurrence_error, offline, parameter_kinds, parameters, predecessors, rates,
+    references, step_references, task_env, trigger_settings, trigger_values, waiting, watermarks, workspace,
     written_pointer,
 };
 
@@ -121,7 +121,7 @@ fn distribute(
         task_env::inherit(&mut definition, &env, &context.rules.env_deny, task, errors);
     }
     if let Some(shared) = shared {
-        workspace::inherit(&mut definition, shared, context);
+        workspace::inherit(&mut definition, shared, task, context);
         if errors.is_empty() && definition.workspace().is_none() {
             errors.add(
                 task.pointer_to("workspace"),
@@ -174,6 +174,7 @@ fn resolve(
     }
     waiting::check(definition, task, !unread.lacks("parameters"), errors);
     references::check(definition, task, unread, errors);
+    parameter_kinds::check(definition, task, errors);
 }
 
 fn check_whole(

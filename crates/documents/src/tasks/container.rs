@@ -13,8 +13,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::ValidationContext;
-use super::program::{arguments, environment};
+use super::program::{arguments, environment, search_path};
 use super::program_limits::Limits;
+use super::reusable::input_pointer;
 
 /// Maximum number of mounts of a container.
 const MOUNTS_MAX: usize = 64;
@@ -58,12 +59,13 @@ impl From<domain::Pull> for ImagePull {
 /// Reads a container action.
 pub(super) fn read(
     fields: &mut Fields<'_>,
-    image: Option<Field<'_>>,
+    image: Option<&Field<'_>>,
     script: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
-    let image = image.and_then(|field| checked(&field, check_image, errors));
+    let image = image.and_then(|field| checked(field, check_image, errors));
+    let is_command = script.is_none();
     let script = script.map(|field| super::script::read(field, fields, &["command", "entrypoint"], errors));
     let (script, command, entrypoint) = match script {
         Some(script) => {
@@ -74,7 +76,17 @@ pub(super) fn read(
             (None, fields.read("command", errors, arguments), fields.read("entrypoint", errors, arguments))
         }
     };
-    let env = fields.read("env", errors, variables);
+    let path = fields.read("path", errors, |field, errors| search_path(field, &EnvDeny::default(), errors));
+    if path.as_ref().is_some_and(|path| !path.is_empty()) && is_command {
+        errors.add(fields.pointer_to("path"), "in a container, `path` requires `script`");
+    }
+    if path.iter().flatten().any(|directory| directory.starts_with('~')) {
+        errors.add(
+            fields.pointer_to("path"),
+            "the home directory in an image is not known; write its path out",
+        );
+    }
+    let env = fields.read("env", errors, |field, errors| variables(field, !is_command, errors));
     let mounts = fields.read("mounts", errors, mounts);
     let limits = fields
         .read("limits", errors, |field, errors| Limits::read(field, context.rules.output_bytes_max, errors));
@@ -88,19 +100,21 @@ pub(super) fn read(
     let artifacts = fields.read("artifacts", errors, super::program::patterns);
     let junit = fields.read("junit", errors, super::program::pattern);
     let kubernetes = fields.read("kubernetes", errors, super::kubernetes::read);
+    let mut extension = super::script::extension(script, path);
+    extension.change(|extension| extension.millicpus = limits.as_ref().and_then(|it| it.cpus).map(|it| it.0));
     let container = ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
         entrypoint: entrypoint.unwrap_or_default(),
         env: env.unwrap_or_default(),
         mounts: mounts.unwrap_or_default(),
-        limits: limits.map(Into::into).unwrap_or_default(),
+        limits: limits.map(Limits::into_stored).unwrap_or_default(),
         pull: pull.unwrap_or_default(),
         kill_grace,
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kubernetes,
-        extension: super::script::extension(script),
+        extension,
     };
     Some(domain::Action::Container(container, Since))
 }
@@ -138,9 +152,14 @@ fn mounts(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<domain
 }
 
 /// `execution.env_deny` does not apply: it protects allowed programs, and a container runs any command.
-fn variables(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, String>> {
+fn variables(
+    field: &Field<'_>,
+    is_script: bool,
+    errors: &mut ValidationErrors,
+) -> Option<BTreeMap<String, String>> {
     let variables = environment(field, &EnvDeny::default(), errors)?;
-    for (name, value) in &variables {
+    // The inputs of a reusable step can have several lines. The attempt checks whether these are such.
+    for (name, value) in variables.iter().filter(|(name, _)| !(is_script && input_pointer(name).is_some())) {
         if let Err(detail) = check_container_variable(name, value) {
             errors.add(format!("{}/{}", field.pointer, escaped(name)), detail);
         }

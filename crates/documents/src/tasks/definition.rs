@@ -69,7 +69,7 @@ request_body! {
         #[schema(max_length = 256)]
         title: Option<String> = optional(read::line(NAME_BYTES_MAX)),
         /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
-        /// `script` with the other fields of a `process` or a `container` beside it.
+        /// `script` or `uses` with the other fields of a `process` or a `container` beside it.
         action: task::action::Action as Action =
             required_among(|fields, errors| action::read_of_task(fields, context, task_names, errors).or_else(|| Some(action::placeholder()))),
         /// Environment variables of all its scripts, programs and containers, unless they set the same name.
@@ -77,7 +77,7 @@ request_body! {
         env: Option<BTreeMap<String, String>> =
             optional(|field, errors| program::environment(field, &EnvDeny::default(), errors)),
         /// A directory that its scripts, programs and containers share in each run. A request may have `true` for an empty one.
-        workspace: Option<Workspace> as Option<TaskWorkspace> = optional(workspace::read),
+        workspace: Option<Workspace> as Option<TaskWorkspace> | TaskWorkspace::of = optional(workspace::read),
         /// Values to copy from the execution's cause into the action's JSON, as a map from target to source
         /// JSON Pointer. Only with a trigger of type `event` or `after`.
         #[schema(example = json!({ "/commit": "/event/payload/commit" }))]

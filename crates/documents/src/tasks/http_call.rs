@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_domain::limits::SPAN_MAX;
 use escapement_domain::task::action::{Action, Completion, HttpAction};
 use escapement_domain::timestamp::Span;
+use escapement_executor::{BASE_URL_RULE, base_reference};
 use escapement_formats::json::{Field, Fields, ValidationErrors, shown};
 use reqwest::Url;
 use reqwest::header::{HeaderName, HeaderValue};
@@ -43,7 +44,10 @@ const HEADER_BYTES_MAX: usize = 8 * 1024;
 /// Reads an HTTP action.
 pub(super) fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<HttpAction> {
     let method = fields.read("method", errors, |field, errors| field.choice(&METHODS, errors));
-    let url = fields.required("url", errors).and_then(|field| url(&field, errors));
+    let url = match fields.take("base_url") {
+        Some(base) => joined_url(&base, fields.take("url").as_ref(), errors),
+        None => fields.required("url", errors).and_then(|field| url(&field, errors)),
+    };
     let headers = fields.read("headers", errors, headers);
     let body = fields.take("body").map(|field| field.node.compact());
     let completion = completion(fields, errors);
@@ -60,12 +64,44 @@ pub(super) fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Op
 
 fn url(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let text = field.text(1..=URL_BYTES_MAX, |_| true, "", errors)?;
-    match url_error(&text) {
-        Some(detail) => {
-            errors.add(&field.pointer, detail);
-            None
+    let detail = match base_reference(&text) {
+        Some(end) => {
+            format!("write `base_url: \"{}\"`, and the rest in `url`; {BASE_URL_RULE}", shown(&text[..end]))
         }
-        None => Some(text),
+        None => return checked(text, field, errors),
+    };
+    errors.add(&field.pointer, detail);
+    None
+}
+
+fn checked(url: String, field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let Some(detail) = url_error(&url) else { return Some(url) };
+    errors.add(&field.pointer, detail);
+    None
+}
+
+/// The URL as it is stored: one text, which can begin with a reference only if that came from `base_url`.
+fn joined_url(base: &Field<'_>, path: Option<&Field<'_>>, errors: &mut ValidationErrors) -> Option<String> {
+    let start = base.line(URL_BYTES_MAX, errors)?;
+    let rest = path.map_or(Some(String::new()), |path| path.text(0..=URL_BYTES_MAX, |_| true, "", errors))?;
+    if let Some(path) = path.filter(|_| rest.split('?').next().is_some_and(|it| it.contains("://"))) {
+        errors.add(&path.pointer, "with `base_url`, expected only a path, such as `/jobs`");
+        return None;
+    }
+
+    let (reference, prefix) = start.split_at(base_reference(&start).unwrap_or(0));
+    if prefix.contains(['?', '#']) || !reference.is_empty() && !prefix.is_empty() && !prefix.starts_with('/')
+    {
+        errors
+            .add(&base.pointer, "expected a URL without a query, or one reference that only a path follows");
+        return None;
+    }
+    let slash = if rest.is_empty() || rest.starts_with(['/', '?']) { "" } else { "/" };
+    let tail = format!("{}{slash}{rest}", prefix.trim_end_matches('/'));
+    match reference {
+        "" => checked(tail, base, errors),
+        _ => checked(format!("https://host{tail}"), path.unwrap_or(base), errors)
+            .map(|_| format!("{reference}{tail}")),
     }
 }
 

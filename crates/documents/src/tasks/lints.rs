@@ -36,6 +36,7 @@ lints! {
     NeverWorks = "never-works", true;
     NoEffect = "no-effect", true;
     NoOccurrence = "no-occurrence", true;
+    OutdatedStep = "outdated-step", false;
     PlainCredential = "plain-credential", true;
     Program = "program", true;
     Reference = "reference", true;

@@ -16,7 +16,7 @@ use escapement_formats::json::{Field, Fields, Node, Shape, ValidationError, Vali
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::parameter_values;
+use super::parameters::values_of_start;
 
 const HEADERS_MAX: usize = 32;
 const HEADER_NAME_BYTES_MAX: usize = 128;
@@ -228,7 +228,7 @@ fn sealed_values(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
 ) -> Result<Option<Sealed>, Vec<ValidationError>> {
-    Ok(parameter_values(parameters, values)?.map(|values| Sealed::in_clear(values.into_bytes())))
+    Ok(values_of_start(parameters, values)?.map(|values| Sealed::in_clear(values.into_bytes())))
 }
 
 /// The result is valid only if no error was added.

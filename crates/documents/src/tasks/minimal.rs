@@ -7,7 +7,7 @@ use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Approval, Step, StepWork};
 use serde_json::{Map, Value, json};
 
-use super::{READ_ONLY, TaskDefinition, hosts, step_order};
+use super::{READ_ONLY, TaskDefinition, hosts, reusable, step_order};
 
 /// A task document with all default values.
 pub fn defaults() -> Value {
@@ -152,6 +152,7 @@ fn shorten_action(owner: &mut Map<String, Value>) {
         && let Some(Value::Object(mut fields)) = owner.remove("action")
     {
         fields.retain(|name, _| name != "type" && name != "program");
+        reusable::shorten(&mut fields);
         owner.append(&mut fields);
     }
 }

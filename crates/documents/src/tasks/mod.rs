@@ -29,6 +29,7 @@ mod names;
 mod offline;
 mod overlap_warning;
 mod parameter_commands;
+mod parameter_kinds;
 mod parameter_references;
 mod parameters;
 mod policies;
@@ -37,9 +38,11 @@ mod program;
 mod program_limits;
 mod rates;
 mod references;
+mod reusable;
 mod script;
 mod script_warnings;
 mod short_forms;
+mod standard_steps;
 mod step_lists;
 mod step_order;
 mod step_references;
@@ -107,6 +110,8 @@ pub use self::{
     joins::{date_errors, date_warnings},
     lints::{Lint, Warning, silenced_in},
     references::activation_warning,
+    reusable::{is_file as is_step_file, new_step_versions},
+    standard_steps::{StandardStep, standard_step, standard_steps},
     warnings::{named_warnings, warnings_of_document},
     without_cluster::compile_without_cluster,
 };

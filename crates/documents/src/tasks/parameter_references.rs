@@ -10,7 +10,7 @@ use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE};
 use escapement_domain::template::{ValueReference, run_references, value_references};
 use escapement_domain::{braces, run_values};
-use escapement_executor::chooses_credential_host;
+use escapement_executor::{BASE_URL_RULE, base_reference, diverts_credentials};
 use escapement_formats::json::{ValidationErrors, escaped, shown, suggestion};
 use serde_json::Value;
 
@@ -43,11 +43,14 @@ pub(super) fn check_action(
 ) {
     super::script::check(action, scope, pointer, errors);
     match action {
-        Action::Http(call) if chooses_credential_host(call) => errors.add(
-            format!("{pointer}/url"),
-            "a value cannot choose the host of a call that sends a secret, an ID token or other credentials: \
-             write the host out",
-        ),
+        Action::Http(call) if diverts_credentials(call, scope.parameters) => {
+            let field = if base_reference(&call.url).is_some() { "base_url" } else { "url" };
+            let detail = format!(
+                "a value cannot choose the host of a call that sends a secret, an ID token or other credentials: \
+                 write the host out; {BASE_URL_RULE}"
+            );
+            errors.add(format!("{pointer}/{field}"), detail);
+        }
         Action::Process(process) => parameter_commands::check(process, pointer, errors),
         Action::Container(container, _) => parameter_commands::check_container(container, pointer, errors),
         _ => {}

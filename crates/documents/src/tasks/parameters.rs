@@ -8,6 +8,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::json::{Json, quoted, steps};
 use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::{MASK, ParameterKind};
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::sealed::Sealed;
@@ -37,7 +38,8 @@ const SCHEDULED_AT: &str = "/scheduled_at";
 
 /// Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
 /// `default`, which may refer to the run, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
-/// `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`.
+/// `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`. One with `secret: true` is
+/// a string that is encrypted and never returned. One of `type: file` is uploaded, and a program gets its path.
 #[derive(Debug, ToSchema)]
 #[schema(value_type = BTreeMap<String, Object>)]
 pub(crate) struct TaskParameters(#[expect(dead_code, reason = "only its schema is used")] Value);
@@ -186,7 +188,10 @@ pub(super) fn time_warnings(definition: &Definition) -> Vec<String> {
 }
 
 fn too_long(bytes: usize) -> String {
-    format!("the values may have at most {PARAMETER_VALUES_BYTES_MAX} bytes of JSON in total, got {bytes}")
+    format!(
+        "the values may have at most {PARAMETER_VALUES_BYTES_MAX} bytes of JSON in total, got {bytes}; a larger value \
+         must be a parameter of `type: file`"
+    )
 }
 
 /// Checks each `from` against the trigger, and replaces the names of predecessors in it with ids.
@@ -253,7 +258,24 @@ pub fn parameter_values(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
 ) -> Result<Option<String>, Vec<ValidationError>> {
-    read_values(parameters, values, true)
+    read_values(parameters, values, Giver::Timer)
+}
+
+/// As [`parameter_values`] for a manual start. The service encrypts its secret values, and checks its files.
+pub(super) fn values_of_start(
+    parameters: &BTreeMap<String, Parameter>,
+    values: Option<Node<'_>>,
+) -> Result<Option<String>, Vec<ValidationError>> {
+    read_values(parameters, values, Giver::Start)
+}
+
+/// Where values come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Giver {
+    Start,
+    Timer,
+    /// A trigger, a backfill or a correction, which need not give every value.
+    Other,
 }
 
 /// As [`parameter_values`] for a trigger or a backfill, which need not give every value.
@@ -265,13 +287,13 @@ pub fn given_values(
     values: Node<'_>,
 ) -> Result<Option<Sealed>, Vec<ValidationError>> {
     let values = Some(values).filter(|values| values.shape() != Shape::Null);
-    Ok(read_values(parameters, values, false)?.map(|values| Sealed::in_clear(values.into_bytes())))
+    Ok(read_values(parameters, values, Giver::Other)?.map(|values| Sealed::in_clear(values.into_bytes())))
 }
 
 fn read_values(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
-    must_be_complete: bool,
+    giver: Giver,
 ) -> Result<Option<String>, Vec<ValidationError>> {
     let mut errors = ValidationErrors::default();
     let field = values.map(|values| Field::new(values, "/parameters"));
@@ -285,7 +307,7 @@ fn read_values(
         errors.add("/parameters", too_long(bytes));
     }
     if errors.is_empty() {
-        check_values(parameters, &given, must_be_complete, &mut errors);
+        check_values(parameters, &given, giver, &mut errors);
     }
     if !errors.is_empty() {
         return Err(errors.into_vec());
@@ -340,7 +362,7 @@ fn with_plain_integers(schema: &str, value: &str) -> Option<String> {
 fn check_values(
     parameters: &BTreeMap<String, Parameter>,
     given: &BTreeMap<String, String>,
-    must_be_complete: bool,
+    giver: Giver,
     errors: &mut ValidationErrors,
 ) {
     let names: Vec<&str> = parameters.keys().map(String::as_str).collect();
@@ -351,7 +373,16 @@ fn check_values(
             errors.add(place, format!("unknown parameter `{}`; {advice}", shown(name)));
             continue;
         };
-        if Json::parse(value).is_none_or(|value| depth(&value) > VALUE_DEPTH_MAX) {
+        let kind = ParameterKind::of(parameter);
+        if kind != ParameterKind::Plain && giver != Giver::Start {
+            errors
+                .add(place, "only a manual start can give a secret value or a file; start a new run with it");
+        } else if kind == ParameterKind::Secret && (!value.starts_with('"') || *value == quoted(MASK)) {
+            errors.add(
+                place,
+                format!("expected the secret value as a string; `{MASK}` only stands for an earlier one"),
+            );
+        } else if Json::parse(value).is_none_or(|value| depth(&value) > VALUE_DEPTH_MAX) {
             errors.add(place, format!("a value may be nested at most {VALUE_DEPTH_MAX} deep"));
         } else if let Err(error) =
             ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(value))
@@ -360,7 +391,7 @@ fn check_values(
         }
     }
     for (name, parameter) in parameters {
-        if must_be_complete && is_required_parameter(parameter) && !given.contains_key(name) {
+        if giver != Giver::Other && is_required_parameter(parameter) && !given.contains_key(name) {
             errors.add(
                 format!("/parameters/{name}"),
                 "a value is required, because this parameter has no default",
@@ -400,6 +431,9 @@ fn types_of(schema: &Value) -> Vec<&'static str> {
 #[must_use]
 pub fn typed_value(schema: &Value, text: &str) -> String {
     let string = quoted(text);
+    if schema["secret"] == true || schema["type"] == "file" {
+        return string;
+    }
     let Ok(json) = escapement_formats::json::parse(text.as_bytes()).map(Node::compact) else { return string };
     let mut keywords = schema.as_object().cloned().unwrap_or_default();
     keywords.retain(|keyword, _| !matches!(keyword.as_str(), "default" | "from"));

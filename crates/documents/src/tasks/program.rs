@@ -18,6 +18,8 @@ use super::{Purpose, ValidationContext};
 
 /// Maximum length of a program's path, in bytes.
 pub(super) const PATH_BYTES_MAX: usize = 4_096;
+/// Maximum number of directories in `path`.
+const PATH_ENTRIES_MAX: usize = 32;
 const KILL_GRACE_MAX: Span = Span::hours(1);
 /// Describes valid program paths, for error messages.
 pub const PROGRAMS_ALLOWED: &str = "expected an absolute path without `..`, such as /usr/bin/true";
@@ -26,14 +28,14 @@ const SHELL: &str = "/bin/sh";
 /// Maximum length of a user name, in bytes.
 const USER_BYTES_MAX: usize = 256;
 /// Maximum number of arguments, and of variables.
-const ARGUMENTS_MAX: usize = 1_024;
+pub(super) const ARGUMENTS_MAX: usize = 1_024;
 /// Maximum length of `stdin`, in bytes.
 const STDIN_BYTES_MAX: usize = 128 * 1024;
 /// Maximum length of one argument: Linux's limit (execve(2), `MAX_ARG_STRLEN`) minus the terminating NUL.
 const ARGUMENT_BYTES_MAX: usize = 128 * 1024 - 1;
 /// Maximum length of a variable's name and value: the same, minus the `=` and a one-byte prefix that nodes and
 /// agents of earlier releases add.
-const VARIABLE_BYTES_MAX: usize = ARGUMENT_BYTES_MAX - 2;
+pub(super) const VARIABLE_BYTES_MAX: usize = ARGUMENT_BYTES_MAX - 2;
 
 /// The programs that the current workers can run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +89,14 @@ pub(super) fn read(
         fields.read("stdin", errors, |field, errors| field.text(0..=STDIN_BYTES_MAX, |_| true, "", errors));
     let limits = fields
         .read("limits", errors, |field, errors| Limits::read(field, context.rules.output_bytes_max, errors));
+    if limits.as_ref().is_some_and(|limits| limits.cpus.is_some()) {
+        errors.add(
+            fields.pointer_to("limits/cpus"),
+            "only a container takes `cpus`; a program can have `cpu_time`",
+        );
+    }
+    let path =
+        fields.read("path", errors, |field, errors| search_path(field, &context.rules.env_deny, errors));
     let user = fields.read("user", errors, |field, errors| user(field, context, errors));
     let directory = fields.read("directory", errors, directory);
     let artifacts = fields.read("artifacts", errors, patterns);
@@ -98,13 +108,13 @@ pub(super) fn read(
         args,
         env: env.unwrap_or_default(),
         stdin,
-        limits: limits.map(Into::into).unwrap_or_default(),
+        limits: limits.map(Limits::into_stored).unwrap_or_default(),
         user,
         directory,
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kill_grace,
-        extension: super::script::extension(script),
+        extension: super::script::extension(script, path),
     })
 }
 
@@ -117,7 +127,9 @@ fn interpreted(
 ) -> Option<(Script, (String, Vec<String>))> {
     let (script, words) = super::script::read(field, fields, &["program", "args", "shell"], errors)?;
     let (program, args) = words.split_first()?;
-    offered(program, field, context, errors);
+    // With `path`, a shell looks the interpreter up.
+    let is_looked_up = fields.has("path") && !program.starts_with('/');
+    offered(if is_looked_up { "bash" } else { program }, field, context, errors);
     Some((script, (program.clone(), args.to_vec())))
 }
 
@@ -163,6 +175,32 @@ pub(super) fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Opt
     None
 }
 
+/// Reads `path`: one directory, or a list of them.
+pub(super) fn search_path(
+    field: &Field<'_>,
+    denied: &EnvDeny,
+    errors: &mut ValidationErrors,
+) -> Option<Vec<String>> {
+    let entries = match field.node.shape() {
+        Shape::Text => vec![field.clone()],
+        _ => field.elements_up_to(PATH_ENTRIES_MAX, "directories", errors)?,
+    };
+    if let Err(detail) = denied.check("PATH") {
+        errors.add(&field.pointer, detail);
+    }
+
+    let mut directories = Vec::new();
+    for entry in entries {
+        let Some(directory) = directory(&entry, errors) else { continue };
+        if directory.contains([':', '$']) {
+            let detail = "expected one directory without `:` and `$`; the usual `PATH` follows these, and `~` is the home directory";
+            errors.add(&entry.pointer, detail);
+        }
+        directories.push(directory);
+    }
+    Some(directories)
+}
+
 pub(super) fn directory_error(path: &str) -> String {
     format!(
         "expected an absolute path, `~` or `~/PATH`, or a path below the task's `workspace`, got `{}`",
@@ -175,16 +213,23 @@ pub(super) fn directory_error(path: &str) -> String {
 fn user(field: &Field<'_>, context: &ValidationContext<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let names = |text: &str| ProgramUser::any(text).is_some();
     let user = field.text(1..=USER_BYTES_MAX, names, " that name a user, or `UID:GID`", errors)?;
-    if *context.programs == ProgramsOffered::ByHosts {
-        return Some(user);
-    }
-    match context.rules.users.choose(context.tenant, Some(&user)) {
-        Ok(_) => Some(user),
-        Err(detail) => {
-            errors.add(&field.pointer, detail);
-            None
-        }
-    }
+    check_user(&user, field, context, errors).then_some(user)
+}
+
+/// Whether the tenant's programs may run as this user.
+pub(super) fn check_user(
+    user: &str,
+    field: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> bool {
+    *context.programs == ProgramsOffered::ByHosts
+        || context
+            .rules
+            .users
+            .choose(context.tenant, Some(user))
+            .map_err(|detail| errors.add(&field.pointer, detail))
+            .is_ok()
 }
 
 /// Reads `program` and `args`, or a `shell` command line.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use escapement_domain::limits::SPAN_MAX;
 use escapement_domain::task::action::ProcessLimits;
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Field, Shape, ValidationErrors, read, request_body};
+use escapement_formats::json::{Field, PerMille, Shape, ValidationErrors, read, request_body};
 use utoipa::ToSchema;
 
 const KIB: u64 = 1024;
@@ -20,11 +20,13 @@ const MEMORY: RangeInclusive<u64> = MIB..=MIB * MIB;
 request_body! {
     /// A program's resource limits; null means the node's default.
     #[derive(Debug, ToSchema)]
-    pub(crate) struct Limits("limits", output_bytes_max: usize) for ProcessLimits {
+    pub(crate) struct Limits("limits", output_bytes_max: usize) {
         /// Memory in bytes, for all its processes together.
         memory: Option<u64> = optional(memory_size),
         /// CPU time.
         cpu_time: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=SPAN_MAX)),
+        /// The processors that a container may keep busy, such as `0.5` or `2`.
+        cpus: Option<PerMille> as Option<f64> = optional(read::per_mille(10..=1_024_000)),
         /// Open file descriptors.
         open_files: Option<u64> = optional(read::integer(1..=1_048_576)),
         /// Concurrent processes and threads of its user, including those of other attempts. Not allowed for
@@ -32,6 +34,19 @@ request_body! {
         processes: Option<u64> = optional(read::integer(1..=1_048_576)),
         /// Bytes of output that are stored, at most `execution.output_bytes_max`.
         output: Option<u64> = optional(|field, errors| output(field, output_bytes_max, errors)),
+    }
+}
+
+impl Limits {
+    pub(super) fn of(limits: ProcessLimits, millicpus: Option<u32>) -> Self {
+        let ProcessLimits { memory, cpu_time, open_files, processes, output } = limits;
+        Self { memory, cpu_time, cpus: millicpus.map(PerMille), open_files, processes, output }
+    }
+
+    /// Without `cpus`, which the action's extension holds.
+    pub(super) fn into_stored(self) -> ProcessLimits {
+        let Self { memory, cpu_time, cpus: _, open_files, processes, output } = self;
+        ProcessLimits { memory, cpu_time, open_files, processes, output }
     }
 }
 

@@ -59,8 +59,9 @@ pub(super) fn read(
 }
 
 /// The later fields of an action.
-pub(super) fn extension(script: Option<Script>) -> SparseBox<ActionExtension> {
+pub(super) fn extension(script: Option<Script>, path: Option<Vec<String>>) -> SparseBox<ActionExtension> {
     let mut extension = ActionExtension::default();
+    extension.path = path.unwrap_or_default();
     extension.script = script;
     extension.into()
 }
@@ -169,11 +170,11 @@ pub(super) fn check(
     }
 }
 
-pub(super) const VALUE_IN_HOME: &str = "a value in `HOME` chooses the working directory, because `directory` begins with `~`; write one of them out";
+pub(super) const VALUE_IN_HOME: &str = "a value in `HOME` chooses the working directory, because `directory` or `path` begins with `~`; write one of them out";
 
 pub(super) fn value_chooses_directory(action: &Action) -> bool {
     let Action::Process(process) = action else { return false };
-    process.directory.as_ref().is_some_and(|directory| directory.starts_with('~'))
+    process.directory.iter().chain(&process.extension.path).any(|directory| directory.starts_with('~'))
         && process.env.get("HOME").is_some_and(|home| !value_references(home).is_empty())
 }
 

@@ -131,7 +131,9 @@ pub(super) fn warnings(definition: &Definition) -> Vec<Warning> {
         Vec::from_iter(definition.resources.keys().chain(of_steps).map(|pool| member_variable(pool)));
     let mut bytes_left = PARSED_BYTES_MAX;
     for (place, action) in placed_actions(&definition.action) {
-        let Some(source) = Source::of(action, &place) else { continue };
+        // ShellCheck has read the standard steps.
+        let is_own = super::reusable::is_current(action).is_none();
+        let Some(source) = Source::of(action, &place).filter(|_| is_own) else { continue };
         let mut own = source.misuses(&place);
         if SHELLS.contains(&source.program) && source.text.len() <= bytes_left {
             bytes_left -= source.text.len();

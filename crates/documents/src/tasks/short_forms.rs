@@ -2,11 +2,15 @@
 
 use escapement_formats::json::{Node, Shape};
 
+use super::reusable::input_pointer;
 use super::steps::{step_pointer, steps_pointer};
 
 /// The fields of an action that a task or a step with `script` has in place of `action`.
 pub const SCRIPT_FIELDS: &[&str] = &[
     "script",
+    "uses",
+    "with",
+    "path",
     "interpreter",
     "image",
     "env",
@@ -54,14 +58,27 @@ pub fn written_pointer(task: Node<'_>, pointer: &str) -> String {
 
     let (action, action_pointer) = match field(owner, "action") {
         Some(action) => (action, owner_pointer + "/action"),
-        None if field(owner, "script").is_some() => (owner, owner_pointer),
+        None if field(owner, "script").or(field(owner, "uses")).is_some() => (owner, owner_pointer),
         None => return owner_pointer + "/action" + rest,
     };
     let has_variable = |node: Node<'_>| {
         let name = rest.strip_prefix("/env/")?.replace("~1", "/").replace("~0", "~");
         field(node, "env")?.field(&name).map(drop)
     };
+    let input =
+        rest.strip_prefix("/env/").and_then(input_pointer).filter(|_| field(action, "with").is_some());
     match rest.split('/').nth(1) {
+        Some("env") if let Some(input) = input.filter(|_| has_variable(action).is_none()) => {
+            action_pointer + &input
+        }
+        Some("path") if field(action, "path").is_none() && field(task, "path").is_some() => {
+            "/path".to_owned()
+        }
+        None | Some("script" | "program" | "args")
+            if field(action, "script").is_none() && field(action, "uses").is_some() =>
+        {
+            action_pointer + "/uses"
+        }
         Some("env") if has_variable(action).is_none() && has_variable(task).is_some() => rest.to_owned(),
         Some("directory") if field(action, "directory").is_none() && field(task, "directory").is_some() => {
             rest.to_owned()

@@ -32,7 +32,7 @@ use super::{TaskNames, ValidationContext, expression, inputs, matrix, names, ste
 
 /// Maximum length of the name of a step or of an axis, in bytes.
 const STEP_NAME_BYTES_MAX: usize = 64;
-/// One step of a workflow. It has one of `action`, `approval`, `call` and `wait`. A request may have `script` instead, as for a task.
+/// One step of a workflow. It has one of `action`, `approval`, `call` and `wait`. A request may have `script` or `uses` instead, as for a task.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct WorkflowStep {
     /// A human-readable description.
@@ -253,6 +253,7 @@ pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &D
 pub(super) fn read(
     field: &Field<'_>,
     finally: Option<&Field<'_>>,
+    image: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
@@ -278,7 +279,7 @@ pub(super) fn read(
         }
         let is_finally = position >= entries.len();
         let is_listed = are_lists[usize::from(is_finally)];
-        let scope = StepContext { known: &known, is_finally, is_listed, context, names };
+        let scope = StepContext { known: &known, is_finally, is_listed, image, context, names };
         let unread = || domain::Step {
             is_finally,
             ..domain::Step::new(name, StepWork::Action(action::placeholder()))
@@ -325,6 +326,8 @@ struct StepContext<'a> {
     is_finally: bool,
     /// Whether it is an element of a list.
     is_listed: bool,
+    /// The task's `image`.
+    image: Option<&'a Field<'a>>,
     context: &'a ValidationContext<'a>,
     names: &'a TaskNames,
 }
@@ -387,7 +390,7 @@ fn step(
             extension.wait = Some(wait);
             domain::Wait::WORK
         }),
-        None => work(&mut fields, &hosts::context_of(field, context), names, errors),
+        None => work(&mut fields, scope.image, &hosts::context_of(field, context), names, errors),
     };
     if fields.read("reboots", errors, Field::boolean) == Some(true) {
         match &mut work {
@@ -488,17 +491,22 @@ fn needs(field: &Field<'_>, known: &[&str], errors: &mut ValidationErrors) -> Op
 
 fn work(
     fields: &mut Fields<'_>,
+    image: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<StepWork> {
     let others = (fields.take("action"), fields.take("approval"), fields.take("call"));
-    if let Some(script) = fields.take("script") {
+    let script = fields.take("script");
+    if let Some(field) = script.as_ref().map(|_| "script").or(fields.has("uses").then_some("uses")) {
         if !matches!(others, (None, None, None)) {
-            errors.add(&script.pointer, "a step with `script` has no `action`, `approval` or `call`");
+            let detail = format!("a step with `{field}` has no `action`, `approval` or `call`");
+            errors.add(fields.pointer_to(field), detail);
         }
-        return action::read_script(&script, fields, context, errors).map(StepWork::Action);
+        return action::read_script(script.as_ref(), fields, image, context, errors).map(StepWork::Action);
     }
+    // It may be null, and an unknown field may be a misspelling of it.
+    fields.take("uses");
 
     match others {
         (Some(action), None, None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
@@ -525,7 +533,7 @@ fn work(
         }
         (None, None, None) => action::missing_work(
             fields,
-            "a step requires `script`, `action`, `approval`, `call` or `wait`",
+            "a step requires `script`, `uses`, `action`, `approval`, `call` or `wait`",
             errors,
         ),
     }

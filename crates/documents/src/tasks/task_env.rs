@@ -1,4 +1,4 @@
-//! A task's `env`, which applies to all of its programs and containers, and its `directory`.
+//! A task's `env`, which applies to all of its programs and containers, and its `directory`, `path` and `image`.
 //!
 //! Each action stores the variables that it inherits among its own, so checks, masks and hosts need not know the difference.
 
@@ -12,6 +12,7 @@ use escapement_executor::{EnvDeny, check_container_variable};
 use escapement_formats::json::{Field, ValidationErrors, escaped};
 
 use super::action::is_placeholder;
+use super::{ProgramsOffered, ValidationContext};
 
 /// Variables by name.
 pub(super) type Variables = BTreeMap<String, String>;
@@ -94,6 +95,71 @@ pub(super) fn inherit_directory(workflow: &mut Action, field: &Field<'_>, errors
         errors.add(
             &field.pointer,
             "`directory` applies only to scripts and programs outside containers, and this task has none",
+        );
+    }
+}
+
+fn lists_programs(context: &ValidationContext<'_>) -> bool {
+    matches!(context.programs, ProgramsOffered::Listed(listed) if !listed.is_empty())
+}
+
+/// The context in which steps are read. The task's `path` changes which program they start, so [`inherit_path`] checks that.
+pub(super) fn context_of_steps<'a>(
+    path: Option<&Field<'_>>,
+    context: &ValidationContext<'a>,
+) -> ValidationContext<'a> {
+    let programs =
+        if path.is_some() && lists_programs(context) { &ProgramsOffered::ByHosts } else { context.programs };
+    ValidationContext { programs, ..context.clone() }
+}
+
+/// Adds a workflow's `path` to that of each script and program.
+pub(super) fn inherit_path(
+    workflow: &mut Action,
+    field: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) {
+    let mut has_program = workflow.leaves().any(is_placeholder);
+    let Action::Workflow { steps, .. } = workflow else { return };
+    let Some(shared) = super::program::search_path(field, &context.rules.env_deny, errors) else { return };
+
+    for step in steps {
+        if let StepWork::Action(action) = &mut step.work
+            && (matches!(action, Action::Process(_)) || action.script().is_some())
+        {
+            action.change_extension(|extension| extension.path.extend_from_slice(&shared));
+            has_program = true;
+        }
+
+        let Some(Action::Process(process)) =
+            step.action().filter(|_| step.hosts.is_none() && lists_programs(context))
+        else {
+            continue;
+        };
+        let task = field.pointer.strip_suffix("/path").unwrap_or_default();
+        let place =
+            |name: &str| Field::new(field.node, format!("{task}/action/steps/{}/action/{name}", step.name));
+        let written = if process.extension.script.is_some() { "script" } else { "program" };
+        super::program::offered(process.started_program(), &place(written), context, errors);
+        if let Some(user) = &process.user {
+            super::program::check_user(user, &place("user"), context, errors);
+        }
+    }
+    if !has_program {
+        errors.add(&field.pointer, "`path` applies only to scripts and programs, and this task has none");
+    }
+}
+
+/// Refuses a workflow's `image` that no step has got.
+pub(super) fn check_image(workflow: &Action, field: &Field<'_>, errors: &mut ValidationErrors) {
+    let image = field.node.string();
+    let has_it =
+        |action: &Action| matches!(action, Action::Container(it, _) if Some(&it.image) == image.as_ref());
+    if !workflow.leaves().any(|action| has_it(action) || is_placeholder(action)) {
+        errors.add(
+            &field.pointer,
+            "`image` applies to the steps with `script` or `uses`, and none of them would use it",
         );
     }
 }

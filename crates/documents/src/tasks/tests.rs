@@ -9,6 +9,7 @@ mod offline;
 mod parameters;
 mod programs;
 mod rates;
+mod reusable;
 mod scripts;
 mod step_order;
 mod trigger_values;

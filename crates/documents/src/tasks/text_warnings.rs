@@ -11,6 +11,7 @@ use super::action::document_with_inherited;
 use super::parameter_references::visit_texts;
 use super::program::shell_line;
 use super::references::{has_values, recorded_name};
+use super::reusable::input_pointer;
 use super::{Lint, Warning, placed_actions, script};
 use crate::import::is_imported;
 
@@ -96,8 +97,17 @@ fn of_action(definition: &Definition, action: &Action, place: &str) -> Vec<Warni
 
     // A task in the older forms may mean such text as it is.
     for (name, _) in action.env().into_iter().flatten().filter(|(_, value)| has_run && is_for_shell(value)) {
-        let detail = "no shell reads `env`, so `$` stays text; use a reference such as `{{parameters.NAME}}` or \
-                      `{{run.date}}`, or set the variable in the script";
+        let detail = match name.as_str() {
+            // A step may run its input in a shell.
+            _ if action.extension().uses.is_some() && input_pointer(name).is_some() => continue,
+            "PATH" => {
+                "no shell reads `env`, so `$` stays text; list the directories that come first in `path`"
+            }
+            _ => {
+                "no shell reads `env`, so `$` stays text; use a reference such as `{{parameters.NAME}}` or \
+                 `{{run.date}}`, or set the variable in the script"
+            }
+        };
         found.push(Lint::LiteralDollar.warning(format!("{place}/env/{}: {detail}", escaped(name))));
     }
 

@@ -10,6 +10,7 @@ use escapement_domain::extension::TriggerExtension;
 use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_domain::schedule::DateRules;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
@@ -151,6 +152,8 @@ fn check_complete(
         for (name, parameter) in &definition.parameters {
             let problem = match &parameter.from {
                 _ if parameter.default.is_some() || given.contains_key(name) => continue,
+                // These have their own error.
+                _ if ParameterKind::of(parameter) != ParameterKind::Plain => continue,
                 None => "this task starts by itself, so each parameter needs `default` or `from`",
                 Some(from) if lacks_event && from.starts_with("/event") => {
                     "a scheduled run has no event, so this parameter needs `default`"

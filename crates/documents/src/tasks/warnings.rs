@@ -49,6 +49,7 @@ pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules
         Lint::CronSyntax.each(expression),
         Lint::Program.each(program),
         of_texts(definition),
+        Lint::OutdatedStep.each(super::reusable::outdated_warnings(definition)),
         Lint::NoEffect.each(losses),
         Lint::Wildcard.each(super::expression::pattern_warning(definition)),
         Lint::DroppedStart.each(super::overlap_warning::of_overlap(definition)),

@@ -5,19 +5,19 @@ use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::texts::References;
 use escapement_domain::template::{run_references, value_references};
-use escapement_domain::workflow::{Step, StepWork, Workspace, WorkspaceUse};
-use escapement_formats::json::{Encode, Field, Shape, ValidationErrors, read, request_body, shown};
+use escapement_domain::workflow::{CheckoutOptions, Step, StepWork, Workspace, WorkspaceUse};
+use escapement_formats::json::{Field, Shape, ValidationErrors, read, request_body, shown};
 use escapement_security::references;
-use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::ValidationContext;
 use super::compiler::Unread;
 use super::parameter_references::ReferenceScope;
 use super::steps::{placed_actions, placed_steps};
+use super::{TaskDefinition, ValidationContext};
 
 /// Bytes of a repository's URL, a ref or a token. The workspace is stored with each step.
 const TEXT_BYTES_MAX: usize = 1_024;
+const KNOWN_HOSTS_BYTES_MAX: usize = 4_096;
 const DEPTH_MAX: u32 = 1_000_000;
 const SCHEMES: [&str; 5] = ["https", "http", "ssh", "git", "file"];
 
@@ -30,17 +30,28 @@ request_body! {
         /// A branch, a tag, a full ref or a commit. It may refer to parameters. Default: the default branch.
         r#ref: Option<String> = optional(reference),
         /// The password for an HTTP repository, as `{{secrets.NAME}}`.
-        token: Option<String> = optional(token),
+        token: Option<String> = optional(secret_reference),
+        /// The private key for an SSH repository, as `{{secrets.NAME}}`. Default: the keys of the job's user.
+        ssh_key: Option<String> = optional(secret_reference),
+        /// The accepted host keys of an SSH repository, as lines of a `known_hosts` file. Default: those of the job's user.
+        known_hosts: Option<String> = optional(read::text(1..=KNOWN_HOSTS_BYTES_MAX)),
+        /// Whether the files of Git LFS are fetched. Default: they are not, and the checkout warns of them.
+        lfs: Option<bool> = optional(Field::boolean),
+        /// Whether submodules are fetched, recursively. Default: they are not, and the checkout says so.
+        submodules: Option<bool> = optional(Field::boolean),
         /// How many commits are fetched; 0 for all, with every branch and tag. Default: 1.
         #[schema(minimum = 0, maximum = 1_000_000)]
         depth: Option<u32> = optional(read::integer(0..=DEPTH_MAX)),
     }
 }
 
-impl Encode<Workspace> for TaskWorkspace {
-    fn encode(workspace: &Workspace) -> impl Serialize {
-        let Workspace { git, reference, token, depth, .. } = workspace.clone();
-        Self { git, r#ref: reference, token, depth }
+impl TaskWorkspace {
+    /// The options of the checkout are in the actions, because [`Workspace`] is released.
+    pub(super) fn of(task: &TaskDefinition) -> Option<Self> {
+        let Workspace { git, reference, token, depth, .. } = task.workspace.clone()?;
+        let options = task.action.leaves().find_map(|action| action.extension().checkout.as_deref());
+        let CheckoutOptions { lfs, submodules, ssh_key, known_hosts } = options.cloned().unwrap_or_default();
+        Some(Self { git, r#ref: reference, token, ssh_key, known_hosts, lfs, submodules, depth })
     }
 }
 
@@ -55,13 +66,24 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<W
         }
         _ => TaskWorkspace::read(field, errors)?,
     };
-    for name in ["ref", "token", "depth"].into_iter().filter(|name| field.has(name) && !field.has("git")) {
+    let of_checkout = ["ref", "token", "depth", "ssh_key", "known_hosts", "lfs", "submodules"];
+    for name in of_checkout.into_iter().filter(|name| field.has(name) && !field.has("git")) {
         errors.add(field.pointer_to(name), format!("`{name}` requires `git`"));
     }
     let is_http = |url: &String| url.starts_with("https://") || url.starts_with("http://");
     if written.token.is_some() && !written.git.as_ref().is_none_or(is_http) {
-        let detail = "a token requires an `https://` URL; with SSH, git uses the keys of the job's user";
+        let detail = "a token requires an `https://` URL; for SSH, set `ssh_key`";
         errors.add(field.pointer_to("token"), detail);
+    }
+    // The submodules of an HTTP repository may use SSH.
+    if written.ssh_key.is_some()
+        && written.git.as_ref().is_some_and(is_http)
+        && written.submodules != Some(true)
+    {
+        errors.add(
+            field.pointer_to("ssh_key"),
+            "a key requires a URL such as `git@HOST:PATH`; for HTTP, set `token`",
+        );
     }
 
     let mut workspace = Workspace::default();
@@ -70,6 +92,15 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<W
     workspace.token = written.token;
     workspace.depth = written.depth;
     Some(workspace)
+}
+
+/// The rest of a task's `workspace`, whose errors [`read`] has reported.
+fn checkout_options(task: &Field<'_>) -> Option<Box<CheckoutOptions>> {
+    let field = Field::new(task.node.field("workspace")?, "");
+    let TaskWorkspace { lfs, submodules, ssh_key, known_hosts, .. } =
+        TaskWorkspace::read(&field, &mut ValidationErrors::default())?;
+    let options = CheckoutOptions { lfs, submodules, ssh_key, known_hosts };
+    (options != CheckoutOptions::default()).then(|| Box::new(options))
 }
 
 fn repository(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
@@ -112,13 +143,10 @@ fn reference(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String>
     Some(text)
 }
 
-fn token(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+fn secret_reference(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let text = field.line(TEXT_BYTES_MAX, errors)?;
     if !matches!(&references(&text)[..], [(range, _)] if range.len() == text.len()) {
-        errors.add(
-            &field.pointer,
-            "expected `{{secrets.NAME}}`; store the token with `escapement secret put NAME`",
-        );
+        errors.add(&field.pointer, "expected `{{secrets.NAME}}`; store it with `escapement secret put NAME`");
     }
     Some(text)
 }
@@ -127,12 +155,17 @@ fn token(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
 pub(super) fn inherit(
     definition: &mut Definition,
     mut workspace: Workspace,
+    task: &Field<'_>,
     context: &ValidationContext<'_>,
 ) {
+    let checkout = checkout_options(task);
     workspace.is_local = context.rules.files.workspaces.is_some();
     let mut give = |action: &mut Action, is_shared: bool| {
         workspace.is_shared = is_shared;
-        action.change_extension(|extension| extension.workspace = Some(workspace.clone()));
+        action.change_extension(|extension| {
+            extension.workspace = Some(workspace.clone());
+            extension.checkout.clone_from(&checkout);
+        });
     };
 
     let is_on_one_host = !definition.runs_on_each_host();
@@ -169,6 +202,10 @@ pub(super) fn check(
             && let Some(path) = process.subdirectory()
         {
             errors.add(format!("{}{place}/directory", task.pointer), super::program::directory_error(path));
+        }
+        let relative = action.extension().path.iter().find(|path| !path.starts_with(['/', '~']));
+        if let Some(path) = relative.filter(|_| definition.workspace().is_none()) {
+            errors.add(format!("{}{place}/path", task.pointer), super::program::directory_error(path));
         }
     }
     let Some(workspace) = definition.workspace() else { return };

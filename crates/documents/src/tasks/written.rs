@@ -120,6 +120,7 @@ pub fn expand(document: &mut Value) {
     }
 
     expand_calls(document);
+    pass_image_to_steps(document);
     for_task_and_steps(document, |fields| {
         move_text(fields, "if", "expression");
         match fields.get_mut("wait") {
@@ -140,7 +141,7 @@ pub fn expand(document: &mut Value) {
             *needs = vec![needs.take()].into();
         }
 
-        if fields.contains_key("script") && !fields.contains_key("action") {
+        if has_script(fields) && !fields.contains_key("action") {
             let mut action = json!({ "type": action_type(fields) });
             for (name, value) in SCRIPT_FIELDS.iter().filter_map(|name| fields.remove_entry(*name)) {
                 action[name] = value;
@@ -268,7 +269,7 @@ pub fn with_short_scripts(mut document: Value) -> Value {
         move_text(fields, "expression", "if");
         let Some(mut action) = fields.get("action").and_then(Value::as_object).cloned() else { return };
         let fits = action.remove("type").is_some_and(|kind| kind == action_type(&action))
-            && action.contains_key("script")
+            && has_script(&action)
             && action.keys().all(|name| SCRIPT_FIELDS.contains(&name.as_str()) && !fields.contains_key(name));
         if fits {
             fields.remove("action");
@@ -276,6 +277,24 @@ pub fn with_short_scripts(mut document: Value) -> Value {
         }
     });
     document
+}
+
+fn has_script(fields: &Object) -> bool {
+    fields.contains_key("script") || fields.contains_key("uses")
+}
+
+/// A step inherits its task's `image` only in its short form.
+fn pass_image_to_steps(task: &mut Value) {
+    let takes_it = |step: &Value| step.as_object().is_some_and(has_script) && step["image"].is_null();
+    if steps_of(task).any(|(_, step)| takes_it(step))
+        && let Some(image) = task.as_object_mut().and_then(|fields| fields.remove("image"))
+    {
+        change_steps(task, &|step| {
+            if takes_it(step) {
+                step["image"] = image.clone();
+            }
+        });
+    }
 }
 
 fn action_type(script: &Object) -> &'static str {

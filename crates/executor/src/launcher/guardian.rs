@@ -45,8 +45,14 @@ pub(super) fn guard(mut node: &UnixStream) -> bool {
     let collection = launch.wanted.as_ref().map(|wanted| (wanted, WorkingDirectory::open(&launch)));
     // The data directory may be renamed while the program runs.
     let directory = std::fs::File::open(&launch.directory).ok();
-    let links: Vec<OpenLink> =
-        launch.stable_path.iter().chain(&launch.stable_workspace).filter_map(StablePath::open).collect();
+    let temp = launch.short_temp.iter().filter(|_| launch.stable_path.is_some());
+    let links: Vec<OpenLink> = launch
+        .stable_path
+        .iter()
+        .chain(&launch.stable_workspace)
+        .chain(temp)
+        .filter_map(StablePath::open)
+        .collect();
     let needs_thread = launch.stdin.is_some() || !links.is_empty();
     // They are sent together, because each write wakes the node.
     let mut reports = Vec::new();
@@ -55,7 +61,7 @@ pub(super) fn guard(mut node: &UnixStream) -> bool {
             .unwrap_or_else(|error| GuardianMessage::Missed(error.to_string())),
         Err(error) => GuardianMessage::Refused(error.to_string()),
     };
-    launch.stable_path.iter().for_each(StablePath::remove);
+    launch.stable_path.iter().chain(&launch.short_temp).for_each(StablePath::remove);
     if let Some(container) = &launch.container {
         container.remove(|problem| drop(send_message(node, &GuardianMessage::ContainerLeft(problem))));
     }

@@ -14,6 +14,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use escapement_domain::record::Hash;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The first of these that a user can write to has the directory of that user's links.
 const PLACES: [&str; 2] = ["/run", "/tmp"];
 const FOREIGN_LINK_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const SHORT_NAME_DIGITS: usize = 16;
 const TRAVERSABLE: u32 = 0o711;
 
 /// A link to the parent of a directory, so that no path that a program gets ends in a link.
@@ -38,6 +40,12 @@ impl StablePath {
     pub(crate) fn of_attempt(directory: &Path) -> Option<Self> {
         let name = directory.file_name()?.to_str()?;
         PLACES.iter().find_map(|place| Self::create(place.as_ref(), name, directory))
+    }
+
+    /// A path that leaves room for the sockets that programs create below it, whose whole path may have 107 bytes.
+    pub(crate) fn short(directory: &Path) -> Option<Self> {
+        let name = Hash::of(directory.as_os_str().as_encoded_bytes()).to_string();
+        PLACES.iter().find_map(|place| Self::create(place.as_ref(), &name[..SHORT_NAME_DIGITS], directory))
     }
 
     /// The path is the same for all steps and attempts, and stays valid between them.

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader};
+use escapement_domain::json::Json;
 use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_domain::task::parameter_kinds::{ParameterKind, Upload, ciphertext, passed_artifact};
 use escapement_formats::json::{ValidationError, escaped, shown, suggestion};
 use parking_lot::Mutex;
 use regex::RegexBuilder;
@@ -29,6 +31,7 @@ const SUBSCHEMA_COST: usize = 4;
 const MESSAGE_BYTES_MAX: usize = 512;
 /// The cache of compiled schemas is emptied when it has this many.
 const CACHED_MAX: usize = 128;
+const NOT_A_FILE: &str = "expected a file: the response to its upload, or in a call `{artifact: STEP/PATH}`";
 const LOCATION: &str = "urn:escapement:parameter";
 
 /// Keywords whose value is a schema, a list of schemas, and an object of schemas.
@@ -81,6 +84,7 @@ const FORMATS: [&str; 12] = [
 pub struct ParameterSchema {
     schemas: Schemas,
     root: SchemaIndex,
+    kind: ParameterKind,
 }
 
 impl std::fmt::Debug for ParameterSchema {
@@ -113,7 +117,8 @@ impl ParameterSchema {
     /// # Errors
     /// The first problem, with a pointer into the schema.
     pub fn compile(text: &str) -> Result<Self, ValidationError> {
-        let schema = parse(text)?;
+        let mut schema = parse(text)?;
+        let kind = take_kind(&mut schema)?;
         let mut count = 0;
         visit(&schema, "", 0, &mut |subschema, pointer| {
             count += 1;
@@ -133,7 +138,7 @@ impl ParameterSchema {
         let mut schemas = Schemas::new();
         compiler.add_resource(LOCATION, schema).map_err(|cause| error("", cause.to_string()))?;
         match compiler.compile(LOCATION, &mut schemas) {
-            Ok(root) => Ok(Self { schemas, root }),
+            Ok(root) => Ok(Self { schemas, root, kind }),
             Err(boon::CompileError::ValidationError { src, .. }) => Err(first_cause(&src)),
             Err(other) => Err(error("", format!("invalid JSON Schema: {other:#}"))),
         }
@@ -144,12 +149,62 @@ impl ParameterSchema {
     /// # Errors
     /// The first problem, with a pointer into the value.
     pub fn check(&self, value: &str) -> Result<(), ValidationError> {
+        let is = |test: fn(&Json) -> bool| Json::parse(value).as_ref().is_some_and(test);
+        match self.kind {
+            ParameterKind::File if is(|it| Upload::of(it).is_some() || passed_artifact(it).is_some()) => {
+                return Ok(());
+            }
+            ParameterKind::File => return Err(error("", NOT_A_FILE)),
+            // It was checked before it was encrypted, and is checked again once it is decrypted.
+            ParameterKind::Secret if is(|it| ciphertext(it).is_some()) => return Ok(()),
+            ParameterKind::Secret | ParameterKind::Plain => {}
+        }
+
         let value = parse(value)?;
         match self.schemas.validate(&value, self.root) {
+            // The usual messages quote the value.
+            Err(_) if self.kind == ParameterKind::Secret => {
+                Err(error("", "the secret value must be a string that fits the parameter's schema"))
+            }
             Err(cause) if !is_rounding_error(&cause) => Err(first_cause(&cause)),
             _ => Ok(()),
         }
     }
+}
+
+/// Removes `secret` and `type: file`, which JSON Schema does not have.
+fn take_kind(schema: &mut Value) -> Result<ParameterKind, ValidationError> {
+    let Some(keywords) = schema.as_object_mut() else { return Ok(ParameterKind::Plain) };
+    let secret = keywords.remove("secret");
+    if secret.as_ref().is_some_and(|secret| !secret.is_boolean()) {
+        return Err(error("/secret", "expected `true` or `false`"));
+    }
+
+    let is_secret = secret == Some(Value::Bool(true));
+    let (kind, noun, allowed): (_, _, &[&str]) = match keywords.remove_entry("type") {
+        Some((_, named)) if named == "file" && is_secret => {
+            return Err(error("/secret", "a file cannot be secret; a secret string can have several lines"));
+        }
+        Some((_, named)) if named == "file" => (ParameterKind::File, "a file", &[]),
+        Some((_, named)) if is_secret && named != "string" => {
+            return Err(error("/type", "a secret parameter is a string"));
+        }
+        _ if is_secret => {
+            (ParameterKind::Secret, "a secret", &["format", "pattern", "minLength", "maxLength"])
+        }
+        named => {
+            keywords.extend(named);
+            return Ok(ParameterKind::Plain);
+        }
+    };
+
+    let is_allowed =
+        |keyword: &str| ["title", "description"].contains(&keyword) || allowed.contains(&keyword);
+    if let Some(other) = keywords.keys().find(|keyword| !is_allowed(keyword)) {
+        return Err(error(format!("/{}", escaped(other)), format!("{noun} cannot have `{}`", shown(other))));
+    }
+    keywords.insert("type".into(), "string".into());
+    Ok(kind)
 }
 
 /// The number of regular expressions in a schema, which decides how long it takes to compile.
@@ -217,7 +272,8 @@ fn parse(text: &str) -> Result<Value, ValidationError> {
     serde_json::from_str(text).map_err(|cause| error("", format!("cannot be validated: {cause}")))
 }
 
-fn error(pointer: impl Into<String>, mut detail: String) -> ValidationError {
+fn error(pointer: impl Into<String>, detail: impl Into<String>) -> ValidationError {
+    let mut detail = detail.into();
     if detail.len() > MESSAGE_BYTES_MAX {
         detail.truncate(detail.floor_char_boundary(MESSAGE_BYTES_MAX));
         detail.push('…');
@@ -311,12 +367,12 @@ fn check_keywords(schema: &Value, pointer: &str) -> Result<(), ValidationError> 
                 "expected a list of property names; a parameter is required unless it has a default"
                     .to_owned()
             }
-            ("default" | "from", _) => format!("`{keyword}` applies only to a whole parameter"),
+            ("default" | "from" | "secret", _) => format!("`{keyword}` applies only to a whole parameter"),
             (keyword, _) if keyword.starts_with('$') => {
                 format!("`{}` is not supported: write the schema out, in draft 2020-12", shown(keyword))
             }
             (keyword, _) if !known.contains(&keyword) => {
-                let offered = [&["default", "from"], &known[..]].concat();
+                let offered = [&["default", "from", "secret"], &known[..]].concat();
                 format!("unknown keyword `{}`; {}", shown(keyword), suggestion(keyword, &offered))
             }
             _ => continue,

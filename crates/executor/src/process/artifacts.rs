@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
 use escapement_domain::execution::artifact;
+use escapement_domain::task::parameter_kinds::{FILES_DIRECTORY, ParameterKind};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
@@ -78,15 +79,16 @@ pub(super) async fn prepare(
     delay_reason: &mut &'static str,
 ) -> Result<Prepared, String> {
     let order = program.order;
-    let is_step = order.execution.is_step() && !is_set_up(order);
+    let has_files = order.values.iter().any(|it| ParameterKind::File.names(&it.parameters).next().is_some());
+    let has_inputs = (order.execution.is_step() || has_files) && !is_set_up(order);
     let is_shard = test_plan::shard_of(&order.action).is_some();
     let has_plan = test_plan::is_announced(&order.action);
 
     let mut plan_input = None;
-    if let Some(exchange) = exchange.filter(|_| is_step || has_plan) {
+    if let Some(exchange) = exchange.filter(|_| has_inputs || has_plan) {
         let mut inputs = exchange.inputs(order).await?;
         plan_input = test_plan::take_input(&mut inputs);
-        if is_step {
+        if has_inputs {
             write_inputs(inputs, program.directory, program.identity.run_as, transcript).await?;
         }
     }
@@ -128,12 +130,16 @@ async fn write_inputs(
     for input in inputs {
         let (path, is_optional) = (input.path.clone(), input.is_optional);
         let Err(error) = write_input(input, &root, run_as).await else { continue };
+        let file = match path.strip_prefix(FILES_DIRECTORY).and_then(|name| name.strip_prefix('/')) {
+            Some(name) => format!("the file of the parameter `{name}`"),
+            None => format!("the artifact `{path}`"),
+        };
         if !is_optional {
-            return Err(format!("the artifact `{path}` is unavailable: {error}"));
+            return Err(format!("{file} is unavailable: {error}"));
         }
         left_out += 1;
         if left_out <= NOTICES_MAX {
-            transcript.system(format!("warning: the artifact `{path}` is unavailable and left out: {error}"));
+            transcript.system(format!("warning: {file} is unavailable and left out: {error}"));
         }
     }
     if left_out > NOTICES_MAX {

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, OutputChunk, OutputSink, OutputStream};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::Action;
-use escapement_domain::workflow::Workspace;
+use escapement_domain::workflow::{CheckoutOptions, Workspace};
 use escapement_formats::json::shown;
 use parking_lot::Mutex;
+use rustix::fs::{Mode, OFlags};
 
 use super::workspace::Job;
 use crate::output::Transcript;
@@ -20,6 +21,7 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 const DIGITS_MIN: usize = 7;
 const SHA1_DIGITS: usize = 40;
 const SHA256_DIGITS: usize = 64;
+const POINTER_START: &[u8] = b"version https://git-lfs.github.com/spec/";
 
 /// A resolved ref.
 pub(super) struct Revision {
@@ -75,6 +77,10 @@ impl<'a> Checkout<'a> {
         if needs_files || !is_whole_commit(commit) {
             self.fetch(&revision).await?;
             revision.commit = self.git(&["rev-parse", "HEAD"]).await?.concat();
+        }
+        if needs_files {
+            self.fetch_submodules().await?;
+            self.fetch_large_files().await?;
         }
         transcript.system(format!("{} is at {} {}", self.url, revision.commit, revision.name).trim_end());
         Ok(revision)
@@ -140,6 +146,82 @@ impl<'a> Checkout<'a> {
         self.git(&target).await.map(drop)
     }
 
+    fn options(&self) -> CheckoutOptions {
+        self.job.order.action.extension().checkout.as_deref().cloned().unwrap_or_default()
+    }
+
+    async fn fetch_submodules(&self) -> Result<(), AttemptEnd> {
+        match self.options().submodules {
+            Some(true) => {
+                let depth = self.job.workspace.depth.unwrap_or(1);
+                let limit = format!("--depth={depth}");
+                let mut arguments = vec!["submodule", "--quiet", "update", "--init", "--recursive"];
+                arguments.extend((depth > 0).then_some(&*limit));
+                self.git(&arguments).await?;
+            }
+            None if self.files.join(".gitmodules").symlink_metadata().is_ok() => {
+                self.job
+                    .transcript
+                    .system("the repository's submodules are empty; `workspace.submodules` fetches them");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn fetch_large_files(&self) -> Result<(), AttemptEnd> {
+        let CheckoutOptions { lfs, submodules, .. } = self.options();
+        match lfs {
+            Some(true) => {
+                // The filters also turn the files of later commits into pointers, and the hook pushes their content.
+                self.git(&["lfs", "install", "--local"]).await?;
+                self.git(&["lfs", "pull"]).await?;
+                if submodules == Some(true) {
+                    let command = "git lfs install --local && git lfs pull";
+                    self.git(&["submodule", "--quiet", "foreach", "--recursive", command]).await?;
+                }
+            }
+            Some(false) => {}
+            None => {
+                let tracked = self.git(&["ls-files", "--", ":(attr:filter=lfs)"]).await?;
+                if let Some(first) = tracked.iter().find(|path| is_pointer(&self.files.join(path))) {
+                    self.job.transcript.system(format!(
+                        "warning: the files of Git LFS, such as `{}`, are only pointers; `workspace.lfs: true` fetches them",
+                        shown(first)
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Explains why git could not sign in, from its errors and those of ssh.
+    fn explain(&self, errors: &str) -> Option<&'static str> {
+        let CheckoutOptions { ssh_key, known_hosts, .. } = self.options();
+        let has = |text| errors.contains(text);
+        Some(if has("terminal prompts disabled") && self.job.workspace.token.is_some() {
+            "the token is sent only to the host in `workspace.git`, and needs git 2.31"
+        } else if has("terminal prompts disabled") {
+            "the repository needs `workspace.token`"
+        } else if has("Host key verification failed") && known_hosts.is_some() {
+            "the server's host key is not in `workspace.known_hosts`"
+        } else if has("Host key verification failed") {
+            "the server's host key is unknown or has changed; list it in `workspace.known_hosts`"
+        } else if has("Load key ") && ssh_key.is_some() {
+            "`workspace.ssh_key` is not a private key without a passphrase"
+        } else if has("Permission denied (") && ssh_key.is_some() {
+            "the server refused `workspace.ssh_key`"
+        } else if has("Permission denied (") {
+            "the server refused the keys of the job's user; `workspace.ssh_key` gives git another"
+        } else if has("'lfs' is not a git command") {
+            "`workspace.lfs` needs git-lfs on the PATH of this host"
+        } else if self.job.context.rules.files.sandbox.as_ref().is_some_and(|sandbox| !sandbox.network) {
+            "execution.sandbox of this host allows no network"
+        } else {
+            return None;
+        })
+    }
+
     /// Runs a command, and returns the lines of its standard output.
     pub(super) async fn git(&self, arguments: &[&str]) -> Result<Vec<String>, AttemptEnd> {
         let Job { context, order, workspace, transcript } = *self.job;
@@ -153,11 +235,13 @@ impl<'a> Checkout<'a> {
 
         let mut lines = Vec::new();
         let mut cause = None;
+        let mut errors = String::new();
         for OutputChunk { stream, text, .. } in output.0.lock().drain(..) {
             if stream == OutputStream::Stdout {
                 lines.push(text);
             } else if stream == OutputStream::Stderr {
                 transcript.whole_line(stream, text.as_bytes());
+                errors += &text;
                 cause = cause.or_else(|| {
                     text.strip_prefix("fatal: ").or(text.strip_prefix("error: ")).map(str::to_owned)
                 });
@@ -168,18 +252,22 @@ impl<'a> Checkout<'a> {
             return if matches!(end, AttemptEnd::Succeeded { .. }) { Ok(lines) } else { Err(end) };
         };
         let mut cause = cause.unwrap_or(failure.error);
-        if cause.ends_with("terminal prompts disabled") {
-            cause += match workspace.token {
-                Some(_) => "; the token is sent only to the URL in `workspace.git`, and needs git 2.31",
-                None => "; the repository needs `workspace.token`",
-            };
-        } else if context.rules.files.sandbox.as_ref().is_some_and(|sandbox| !sandbox.network) {
-            cause += "; execution.sandbox of this host allows no network";
+        if let Some(explanation) = self.explain(&errors) {
+            cause = format!("{}; {explanation}", cause.trim_end_matches('.'));
         }
         Err(self
             .job
             .fail(failure.class, format!("cannot check out {}: git {}: {cause}", self.url, arguments[0])))
     }
+}
+
+/// Whether a file has a pointer of Git LFS in place of its content.
+fn is_pointer(path: &Path) -> bool {
+    // The job's user may have replaced it with a link or a pipe.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let mut start = [0; POINTER_START.len()];
+    rustix::fs::open(path, flags, Mode::empty()).and_then(|file| rustix::io::read(file, &mut start)).is_ok()
+        && start == POINTER_START
 }
 
 /// Finds a ref in the output of `ls-remote --symref`, which also has all refs that end in its name. A branch precedes a tag.

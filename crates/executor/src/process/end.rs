@@ -58,7 +58,11 @@ impl Written {
             Some(GuardianMessage::Used(used)) => self.usage = Some(used),
             Some(GuardianMessage::FailedItems(text)) => self.read_failed_items(text, transcript),
             Some(GuardianMessage::Result(text)) => self.read_result(text, order, transcript),
-            Some(GuardianMessage::FailedLine(line)) => self.failed_line = Some(line),
+            // The user has not written the lines of a standard step.
+            Some(GuardianMessage::FailedLine(line)) => {
+                let is_own = order.action.extension().uses.as_ref().is_none_or(|uses| uses.contains('/'));
+                self.failed_line = is_own.then_some(line);
+            }
             Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => transcript.note_codes(&pipeline, xargs),
             last => return ControlFlow::Break(last),
         }

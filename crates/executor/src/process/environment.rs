@@ -17,7 +17,7 @@ use super::super::user::UserAccount;
 
 /// The same for every user, as in cron. A service account often has no login shell.
 const SHELL: &str = "/bin/sh";
-/// Names a script's private directory. As `TMPDIR`, its path would be too long for the sockets that programs create there.
+/// Names a script's private directory.
 pub(super) const TEMP_VARIABLE: &str = "ESCAPEMENT_TEMP_DIR";
 
 /// Builds a program's complete environment.
@@ -43,7 +43,7 @@ pub(super) fn environment(
         ("USER", account.name.clone()),
         ("LOGNAME", account.name.clone()),
     ];
-    for (name, value) in defaults.into_iter().chain(sandbox.map(|_| ("TMPDIR", text(directory)))) {
+    for (name, value) in defaults {
         environment.entry(name.into()).or_insert(value);
     }
     environment.extend(own_variables(order, directory));
@@ -75,6 +75,9 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     if matches!(order.action, Action::Container(..)) && order.action.script().is_some() {
         environment.insert(TEMP_VARIABLE.into(), "/tmp".into());
     }
+    if order.action.extension().uses.is_some() {
+        environment.insert("ESCAPEMENT_RESULT_BYTES_MAX".into(), order.result_bytes_max.to_string());
+    }
     if order.execution.is_step() {
         environment.insert("ESCAPEMENT_ARTIFACTS".into(), text(&Launch::artifacts(directory)));
     }
@@ -87,6 +90,19 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     environment.extend(of_run.map(|(name, value)| (name.clone(), value.clone())));
     environment.extend(crate::script::variables(order));
     environment
+}
+
+/// The start of a `PATH` with the directories of an action's `path`, each followed by a colon.
+pub(crate) fn search_path(directories: &[String], environment: &BTreeMap<String, String>) -> String {
+    let absolute = |directory: &String| match directory.strip_prefix('~') {
+        Some(rest) => environment.get("HOME").map(|home| format!("{home}{rest}:")).unwrap_or_default(),
+        None if directory.starts_with('/') => format!("{directory}:"),
+        // A step can leave out the workspace of its task.
+        None => {
+            environment.get("ESCAPEMENT_WORKSPACE").map(|it| format!("{it}/{directory}:")).unwrap_or_default()
+        }
+    };
+    directories.iter().map(absolute).collect()
 }
 
 /// The working directory that a task chose, with `~` replaced by the `HOME` of its environment.

@@ -11,9 +11,10 @@ use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::script::InterpreterSource;
 
-use super::environment::{TEMP_VARIABLE, chosen_directory, environment, own_variables};
+use super::environment::{TEMP_VARIABLE, chosen_directory, environment, own_variables, search_path};
 use super::fork_client::GuardianOwner;
-use super::workspace::{add_variables, is_set_up};
+use super::git_access::{add_ssh_command, add_variables};
+use super::workspace::is_set_up;
 use super::{Inner, ResolvedRules, millis};
 use crate::container::{ATTEMPT_FILES, Container, ContainerHandle, WORKSPACE};
 use crate::launcher::{GuardianMessage, Launch, Limits, StablePath, Wanted};
@@ -24,7 +25,7 @@ use crate::{ProcessPolicy, descriptors, script, umask};
 
 /// The exit code of a shell that has not found a command.
 const NOT_FOUND: i32 = 127;
-/// A script's directory for temporary files, below that of its attempt.
+/// The directory for temporary files, below that of its attempt.
 const TEMP_DIRECTORY: &str = "tmp";
 
 /// A program that this host allows, with its user and the attempt's directory.
@@ -59,7 +60,7 @@ impl<'a> Program<'a> {
                 let program = if action.extension.script.is_some() || is_set_up(order) {
                     let own_path = action.env.get("PATH").map(String::as_str);
                     script::find_interpreter(
-                        &action.program,
+                        action.started_program(),
                         own_path,
                         &rules.files.default_path(),
                         &rules.policy,
@@ -70,6 +71,7 @@ impl<'a> Program<'a> {
                 rules.enforceable.clone()?;
                 let mut variables = action.env.keys().filter(|name| !name.starts_with("ESCAPEMENT_"));
                 variables.try_for_each(|name| rules.env_deny.check(name))?;
+                action.extension.path.first().map_or(Ok(()), |_| rules.env_deny.check("PATH"))?;
                 (Work::Process(action, program), rules.identities.of(&order.tenant, action.user.as_deref())?)
             }
             Action::Container(action, _) => {
@@ -138,16 +140,41 @@ impl<'a> Program<'a> {
             && action.extension.script.is_some()
         {
             transcript.system(transcript.mask().text(format!(
-                "the script started with PATH={}; the task's `env` or else the host's `execution.path` sets it",
+                "the script started with PATH={}{}; the task's `path` and the host's `execution.path` add directories",
+                action.extension.path.iter().flat_map(|directory| [directory, ":"]).collect::<String>(),
                 self.script_path(action)
             )));
         }
     }
 
-    fn create_temp_directory(&self) -> io::Result<()> {
+    /// Creates the directory for temporary files of a script, or of a program that the sandbox keeps out of `/tmp`.
+    fn add_temp_directory(
+        &self,
+        launch: &mut Launch,
+        action: &ProcessAction,
+        seen_as: &Path,
+    ) -> io::Result<()> {
+        let is_script = action.extension.script.is_some();
+        let is_confined = launch.files.sandbox.is_some();
+        if !is_script && !is_confined {
+            return Ok(());
+        }
         let path = self.directory.join(TEMP_DIRECTORY);
         DirBuilder::new().mode(0o700).create(&path)?;
-        self.identity.run_as.map_or(Ok(()), |user| user.own(&path))
+        self.identity.run_as.map_or(Ok(()), |user| user.own(&path))?;
+
+        launch.short_temp = is_confined.then(|| StablePath::short(&path)).flatten();
+        let seen =
+            launch.short_temp.as_ref().map_or_else(|| seen_as.join(TEMP_DIRECTORY), |it| it.path.clone());
+        let seen = seen.display().to_string();
+        if is_confined {
+            let chosen = launch.env.entry("TMPDIR".into()).or_insert_with(|| seen.clone()).clone();
+            // Java ignores `TMPDIR`. The task's own options come later, so they take precedence.
+            let options = launch.env.entry("JAVA_TOOL_OPTIONS".into()).or_default();
+            *options = format!("-Djava.io.tmpdir=\"{chosen}\" {options}").trim_end().to_owned();
+        }
+        launch.env.extend(is_script.then(|| (TEMP_VARIABLE.to_owned(), seen)));
+        Ok(())
     }
 
     /// The request for the guardian. The attempt's directory must exist.
@@ -168,6 +195,7 @@ impl<'a> Program<'a> {
             directory: self.directory.to_path_buf(),
             stable_path: None,
             stable_workspace: None,
+            short_temp: None,
             chosen_directory: None,
             subdirectory: String::new(),
             workspace: self.workspace.map(Path::to_path_buf),
@@ -178,57 +206,7 @@ impl<'a> Program<'a> {
             allows_reuse: self.guardian_owner().is_some(),
         };
         match &self.work {
-            Work::Process(action, program) => {
-                // The programs of a node, which has no workspaces, do not outlive a restart with another directory.
-                if launch.files.workspaces.is_some() {
-                    launch.stable_path = StablePath::of_attempt(self.directory);
-                    let is_of_host = self.order.action.workspace().is_some_and(|it| !it.is_local);
-                    launch.stable_workspace =
-                        self.workspace.filter(|_| is_of_host).and_then(StablePath::of_workspace);
-                }
-                let linked = launch.stable_path.as_ref().map(|link| link.path.clone());
-                let seen_as = linked.as_deref().unwrap_or(self.directory);
-
-                launch.env = environment(self.order, action, &self.identity.account, seen_as, &launch.files);
-                if action.extension.script.is_some() {
-                    self.create_temp_directory()?;
-                    launch
-                        .env
-                        .insert(TEMP_VARIABLE.into(), seen_as.join(TEMP_DIRECTORY).display().to_string());
-                    launch.env.insert("PATH".into(), self.script_path(action));
-                }
-                self.workspace
-                    .iter()
-                    .for_each(|path| add_variables(&self.order.action, path, &mut launch.env));
-                match action.subdirectory().filter(|_| self.workspace.is_some()) {
-                    Some(path) => path.clone_into(&mut launch.subdirectory),
-                    None => launch.chosen_directory = chosen_directory(action, &launch.env),
-                }
-                add_stable_variables(&mut launch);
-                if splitter::is_offered(&self.order.action) {
-                    launch
-                        .env
-                        .insert(SCRIPT_VARIABLE.into(), splitter::write_script(self.directory, seen_as)?);
-                    let first = format!("{}:", splitter::channel(seen_as).display());
-                    launch.env.entry("PATH".into()).or_default().insert_str(0, &first);
-                }
-                launch.program.clone_from(program);
-                launch.args.clone_from(&action.args);
-                if let Some(script) = &action.extension.script {
-                    if script.interpreter == InterpreterSource::Default {
-                        launch.args.extend(script::BASH_OPTIONS.map(String::from));
-                    }
-                    script::write(script, self.directory, seen_as, action.junit.is_some())?;
-                    launch.args.push(Launch::script(seen_as).to_string_lossy().into_owned());
-                }
-                launch.stdin.clone_from(&action.stdin);
-                launch.limits = Limits {
-                    memory: action.limits.memory,
-                    cpu_seconds: action.limits.cpu_time.map(|time| time.0.div_ceil(1_000).max(1)),
-                    open_files: action.limits.open_files,
-                    processes: action.limits.processes,
-                };
-            }
+            Work::Process(action, program) => self.configure(&mut launch, action, program)?,
             Work::Container(container) => {
                 let mut variables = own_variables(self.order, Path::new(ATTEMPT_FILES));
                 add_variables(&self.order.action, Path::new(WORKSPACE), &mut variables);
@@ -242,6 +220,71 @@ impl<'a> Program<'a> {
             }
         }
         Ok(launch)
+    }
+
+    /// Makes `launch` run a program.
+    fn configure(&self, launch: &mut Launch, action: &ProcessAction, program: &str) -> io::Result<()> {
+        // The programs of a node, which has no workspaces, do not outlive a restart with another directory.
+        if launch.files.workspaces.is_some() {
+            launch.stable_path = StablePath::of_attempt(self.directory);
+            let is_of_host = self.order.action.workspace().is_some_and(|it| !it.is_local);
+            launch.stable_workspace =
+                self.workspace.filter(|_| is_of_host).and_then(StablePath::of_workspace);
+        }
+        let linked = launch.stable_path.as_ref().map(|link| link.path.clone());
+        let seen_as = linked.as_deref().unwrap_or(self.directory);
+
+        launch.env = environment(self.order, action, &self.identity.account, seen_as, &launch.files);
+        self.add_temp_directory(launch, action, seen_as)?;
+        if action.extension.script.is_some() {
+            launch.env.insert("PATH".into(), self.script_path(action));
+        }
+        self.workspace.iter().for_each(|path| add_variables(&self.order.action, path, &mut launch.env));
+        add_ssh_command(action, self.directory, seen_as, launch)?;
+        match action.subdirectory().filter(|_| self.workspace.is_some()) {
+            Some(path) => path.clone_into(&mut launch.subdirectory),
+            None => launch.chosen_directory = chosen_directory(action, &launch.env),
+        }
+        add_stable_variables(launch);
+
+        let mut first = search_path(&action.extension.path, &launch.env);
+        if splitter::is_offered(&self.order.action) {
+            launch.env.insert(SCRIPT_VARIABLE.into(), splitter::write_script(self.directory, seen_as)?);
+            first.insert_str(0, &format!("{}:", splitter::channel(seen_as).display()));
+        }
+        launch.env.entry("PATH".into()).or_default().insert_str(0, &first);
+
+        program.clone_into(&mut launch.program);
+        if action.started_program() != action.program {
+            launch.args.extend(["-c", r#"exec "$0" "$@""#, &action.program].map(String::from));
+        }
+        launch.args.extend_from_slice(&action.args);
+        if let Some(script) = &action.extension.script {
+            if script.interpreter == InterpreterSource::Default {
+                launch.args.extend(script::BASH_OPTIONS.map(String::from));
+            }
+            script::write(script, self.directory, seen_as, action.junit.is_some())?;
+            let mut file = Launch::script(seen_as);
+            if let Some(workspace) = self.workspace.filter(|_| script::imports_beside_itself(&action.program))
+            {
+                let seen = launch.stable_workspace.as_ref().map_or(workspace, |link| &link.path);
+                file = seen_as.join(script::link_modules(
+                    self.directory,
+                    [workspace, seen],
+                    &launch.subdirectory,
+                )?);
+            }
+            launch.args.push(file.to_string_lossy().into_owned());
+        }
+
+        launch.stdin.clone_from(&action.stdin);
+        launch.limits = Limits {
+            memory: action.limits.memory,
+            cpu_seconds: action.limits.cpu_time.map(|time| time.0.div_ceil(1_000).max(1)),
+            open_files: action.limits.open_files,
+            processes: action.limits.processes,
+        };
+        Ok(())
     }
 }
 

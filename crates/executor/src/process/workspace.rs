@@ -19,51 +19,11 @@ use super::cleanup::{DirectoryGuard, remove_in_background};
 use super::commits::StepCommits;
 use super::workspace_directory::{GONE, OpenWorkspace, create, run_of_workspace};
 use super::{Context, attempt_name};
-use crate::container::TOKEN_FILE;
 use crate::output::Transcript;
 use crate::{failure, run_for_tenant};
 
-/// These give git the token of a program and of a container. They ignore requests to store it.
-const HELPER_OF_PROGRAM: &str =
-    r#"!f() { test "$1" != get || printf 'password=%s\n' "$ESCAPEMENT_GIT_TOKEN"; }; f"#;
-const HELPER_OF_CONTAINER: &str = r#"!f() { read -r t <"$ESCAPEMENT_GIT_TOKEN_FILE"; test "$1" != get || printf 'password=%s\n' "$t"; }; f"#;
-/// The user name, unless the URL has one.
-const TOKEN_USER: &str = "x-access-token";
-
 pub(super) fn is_set_up(order: &AttemptOrder) -> bool {
     order.action.workspace().is_some_and(|workspace| workspace.is_set_up)
-}
-
-/// Adds the variables of an action's workspace, which it sees at `path`.
-pub(super) fn add_variables(action: &Action, path: &Path, variables: &mut BTreeMap<String, String>) {
-    let Some(workspace) = action.workspace() else { return };
-    let path = path.to_string_lossy().into_owned();
-    variables.insert("ESCAPEMENT_WORKSPACE".into(), path.clone());
-    let Some(url) = &workspace.git else { return };
-
-    // The user of an image may not be the owner of the files.
-    let mut settings = vec![("safe.directory".to_owned(), path.as_str())];
-    if let Some(token) = &workspace.token {
-        let (variable, value, helper) = match action {
-            Action::Container(..) => ("ESCAPEMENT_GIT_TOKEN_FILE", TOKEN_FILE, HELPER_OF_CONTAINER),
-            _ => ("ESCAPEMENT_GIT_TOKEN", token.trim(), HELPER_OF_PROGRAM),
-        };
-        variables.insert(variable.into(), value.to_owned());
-        // Unlike a header, a helper does not follow a redirect. The empty one turns off those of the host, which may store the token.
-        for (key, value) in [("helper", ""), ("helper", helper), ("username", TOKEN_USER)] {
-            settings.push((format!("credential.{url}.{key}"), value));
-        }
-    }
-
-    let own_count = action.env().and_then(|env| env.get("GIT_CONFIG_COUNT")?.parse::<u32>().ok());
-    let mut count = u64::from(own_count.unwrap_or(0));
-    for (key, value) in settings {
-        variables.insert(format!("GIT_CONFIG_KEY_{count}"), key);
-        variables.insert(format!("GIT_CONFIG_VALUE_{count}"), value.to_owned());
-        count += 1;
-    }
-    variables.insert("GIT_CONFIG_COUNT".into(), count.to_string());
-    variables.insert("GIT_TERMINAL_PROMPT".into(), "0".into());
 }
 
 /// An attempt with a workspace.

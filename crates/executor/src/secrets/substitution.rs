@@ -12,14 +12,18 @@ use escapement_domain::braces;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
+use escapement_domain::task::parameters::Parameter;
 use escapement_domain::template::run_references;
-use escapement_domain::workflow::Workspace;
+use escapement_domain::workflow::{CheckoutOptions, Workspace};
 use escapement_security::{Reference, references};
+use reqwest::Url;
 use serde::de::IgnoredAny;
 
 use super::super::mask::Mask;
 use super::place::{NOT_IN_XML, Place};
-use super::values::{ValueReference, chooses_credential_host, find, value_references};
+use super::values::{
+    BASE_URL_RULE, ValueReference, base_reference, diverts_credentials, find, is_secret, value_references,
+};
 use super::{SecretSource, SecretUse};
 
 /// The total size of the distinct values of one action, which bounds the memory that masking takes.
@@ -68,6 +72,7 @@ pub(super) struct Substitution<'a> {
     expands_secrets: bool,
     /// The attempt's parameters, matrix item and step results. Without them, references to values are plain text.
     values: Option<&'a Json>,
+    parameters: &'a BTreeMap<String, Parameter>,
     /// Secrets by name and tokens by audience. Each is decrypted or signed once, however often it is used.
     secret_values: BTreeMap<String, String>,
     token_values: BTreeMap<String, String>,
@@ -91,6 +96,7 @@ impl<'a> Substitution<'a> {
             id_token,
             expands_secrets: true,
             values: None,
+            parameters: const { &BTreeMap::new() },
             secret_values: BTreeMap::new(),
             token_values: BTreeMap::new(),
             in_authority: Vec::new(),
@@ -109,6 +115,11 @@ impl<'a> Substitution<'a> {
         Self { values, ..self }
     }
 
+    /// The schemas of the parameters among those values.
+    pub(super) fn with_parameters(self, parameters: Option<&'a BTreeMap<String, Parameter>>) -> Self {
+        Self { parameters: parameters.unwrap_or(self.parameters), ..self }
+    }
+
     /// Leaves the references to secrets and tokens as they are.
     pub(super) fn without_secrets(self) -> Self {
         Self { expands_secrets: false, ..self }
@@ -116,16 +127,29 @@ impl<'a> Substitution<'a> {
 
     pub(super) fn apply_to_call(&mut self, action: &mut HttpAction) -> Result<(), Refusal> {
         let url_has_values = self.values.is_some() && !value_references(&action.url).is_empty();
-        if url_has_values && chooses_credential_host(action) {
+        if url_has_values && diverts_credentials(action, self.parameters) {
             return Err(Refusal::of_value(
                 "a value cannot choose the host of a call that sends credentials".into(),
             ));
         }
+
+        let base = base_reference(&action.url).map(|end| self.base_url(action.url.drain(..end).collect()));
+        let base = base.transpose()?;
+        let first_value =
+            value_references(&action.url).first().map(|(range, _)| action.url[range.clone()].to_owned());
         let written_dots = url_has_values.then(|| dot_segments(&action.url));
-        self.in_url = self.apply(&mut action.url, Place::UrlScheme)?;
+        self.in_url |=
+            self.apply(&mut action.url, if base.is_some() { Place::UrlPath } else { Place::UrlScheme })?;
         if written_dots.is_some_and(|written| dot_segments(&action.url) > written) {
             return Err(Refusal::of_value("a value in the URL's path cannot be `.` or `..`".into()));
         }
+        action.url.insert_str(0, &base.unwrap_or_default());
+        if let Some(value) = first_value.filter(|_| url_has_values && Url::parse(&action.url).is_err()) {
+            return Err(Refusal::of_value(format!(
+                "`{value}` is not a valid part of a host; {BASE_URL_RULE}"
+            )));
+        }
+
         for value in action.headers.values_mut() {
             self.apply(value, Place::Header)?;
         }
@@ -137,7 +161,33 @@ impl<'a> Substitution<'a> {
         Ok(())
     }
 
-    pub(super) fn apply_to_workspace(&mut self, workspace: &mut Workspace) -> Result<(), Refusal> {
+    /// The URL that a reference stands for, without a final slash.
+    fn base_url(&mut self, reference: String) -> Result<String, Refusal> {
+        let mut value = reference.clone();
+        self.in_url = self.apply(&mut value, Place::Verbatim)?;
+        let base = value.trim().trim_end_matches('/');
+
+        // A query or a fragment would swallow the path that follows.
+        let is_base = Url::parse(base)
+            .is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
+            && base.contains("://")
+            && !base.contains(|it: char| it.is_whitespace() || it.is_control() || "?#\\".contains(it));
+        if !is_base {
+            return Err(Refusal::of_value(format!(
+                "base_url: `{reference}` is not an http or https URL without a query, such as https://shop.example/api"
+            )));
+        }
+        if self.in_url {
+            self.secret_values.insert(reference, base.to_owned());
+        }
+        Ok(base.to_owned())
+    }
+
+    pub(super) fn apply_to_workspace(
+        &mut self,
+        workspace: &mut Workspace,
+        mut checkout: Option<&mut CheckoutOptions>,
+    ) -> Result<(), Refusal> {
         let mut apply = || {
             if let Some(url) = workspace.git.as_mut().filter(|url| braces::occur_in(url)) {
                 self.apply(url, Place::UrlScheme)?;
@@ -149,7 +199,12 @@ impl<'a> Substitution<'a> {
                     ));
                 }
             }
-            workspace.token.iter_mut().try_for_each(|token| self.apply(token, Place::Argument).map(drop))
+            let of_ssh = checkout.iter_mut().flat_map(|it| it.ssh_key.iter_mut().chain(&mut it.known_hosts));
+            workspace
+                .token
+                .iter_mut()
+                .chain(of_ssh)
+                .try_for_each(|it| self.apply(it, Place::Argument).map(drop))
         };
         match apply() {
             // What has made the set-up fail must not keep a `finally` step from reporting that.
@@ -249,6 +304,7 @@ impl<'a> Substitution<'a> {
                 }
                 Placeholder::Value(reference) => {
                     let Some(values) = self.values else { continue };
+                    has_secret |= is_secret(reference, self.parameters);
                     let value = find(reference, values).map_err(Refusal::of_value)?;
                     let after = &text[end..];
                     if let Some(quote) =

@@ -36,6 +36,7 @@ use super::{Field, raw};
 /// - `ignoring` lists response fields that a client may send back.
 /// - `for Type`, before `ignoring`, adds conversions from and to a type that has the same fields.
 /// - `as Type` gives the JSON type of a field where it differs from the Rust type; see [`Encode`].
+///   `as Type | function` computes that value from the whole object.
 /// - A reader is a `FnOnce(&Field, &mut ValidationErrors) -> Option<T>`. `required(reader, hint)` adds a
 ///   hint to the error for a missing field. The reader of `required_among` gets the object's `Fields` instead,
 ///   for a field that has a second spelling.
@@ -56,7 +57,7 @@ macro_rules! request_body {
         {
             $(
                 $(#[$($field_attribute:tt)*])*
-                $field:ident: $type:ty $(as $json:ty)? = $presence:ident $reader:tt $(or $default:expr)?,
+                $field:ident: $type:ty $(as $json:ty $(| $encoder:path)?)? = $presence:ident $reader:tt $(or $default:expr)?,
             )+
         }
         $(check $check:expr)?
@@ -94,7 +95,7 @@ macro_rules! request_body {
                 let length = [$(stringify!($field)),+].len();
                 let mut object = serializer.serialize_struct(stringify!($name), length)?;
                 $(
-                    let value = $crate::request_body!(@encode &self.$field $(, $json)?);
+                    let value = $crate::request_body!(@encode self, &self.$field $(, $json $(, $encoder)?)?);
                     object.serialize_field($crate::request_body!(@key $field), &value)?;
                 )+
                 object.end()
@@ -132,8 +133,9 @@ macro_rules! request_body {
         }
     };
 
-    (@encode $value:expr) => { $value };
-    (@encode $value:expr, $json:ty) => { <$json as $crate::json::Encode<_>>::encode($value) };
+    (@encode $object:expr, $value:expr) => { $value };
+    (@encode $object:expr, $value:expr, $json:ty) => { <$json as $crate::json::Encode<_>>::encode($value) };
+    (@encode $object:expr, $value:expr, $json:ty, $encoder:path) => { $encoder($object) };
 
     (@convert $name:ident [] $($field:ident)+) => {};
     (@convert $name:ident [$twin:ty] $($field:ident)+) => {

@@ -373,6 +373,13 @@ impl<'a> Fields<'a> {
         (node.shape() != Shape::Null).then(|| Field::new(node, [&self.pointer, "/", name].concat()))
     }
 
+    /// Whether a field that is not null remains to be taken.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        self.entries.get(name).is_some_and(|node| node.shape() != Shape::Null)
+    }
+
     /// The JSON Pointer to a field.
     #[must_use]
     pub fn pointer_to(&self, name: &str) -> String {

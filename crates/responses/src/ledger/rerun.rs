@@ -1,5 +1,6 @@
 //! The rerun of a date.
 
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_formats::json::raw;
 use escapement_service::dates::{ListedRerun, RerunRequest};
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,7 @@ impl Rerun {
         let task = |own: &ListedRerun| RerunTask {
             task_id: own.entry.task.to_string(),
             task_name: own.name.clone(),
-            parameters: own.parameters.as_ref().and_then(|values| raw(values.text()?)),
+            parameters: own.parameters.as_ref().and_then(|values| raw(&concealed(values.text()?))),
             after: listed
                 .iter()
                 .filter(|it| own.entry.needs.contains(&it.entry.task))

@@ -3,4 +3,6 @@
 pub mod apply;
 pub mod bulk;
 pub mod task;
+#[doc(hidden)]
+pub mod uploaded_file;
 pub mod version;

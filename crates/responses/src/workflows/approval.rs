@@ -1,6 +1,7 @@
 //! Response types for approvals.
 
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_service::workflows::approvals::{ApprovalReview, RecordedDecision, ReviewedArtifact};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -114,7 +115,8 @@ impl From<ApprovalReview> for Approval {
             expires_at: approval.expires_at.map(|at| at.to_string()),
             task_name: approval.task_name,
             role: approval.rules.role,
-            parameters: RawValue::from_string(approval.parameters).unwrap_or_default(),
+            parameters: RawValue::from_string(concealed(&approval.parameters).into_owned())
+                .unwrap_or_default(),
             artifacts: artifacts.into_iter().map(ApprovalArtifact::from).collect(),
             digest: subject.digest().to_string(),
             digests: ApprovalDigests {

@@ -12,7 +12,7 @@ use super::ClusterService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::{EventQuery, HistoryError, ReadModels};
-use crate::shards::attempt_files::files_for_backup;
+use crate::shards::attempt_files::{files_for_backup, uploads_for_backup};
 
 /// Records read per batch while a backup is written.
 const RECORDS_PER_BATCH: usize = 4_096;
@@ -66,7 +66,8 @@ impl<'a> ClusterService<'a> {
         let events = events_of(self.deps.read_models.clone());
         let hold = self.deps.read_models.hold();
         let contents = Contents::freeze(&self.deps.name, self.now(), &self.deps.machine, events, hold)
-            .encrypted(&self.deps.vault, self.entropy());
+            .encrypted(&self.deps.vault, self.entropy())
+            .with_uploads(uploads_for_backup((*self).clone()));
         let log_index = contents.manifest().log_index;
         self.await_folded(log_index).await?;
         tracing::info!(log_index, by = caller.principal.subject, "backup started");

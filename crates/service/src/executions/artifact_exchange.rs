@@ -126,6 +126,10 @@ impl InputFinder<'_> {
         let (needs_files, needs_plan) = found.unwrap_or((true, false));
 
         let mut inputs = if needs_files { self.inputs(execution).await? } else { Vec::new() };
+        if needs_files {
+            let position = inputs.partition_point(|input| input.link.is_none());
+            inputs.splice(position..position, self.parameter_files(execution).await?);
+        }
         if needs_plan {
             // After the files, whose positions an older node must agree on.
             let position = inputs.partition_point(|input| input.link.is_none());
@@ -136,7 +140,7 @@ impl InputFinder<'_> {
 
     /// The artifacts of the steps that precede an open execution's step.
     pub(crate) async fn inputs(&self, execution: ExecutionId) -> Result<Vec<InputArtifact>, ServiceError> {
-        let Some((step, plan)) = self.step_with_sources(execution) else {
+        let Some((step, plan)) = self.step_with_sources(execution, execution) else {
             return Ok(Vec::new());
         };
         let views = self.views(step, &plan).await?;
@@ -169,11 +173,25 @@ impl InputFinder<'_> {
         Ok(files.into_iter().chain(missing).chain(links).collect())
     }
 
-    /// An open step and its workflow, if one of its ancestors may have files.
-    fn step_with_sources(&self, execution: ExecutionId) -> Option<(StepOfRun, Arc<Plan>)> {
+    /// The file at a path among those that a step gets, whose call has led to this attempt.
+    pub(super) async fn artifact_before(
+        &self,
+        attempt: ExecutionId,
+        step: ExecutionId,
+        path: &str,
+    ) -> Result<Option<ArtifactView>, ServiceError> {
+        let Some((step, plan)) = self.step_with_sources(attempt, step) else { return Ok(None) };
+        let inputs = self.views(step, &plan).await?;
+        let mut views = inputs.files.iter().map(|input| &input.view);
+        Ok(views.find(|view| view.artifact.link.is_none() && view.path_in_run() == path).cloned())
+    }
+
+    /// An open step and its workflow, if one of its ancestors may have files. A calling step has no attempt, so it is
+    /// found through one of the task that it has called.
+    fn step_with_sources(&self, running: ExecutionId, step: ExecutionId) -> Option<(StepOfRun, Arc<Plan>)> {
         self.service.deps.machine.read(|replica| {
-            let attempt = replica.attempt(execution)?;
-            let open = attempt.open;
+            let attempt = replica.attempt(running)?;
+            let open = attempt.state.execution(step)?;
             let Occurrence::Step { run, round, step, item, .. } = open.occurrence else { return None };
             let (_, state, planned) = attempt.state.step_of(open)?;
             let has_sources = planned.ancestors.iter().any(|at| is_source(state.plan(), step, *at));
@@ -184,7 +202,7 @@ impl InputFinder<'_> {
     }
 
     /// Whether an open step handles failures, as a clean-up does. A lost file must not keep it from running.
-    fn runs_after_failures(&self, execution: ExecutionId) -> bool {
+    pub(super) fn runs_after_failures(&self, execution: ExecutionId) -> bool {
         let handles = self.service.deps.machine.read(|replica| {
             let attempt = replica.attempt(execution)?;
             let (_, _, planned) = attempt.state.step_of(attempt.open)?;

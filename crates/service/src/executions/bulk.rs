@@ -68,6 +68,10 @@ impl<'a> ExecutionService<'a> {
             }
         }
         let mut operation = self.counted_operation(caller, action, filter).await?;
+        let task = filter.task.and_then(|task| self.task_service().find_task(caller.tenant(), task));
+        if let Some((correction, task)) = self.correction.as_ref().zip(task) {
+            correction.check_recordable(&task.definition.open_definition()?.parameters)?;
+        }
         operation.correction = self.correction.as_ref().map(|correction| correction.sealed());
         for role in &caller.principal.roles {
             match role {

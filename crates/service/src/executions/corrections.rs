@@ -15,8 +15,10 @@ use escapement_domain::limits::{NAME_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX, PARA
 use escapement_domain::response::Rejection;
 use escapement_domain::start::Way;
 use escapement_domain::task::action::Action;
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::parameters::{Parameter, by_name};
 use escapement_domain::task::sealed::Sealed;
+use escapement_executor::ParameterSchema;
 use escapement_formats::json::{self, Field, Fields, ValidationError, ValidationErrors, read, shown};
 use utoipa::ToSchema;
 
@@ -104,6 +106,18 @@ impl RetryCorrection {
         sealed(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
+    /// Refuses secret values and files, before the correction is recorded anywhere.
+    pub(super) fn check_recordable(
+        &self,
+        declared: &BTreeMap<String, Parameter>,
+    ) -> Result<(), ServiceError> {
+        let mut special = self.parameters.clone();
+        special.retain(|name, _| {
+            declared.get(name).is_some_and(|it| ParameterKind::of(it) != ParameterKind::Plain)
+        });
+        validated(declared, special).map(drop).map_err(|faults| ServiceError::Invalid { faults })
+    }
+
     pub(super) fn of_sealed(stored: &Sealed) -> Option<Self> {
         read::document(json::parse(stored.open().ok()?).ok()?, Self::read).ok()
     }
@@ -123,7 +137,7 @@ fn validated(declared: &BTreeMap<String, Parameter>, values: Values) -> Result<V
 }
 
 /// Why a job with these values could not run with these parameters.
-pub(crate) fn misfit(declared: &BTreeMap<String, Parameter>, values: Values) -> Option<String> {
+pub(crate) fn misfit(declared: &BTreeMap<String, Parameter>, mut values: Values) -> Option<String> {
     if let Some(name) = values.keys().find(|name| !declared.contains_key(*name)) {
         return Some(format!("it has a value for `{name}`, which the task no longer declares"));
     }
@@ -133,6 +147,14 @@ pub(crate) fn misfit(declared: &BTreeMap<String, Parameter>, values: Values) -> 
     if let Some((name, _)) = declared.iter().find(is_lacking) {
         return Some(format!("it has no value for `{name}`, which has no default"));
     }
+    // A start has checked these, and nobody may give them again.
+    let is_kept = |name: &String, value: &Json| {
+        let is_special = ParameterKind::of(&declared[name]) != ParameterKind::Plain;
+        is_special
+            && ParameterSchema::cached(&declared[name].schema)
+                .is_ok_and(|it| it.check(&value.to_string()).is_ok())
+    };
+    values.retain(|name, value| !is_kept(name, value));
     let first = validated(declared, values).err()?.into_iter().next()?;
     Some(format!("its value at `{}` is invalid: {}", first.pointer, first.detail))
 }

@@ -20,7 +20,7 @@ request_body! {
         #[schema(minimum = 1, example = 5000)]
         open_executions: Option<u32> = optional(read::integer(1..=u32::MAX)),
         /// Maximum size of the tenant's events on a node's disk, in bytes. Beyond it, tasks cannot be created
-        /// or changed and events cannot be published.
+        /// or changed and events cannot be published. An uploaded file must fit beside them and the earlier uploads.
         stored_bytes: Option<u64> = optional(read::integer(0..=u64::MAX >> 11)),
     }
     check |_, errors| check_bounded(&Quota { tasks, fires_per_minute, open_executions, stored_bytes }, errors)

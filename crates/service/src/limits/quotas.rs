@@ -114,20 +114,32 @@ impl<'a> LimitService<'a> {
             }
             Intent::Backfill { .. } | Intent::OfTask(..) => false,
         };
-        if !adds {
-            return Ok(());
-        }
+        if adds { self.check_stored_bytes(caller, 1, 0) } else { Ok(()) }
+    }
+
+    /// Rejects `added` bytes that do not fit into the tenant's quota beside its events and its `uploaded` files.
+    pub(crate) fn check_stored_bytes(
+        self,
+        caller: &Caller,
+        added: u64,
+        uploaded: u64,
+    ) -> Result<(), ServiceError> {
         let bounded = self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
             Some((tenant, replica.quota(tenant).stored_bytes?))
         });
         let Some((tenant, most)) = bounded else { return Ok(()) };
         let used = self.deps.read_models.stored_bytes(tenant);
-        if used < most {
+        if used + uploaded + added <= most {
             return Ok(());
         }
-        let detail =
-            format!("the tenant's quota is reached: its events use {used} of {most} bytes (stored_bytes)");
+        let files = match uploaded + added {
+            ..=1 => String::new(),
+            bytes => format!(", and its uploaded files would use {bytes}"),
+        };
+        let detail = format!(
+            "the tenant's quota is reached: its events use {used} of {most} bytes (stored_bytes){files}"
+        );
         Err(ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] })
     }
 }

@@ -24,7 +24,8 @@ use crate::access::input::secret_name;
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 use crate::tasks::hosts::host_warnings;
-use crate::tasks::redaction::{plaintext_warnings, texts_with_secrets};
+use crate::tasks::redaction::{plaintext_warnings_of, texts_with_secrets};
+use crate::tasks::secret_values::KEY_PREFIX;
 
 /// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be
 /// long.
@@ -160,6 +161,7 @@ impl<'a> SecretService<'a> {
         Ok(self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant());
             let secrets = tenant.into_iter().flat_map(|tenant| replica.security().secrets_of(tenant));
+            let secrets = secrets.filter(|(name, _)| !name.starts_with(KEY_PREFIX));
             secrets.map(|(name, stored)| SecretView::of(name, stored)).collect()
         }))
     }
@@ -171,7 +173,7 @@ impl<'a> SecretService<'a> {
     #[boxed('a)]
     pub async fn delete_secret(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
-        if !self.deps.machine.supports(Capability::Secrets) {
+        if !self.deps.machine.supports(Capability::Secrets) || name.starts_with(KEY_PREFIX) {
             return Err(Rejection::NoSuchSecret { name: name.into(), since: Since }.into());
         }
         let request = SecurityRequest::DeleteSecret { name: name.into(), since: Since };
@@ -193,7 +195,7 @@ impl<'a> SecretService<'a> {
     ) -> Vec<String> {
         let tasks = self.task_service();
         let mut found = named_warnings(definition, Some((caller.tenant(), &self.process_rules.get())));
-        found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
+        found.extend(Lint::PlainCredential.each(plaintext_warnings_of(definition)));
         found.extend(Lint::Calendar.each(tasks.calendar_warnings(caller, definition)));
         found.extend(Lint::Call.each(tasks.call_warnings(caller, definition)));
         found.extend(Lint::TimeZone.each(tasks.zone_warning(caller, definition)));

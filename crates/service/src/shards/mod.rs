@@ -23,7 +23,9 @@ use std::sync::{Arc, OnceLock};
 
 pub use self::administration::{MoveReport, MoveTarget, move_target};
 #[doc(hidden)]
-pub use self::attempt_files::{FileCopy, FileRetention, Handover, StoredFile, SweepCursor};
+pub use self::attempt_files::{
+    FileCopy, FileRetention, Handover, StoredFile, SweepCursor, uploads_for_backup,
+};
 pub use self::credentials::OpaqueCredential;
 pub use self::effects::RequestEffects;
 pub use self::export::TenantExport;

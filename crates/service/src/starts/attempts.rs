@@ -131,7 +131,8 @@ impl Executor for StartGuard {
     ) -> BoxFuture<'static, Finished> {
         let starts = self.service.start_service();
         starts.deps.machine.read(|replica| starts.add_run_values(replica, &mut order));
-        let pending = starts.authorize_attempt(order.execution);
+        let decrypted = self.service.task_service().decrypt_values(&mut order);
+        let pending = decrypted.and_then(|()| starts.authorize_attempt(order.execution));
         if pending.as_ref().is_ok_and(|pending| pending.runs.is_empty()) {
             return self.executor.run(order, output, cancel);
         }

@@ -27,6 +27,7 @@ use utoipa::ToSchema;
 use super::TaskService;
 use super::batch::{TaskChangeError, change_result};
 use super::by_name::already_matches;
+use super::calls::secret_calls_among;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -165,6 +166,7 @@ impl<'a> TaskService<'a> {
             // Other requests share this thread.
             tokio::task::coop::consume_budget().await;
         }
+        errors.extend(secret_calls_among(&items).take(ERRORS_MAX - errors.len()));
         if !errors.is_empty() {
             return Err(ServiceError::Invalid { faults: errors }.into());
         }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{BREAKING_CHANGE, activation_warning, is_required_parameter};
+use escapement_documents::tasks::{
+    BREAKING_CHANGE, activation_warning, is_required_parameter, new_step_versions,
+};
 use escapement_domain::braces;
 use escapement_domain::execution::state::{Execution, Status};
 use escapement_domain::identifier::TaskId;
@@ -410,7 +412,8 @@ impl<'a> TaskService<'a> {
                     *new != old && !is_same_queue
                 });
                 let older = older_version_warning(dependents.waiting_count).filter(|_| is_redefined);
-                found.extend(older.map(|warning| (old.name.clone(), warning)));
+                let steps = replacements[&id].iter().flat_map(|new| new_step_versions(&old, new));
+                found.extend(older.into_iter().chain(steps).map(|warning| (old.name.clone(), warning)));
             }
             found
         };

@@ -1,13 +1,16 @@
 //! Checks a definition against the tasks that its steps call, and against the hooks that start it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use escapement_actors::intent::TaskChangeRequest;
 use escapement_documents::tasks::{TaskNames, zone_warning};
 use escapement_domain::braces;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::listening::Listening;
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::workflow::{Approval, Call, Step};
 use escapement_formats::json::{ValidationError, escaped};
 
@@ -21,6 +24,30 @@ pub(super) fn placed_calls(definition: &Definition) -> impl Iterator<Item = (Str
     steps.filter_map(|step| Some((format!("/action/steps/{}/call", step.name), step.call()?)))
 }
 
+/// Why a task cannot be called, if it has a secret parameter.
+fn secret_of_called(called: &Definition) -> Option<String> {
+    let name = ParameterKind::Secret.names(&called.parameters).next()?;
+    Some(format!(
+        "the values of a call are recorded in plain text, so it cannot give `{}` the secret parameter `{name}`",
+        called.name
+    ))
+}
+
+/// Refuses the calls of tasks to which the same request gives a secret parameter.
+pub(super) fn secret_calls_among(
+    changes: &[(Arc<str>, TaskChangeRequest)],
+) -> impl Iterator<Item = ValidationError> {
+    let planned = crate::dates::planned_tasks(changes);
+    let definitions = changes.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
+    let calls = definitions.flat_map(|(pointer, it)| placed_calls(it).map(move |(_, call)| (pointer, call)));
+    calls.filter_map(move |(pointer, call)| {
+        Some(ValidationError {
+            pointer: pointer.to_string(),
+            detail: secret_of_called(planned.get(&call.task).copied()??)?,
+        })
+    })
+}
+
 /// Warns of values that do not match the parameters of a called task, which `find` returns if it exists.
 pub fn call_mismatches(definition: &Definition, find: &dyn Fn(TaskId) -> Option<Definition>) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -32,6 +59,7 @@ pub fn call_mismatches(definition: &Definition, find: &dyn Fn(TaskId) -> Option<
                 "{place}/parameters/{step}: `{task}` has no such parameter yet, so the call fails"
             ));
         }
+        warnings.extend(secret_of_called(&called).map(|detail| format!("{place}: {detail}")));
         // Only a task that refers to its own run stores its zone for the tasks that it calls.
         let takes_zone = called.extension.offsets.is_some() && !called.has_zone();
         let lacks_zone = takes_zone && definition.extension.offsets.is_none() && !definition.is_in_utc();
@@ -64,12 +92,10 @@ impl TaskService<'_> {
         let refused = |(place, call): (String, &Call)| {
             let detail = match self.find_task(caller.tenant(), call.task).filter(|task| caller.reaches(task))
             {
-                Some(task) => {
-                    format!(
-                        "you may not start the called task: {}",
-                        caller.may_start(Way::Call, &task).err()?
-                    )
-                }
+                Some(task) => match caller.may_start(Way::Call, &task) {
+                    Err(error) => format!("you may not start the called task: {error}"),
+                    Ok(()) => secret_of_called(&task.definition.open_definition().ok()?)?,
+                },
                 // The same request creates it.
                 None if names.values().any(|tasks| tasks.contains(&call.task)) => return None,
                 None => format!("there is no task {}", call.task),

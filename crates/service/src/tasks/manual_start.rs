@@ -1,5 +1,7 @@
 //! Starts a task manually, singly or in bulk, with values for its parameters and with options.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
@@ -15,6 +17,8 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::backlog::job_occurrence;
 use escapement_domain::response::Accepted;
 use escapement_domain::start::{StartRequest, Way};
+use escapement_domain::task::parameter_kinds::ParameterKind;
+use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::WorkflowRequest;
@@ -107,7 +111,8 @@ impl<'a> TaskService<'a> {
             self.barrier().await?;
             checked = self.check_run(caller, id, body).await;
         }
-        self.submit_start(caller, id, checked?, Way::Manual).await
+        let (start, caller) = checked?;
+        self.submit_start(&caller, id, start, Way::Manual).await
     }
 
     /// Starts all jobs of a request or none. `body` is such as `{"runs": [{"parameters": {"to": "ann"}}]}`.
@@ -135,23 +140,40 @@ impl<'a> TaskService<'a> {
         }
 
         let declared = task.definition.open_definition()?.parameters;
+        let special = special_parameters(&declared);
         let start = self.validate(caller, body, true, move |body| ManualStart::bulk(&declared, body)).await;
         let start = start.map_err(|faults| ServiceError::Invalid { faults })?;
-        let start = self.narrow(caller, &task, authorized(caller, &task, start)?, Way::Bulk).await?;
-        self.submit_start(caller, id, start, Way::Bulk).await
+        let mut start = self.narrow(caller, &task, authorized(caller, &task, start)?, Way::Bulk).await?;
+        let caller = self.prepare_values(caller, &task, special, &mut start).await?;
+        self.submit_start(&caller, id, start, Way::Bulk).await
     }
 
-    async fn check_run(
+    /// Checks the files of a start, and encrypts its secret values. `declared` is what they were validated against, so
+    /// that a concurrent change of the task cannot leave one in plain text.
+    async fn prepare_values<'c>(
         self,
-        caller: &Caller,
+        caller: &'c Caller,
+        task: &Task,
+        declared: Option<BTreeMap<String, Parameter>>,
+        start: &mut ManualStart,
+    ) -> Result<Cow<'c, Caller>, ServiceError> {
+        let Some(declared) = declared else { return Ok(Cow::Borrowed(caller)) };
+        Box::pin(self.check_files(task, &declared, &start.jobs)).await?;
+        Box::pin(self.encrypt_values(caller, task.id, &declared, &mut start.jobs)).await.map(Cow::Owned)
+    }
+
+    async fn check_run<'c>(
+        self,
+        caller: &'c Caller,
         id: TaskId,
         body: Option<Node<'_>>,
-    ) -> Result<ManualStart, ServiceError> {
+    ) -> Result<(ManualStart, Cow<'c, Caller>), ServiceError> {
         let task = self.require_task(caller, id).await?;
         caller.may_start(Way::Manual, &task)?;
 
         let definition = task.rules.has_parameters.then(|| task.definition.open_definition()).transpose()?;
         let parameters = definition.map(|definition| definition.parameters).unwrap_or_default();
+        let special = special_parameters(&parameters);
         let start = match body {
             None => ManualStart::single(&parameters, None),
             Some(body) => {
@@ -172,7 +194,8 @@ impl<'a> TaskService<'a> {
             }
             job.scheduled_at = Some(self.time_for_date(caller, &task, job, date).await?);
         }
-        Ok(start)
+        let caller = self.prepare_values(caller, &task, special, &mut start).await?;
+        Ok((start, caller))
     }
 
     async fn submit_start(
@@ -215,6 +238,11 @@ impl<'a> TaskService<'a> {
         ids.extend(rest.map(|it| ExecutionId::of(task, job_occurrence(command, it), first.scheduled_at)));
         Ok(StartedJobs { first, ids, joined })
     }
+}
+
+/// A copy of some parameters, if one of them is secret or a file.
+fn special_parameters(declared: &BTreeMap<String, Parameter>) -> Option<BTreeMap<String, Parameter>> {
+    declared.values().any(|it| ParameterKind::of(it) != ParameterKind::Plain).then(|| declared.clone())
 }
 
 /// Checks the options of a caller who may start the task.

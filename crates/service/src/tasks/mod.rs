@@ -25,9 +25,12 @@ mod owners;
 pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;
+pub(crate) mod secret_values;
 pub(crate) mod service;
 pub mod short_form;
 pub mod survey;
+#[doc(hidden)]
+pub mod uploads;
 pub(crate) mod versions;
 pub mod view;
 pub(crate) mod wait_reasons;

@@ -12,7 +12,9 @@ use escapement_domain::braces;
 use escapement_domain::event::Event;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE, repository_user};
+use escapement_domain::template::value_references;
 use escapement_security::references;
 use reqwest::Url;
 use serde_json::Value;
@@ -299,13 +301,34 @@ fn is_named(text: &Text<'_>) -> bool {
 /// for a secret in a payload.
 #[must_use]
 pub fn plaintext_warnings(action: &Action) -> Vec<String> {
+    warnings_with_secrets(action, &[])
+}
+
+/// As [`plaintext_warnings`], but a secret parameter counts as a secret.
+#[doc(hidden)]
+#[must_use]
+pub fn plaintext_warnings_of(definition: &Definition) -> Vec<String> {
+    warnings_with_secrets(
+        &definition.action,
+        &Vec::from_iter(ParameterKind::Secret.names(&definition.parameters)),
+    )
+}
+
+fn warnings_with_secrets(action: &Action, parameters: &[&String]) -> Vec<String> {
+    let is_secret =
+        |path: &[&str]| matches!(path, ["parameters", name] if parameters.iter().any(|it| it == name));
+    let has_secret = |text: &str| {
+        value_references(text).iter().any(|(_, it)| it.path().is_some_and(|path| is_secret(&path)))
+    };
     let has_git_token = action.leaves().any(|leaf| leaf.workspace().is_some_and(|it| it.token.is_some()));
+    let has_inputs = action.leaves().any(|leaf| leaf.extension().uses.is_some());
     let mut warnings = Vec::new();
     let mut of_workspace = BTreeSet::new();
     action.clone().visit_texts(
         "/action",
         &mut searching(|found| {
-            let plaintext = plaintext_warning(&found.text, has_git_token);
+            let plaintext = plaintext_warning(&found.text, has_git_token, has_inputs)
+                .filter(|_| !has_secret(found.text.value));
             for warning in plaintext.into_iter().chain(mask_warning(&found)) {
                 if found.text.owner != WORKSPACE || of_workspace.insert(warning.clone()) {
                     warnings.push(warning);
@@ -316,7 +339,7 @@ pub fn plaintext_warnings(action: &Action) -> Vec<String> {
     warnings
 }
 
-fn plaintext_warning(text: &Text<'_>, has_git_token: bool) -> Option<String> {
+fn plaintext_warning(text: &Text<'_>, has_git_token: bool, has_inputs: bool) -> Option<String> {
     const ADVICE: &str = "this value is stored in plain text, in the task and in its events; store it encrypted with \
                           `escapement secret put NAME` and refer to it as {{secrets.NAME}}";
     let value = text.value.as_str();
@@ -327,6 +350,11 @@ fn plaintext_warning(text: &Text<'_>, has_git_token: bool) -> Option<String> {
         {
             "the user in this URL is stored in plain text, in the task, in its events and in each checkout; if it is a \
              token, store it encrypted with `escapement secret put NAME` and write `token: \"{{secrets.NAME}}\"`"
+        }
+        (Content::Words, Slot::Entry(name))
+            if has_inputs && name.starts_with("INPUT_") && hidden_url(value).is_some() =>
+        {
+            ADVICE
         }
         // A misspelt reference has its own warning.
         (Content::Words, Slot::Entry(name))

@@ -19,6 +19,7 @@ use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::run_values::RunValues;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::inputs;
+use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_executor::with_checked_values;
 use escapement_security::Permission;
@@ -290,7 +291,7 @@ impl<'a> WorkerService<'a> {
         let definition = execution.definition.open_definition()?;
         let opened = (!id.is_step()).then_some(&definition);
         let explicit_parameters = explicit_parameters(&whole, opened, current.as_ref())?;
-        let parameters = whole.parameters().map(str::to_owned);
+        let parameters = whole.parameters().map(|values| concealed(values).into_owned());
         let headers = whole.options().headers.as_ref().and_then(|it| it.text()).map(str::to_owned);
         let action = match (inputs::action_of(definition, cause.as_deref()), values) {
             (Ok(action), Some(values)) => with_checked_values(action, &values),

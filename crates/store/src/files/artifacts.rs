@@ -24,6 +24,7 @@ use escapement_actors::ports::{
 };
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_domain::task::parameter_kinds::Upload;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::{DataKeys, Vault};
 use frames::{FramePosition, SegmentWriter};
@@ -350,6 +351,15 @@ impl ArtifactStore for DiskArtifacts {
         Box::pin(in_background(move || {
             let indexes = names(&inner.options.data)?.into_iter().filter_map(|name| Index::parse(&name));
             Ok(indexes.map(|index| index.key).filter(|key| keys.contains(key)).collect())
+        }))
+    }
+
+    fn uploads(&self, tenant: TenantId) -> BoxFuture<'static, io::Result<Vec<ArtifactKey>>> {
+        let inner = self.0.clone();
+        Box::pin(in_background(move || {
+            let indexes = names(&inner.options.data)?.into_iter().filter_map(|name| Index::parse(&name));
+            let own = indexes.map(|index| index.key).filter(|key| key.tenant == tenant);
+            Ok(own.filter(|key| Upload::bytes_of_token(key.token).is_some()).collect())
         }))
     }
 }

@@ -955,6 +955,12 @@ class Operations:
             body=body)
 
     @Operation
+    def upload_file_by_name(self, name: str, body: bytes, *, filename: str | None = None) -> Call[m.UploadedFile]:
+        """Stores a file for a parameter of `type: file`, by the task's name."""
+        return Call("POST", "/api/scheduled-tasks/by-name/{name}/files", {"name": name}, query={"filename": filename},
+            body=body)
+
+    @Operation
     def plan_task_by_name(self, name: str, body: m.TaskDefinition) -> Call[m.TaskPlan]:
         """Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing."""
         return Call("POST", "/api/scheduled-tasks/by-name/{name}/plan", {"name": name}, body=body)
@@ -1067,6 +1073,11 @@ class Operations:
         given time and why. A deleted task is explained from its events."""
         return Call("GET", "/api/scheduled-tasks/{id}/explain", {"id": id}, query={"at": at, "count": count,
             "consistency": consistency})
+
+    @Operation
+    def upload_file(self, id: str, body: bytes, *, filename: str | None = None) -> Call[m.UploadedFile]:
+        """Stores a file for a parameter of `type: file`."""
+        return Call("POST", "/api/scheduled-tasks/{id}/files", {"id": id}, query={"filename": filename}, body=body)
 
     @Operation
     def list_next_fires(self, id: str, *, count: int | None = None) -> Call[m.Fires]:

@@ -122,8 +122,9 @@ ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[st
     "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]], "image": str,
     "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
     "kubernetes": NotRequired["KubernetesJob | None"], "limits": NotRequired["Limits"],
-    "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "script": NotRequired[str | None],
-    "type": Literal['container']})
+    "mounts": NotRequired["list[ContainerMount]"], "path": NotRequired[list[str]], "pull": NotRequired["ImagePull"],
+    "script": NotRequired[str | None], "type": Literal['container'], "uses": NotRequired[str | None],
+    "with": NotRequired[dict[str, Any] | None]})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
@@ -220,7 +221,7 @@ HookDefinition = TypedDict("HookDefinition", {"event": str, "secret": NotRequire
     "verify": str})
 HookDelivery = TypedDict("HookDelivery", {"detail": str, "event": "Published | None", "event_id": str | None,
     "kept": list[str] | None, "status": str})
-HttpAction = TypedDict("HttpAction", {"body": NotRequired[Any],
+HttpAction = TypedDict("HttpAction", {"base_url": NotRequired[str | None], "body": NotRequired[Any],
     "completion": NotRequired["Completion | FormerCompletion"], "headers": NotRequired[dict[str, str]],
     "heartbeat_timeout": NotRequired[str | None], "junit": NotRequired[bool], "method": NotRequired[str],
     "type": Literal['http'], "url": str})
@@ -285,8 +286,9 @@ Limit = TypedDict("Limit", {"kind": "LimitKind", "max_concurrent": int, "name": 
     "waiting_by": "list[Holder]"})
 LimitCapacity = TypedDict("LimitCapacity", {"max_concurrent": NotRequired[int], "rate": NotRequired[str | None],
     "running_by": NotRequired["list[Holder]"], "waiting_by": NotRequired["list[Holder]"]})
-Limits = TypedDict("Limits", {"cpu_time": NotRequired[str | None], "memory": NotRequired[int | None],
-    "open_files": NotRequired[int | None], "output": NotRequired[int | None], "processes": NotRequired[int | None]})
+Limits = TypedDict("Limits", {"cpu_time": NotRequired[str | None], "cpus": NotRequired[float | None],
+    "memory": NotRequired[int | None], "open_files": NotRequired[int | None], "output": NotRequired[int | None],
+    "processes": NotRequired[int | None]})
 ListAgent = TypedDict("ListAgent", {"items": "list[Agent]", "next_cursor": NotRequired[str | None]})
 ListAgentInput = TypedDict("ListAgentInput", {"items": "list[AgentInput]",
     "next_cursor": NotRequired[ReadOnly[str | None]]})
@@ -423,8 +425,9 @@ Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": st
 ProcessAction = TypedDict("ProcessAction", {"args": NotRequired[list[str]], "artifacts": NotRequired[list[str]],
     "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]], "interpreter": NotRequired[list[str]],
     "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
-    "program": str, "script": NotRequired[str | None], "stdin": NotRequired[str | None], "type": Literal['process'],
-    "user": NotRequired[str | None]})
+    "path": NotRequired[list[str]], "program": str, "script": NotRequired[str | None], "stdin": NotRequired[str | None],
+    "type": Literal['process'], "user": NotRequired[str | None], "uses": NotRequired[str | None],
+    "with": NotRequired[dict[str, Any] | None]})
 ProgramChannel = TypedDict("ProgramChannel", {"args": NotRequired[list[str]], "program": str,
     "type": Literal['program']})
 Progress = TypedDict("Progress", {"message": str, "percent": int})
@@ -580,7 +583,8 @@ TaskScope = TypedDict("TaskScope", {"kinds": NotRequired[list[str]], "labels": N
 TaskVersion = TypedDict("TaskVersion", {"at": str, "by": str, "changed": list[str] | None,
     "definition": "TaskDefinition", "version": int})
 TaskWorkspace = TypedDict("TaskWorkspace", {"depth": NotRequired[int | None], "git": NotRequired[str | None],
-    "ref": NotRequired[str | None], "token": NotRequired[str | None]})
+    "known_hosts": NotRequired[str | None], "lfs": NotRequired[bool | None], "ref": NotRequired[str | None],
+    "ssh_key": NotRequired[str | None], "submodules": NotRequired[bool | None], "token": NotRequired[str | None]})
 TeamsChannel = TypedDict("TeamsChannel", {"type": Literal['teams'], "url": str})
 Tenant = TypedDict("Tenant", {"copies_on": list[str], "load": "TenantLoad | None", "name": str, "paused": bool,
     "phase": "TenantPhase", "shard": str, "target": str | None})
@@ -633,6 +637,7 @@ UndeliveredMessage = TypedDict("UndeliveredMessage", {"abandoned_at": str, "coun
 Undo = TypedDict("Undo", {"is_backfill_incomplete": NotRequired[bool], "notes": list[str], "parts": "list[ChangePart]",
     "suppressed": "list[SuppressedOccurrences]", "warnings": NotRequired[list[str]]})
 UpcomingFire = TypedDict("UpcomingFire", {"at": str, "kind": "Kind", "name": str, "task_id": str})
+UploadedFile = TypedDict("UploadedFile", {"bytes": int, "name": str, "sha256": str, "upload": str})
 UserToDisable = TypedDict("UserToDisable", {"subject": str})
 Wait = TypedDict("Wait", {"detail": str, "execution_id": str | None, "reason": str})
 WantedAgentLabels = TypedDict("WantedAgentLabels", {"labels": dict[str, str]})

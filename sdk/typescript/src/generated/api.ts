@@ -2629,6 +2629,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/by-name/{name}/files": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Stores a file for a parameter of `type: file`, by the task's name.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["upload_file_by_name"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/by-name/{name}/plan": {
         parameters: {
             query?: never;
@@ -2922,6 +2942,29 @@ export interface paths {
         get: operations["explain_task"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/files": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Stores a file for a parameter of `type: file`.
+         * @description The body is the file, of at most 64 MiB. Give the response as the parameter's value to a start of this task, within
+         *     12 hours.
+         *
+         *     Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["upload_file"];
         delete?: never;
         options?: never;
         head?: never;
@@ -4969,6 +5012,8 @@ export interface components {
             limits?: components["schemas"]["Limits"];
             /** @description Paths of the host that it sees, at most 64, each with `source`, `target` and optionally `read_only`. */
             mounts?: components["schemas"]["ContainerMount"][];
+            /** @description Directories that come first in its `PATH`. A relative one is in the workspace. */
+            path?: string[];
             /** @description When the image is downloaded. Default: `missing`. */
             pull?: components["schemas"]["ImagePull"];
             /**
@@ -4981,6 +5026,13 @@ export interface components {
              * @enum {string}
              */
             type: "container";
+            /**
+             * @description The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
+             *     may then leave `script` out.
+             */
+            uses?: string | null;
+            /** @description The inputs of that step. Responses have them in `env`, as `INPUT_NAME`. */
+            with?: Record<string, unknown> | null;
         };
         /** @description A path of the host that a container sees. */
         ContainerMount: {
@@ -5979,6 +6031,11 @@ export interface components {
         /** @description Calls a URL. */
         HttpAction: {
             /**
+             * @description The start of the URL, such as `{{secrets.server}}`. A value without an `enum` can stand here only if the call sends
+             *     no credentials.
+             */
+            base_url?: string | null;
+            /**
              * @description Any JSON; no body is sent if it is null. A string is sent verbatim if the `Content-Type` header is
              *     not JSON.
              */
@@ -6005,7 +6062,7 @@ export interface components {
              */
             type: "http";
             /**
-             * @description An absolute http or https URL.
+             * @description An absolute http or https URL, or the path that follows `base_url`.
              * @example https://runner.example/suites/7
              */
             url: string;
@@ -6467,6 +6524,11 @@ export interface components {
         Limits: {
             /** @description CPU time. */
             cpu_time?: string | null;
+            /**
+             * Format: double
+             * @description The processors that a container may keep busy, such as `0.5` or `2`.
+             */
+            cpus?: number | null;
             /**
              * Format: int64
              * @description Memory in bytes, for all its processes together.
@@ -8662,6 +8724,8 @@ export interface components {
             kill_grace?: string | null;
             /** @description Its resource limits. */
             limits?: components["schemas"]["Limits"];
+            /** @description Directories that come first in its `PATH`. A relative one is in the workspace. */
+            path?: string[];
             /**
              * @description Its absolute path; empty with `script`.
              * @example /usr/bin/true
@@ -8684,6 +8748,13 @@ export interface components {
              *     tenant. Default: the first one.
              */
             user?: string | null;
+            /**
+             * @description The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
+             *     may then leave `script` out.
+             */
+            uses?: string | null;
+            /** @description The inputs of that step. Responses have them in `env`, as `INPUT_NAME`. */
+            with?: Record<string, unknown> | null;
         };
         /** @description Runs a program with the message on its standard input. */
         ProgramChannel: {
@@ -8926,7 +8997,7 @@ export interface components {
             /**
              * Format: int64
              * @description Maximum size of the tenant's events on a node's disk, in bytes. Beyond it, tasks cannot be created
-             *     or changed and events cannot be published.
+             *     or changed and events cannot be published. An uploaded file must fit beside them and the earlier uploads.
              */
             stored_bytes?: number | null;
             /**
@@ -9645,7 +9716,7 @@ export interface components {
         Task: {
             /**
              * @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
-             *     `script` with the other fields of a `process` or a `container` beside it.
+             *     `script` or `uses` with the other fields of a `process` or a `container` beside it.
              */
             action: components["schemas"]["Action"];
             /**
@@ -9854,7 +9925,7 @@ export interface components {
         TaskDefinition: {
             /**
              * @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`, or
-             *     `script` with the other fields of a `process` or a `container` beside it.
+             *     `script` or `uses` with the other fields of a `process` or a `container` beside it.
              */
             action: components["schemas"]["Action"];
             /**
@@ -10063,7 +10134,8 @@ export interface components {
         /**
          * @description Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
          *     `default`, which may refer to the run, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
-         *     `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`.
+         *     `/event/payload/commit`, or in the task's last successful run, such as `/previous/result/last_id`. One with `secret: true` is
+         *     a string that is encrypted and never returned. One of `type: file` is uploaded, and a program gets its path.
          */
         TaskParameters: {
             [key: string]: Record<string, unknown>;
@@ -10115,8 +10187,16 @@ export interface components {
             depth?: number | null;
             /** @description The URL of a repository to check out. Its path may refer to parameters. */
             git?: string | null;
+            /** @description The accepted host keys of an SSH repository, as lines of a `known_hosts` file. Default: those of the job's user. */
+            known_hosts?: string | null;
+            /** @description Whether the files of Git LFS are fetched. Default: they are not, and the checkout warns of them. */
+            lfs?: boolean | null;
             /** @description A branch, a tag, a full ref or a commit. It may refer to parameters. Default: the default branch. */
             ref?: string | null;
+            /** @description The private key for an SSH repository, as `{{secrets.NAME}}`. Default: the keys of the job's user. */
+            ssh_key?: string | null;
+            /** @description Whether submodules are fetched, recursively. Default: they are not, and the checkout says so. */
+            submodules?: boolean | null;
             /** @description The password for an HTTP repository, as `{{secrets.NAME}}`. */
             token?: string | null;
         };
@@ -10596,6 +10676,20 @@ export interface components {
              */
             task_id: string;
         };
+        /** @description A stored file. The whole object is the value of a parameter of `type: file`. */
+        UploadedFile: {
+            /**
+             * Format: int64
+             * @description Its size.
+             */
+            bytes: number;
+            /** @description The name that the execution shows. */
+            name: string;
+            /** @description The digest of its content. */
+            sha256: string;
+            /** @description Says where it is stored. */
+            upload: string;
+        };
         /** @description The user to disable. */
         UserToDisable: {
             /**
@@ -10845,7 +10939,7 @@ export interface components {
              */
             type: "workflow";
         };
-        /** @description One step of a workflow. It has one of `action`, `approval`, `call` and `wait`. A request may have `script` instead, as for a task. */
+        /** @description One step of a workflow. It has one of `action`, `approval`, `call` and `wait`. A request may have `script` or `uses` instead, as for a task. */
         WorkflowStep: {
             action?: components["schemas"]["StepAction"] | null;
             /** @description Whether its failure counts as a success, except for steps with `when: failed`. Default: false. */
@@ -17091,6 +17185,64 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    upload_file_by_name: {
+        parameters: {
+            query?: {
+                /** @description The name that the execution shows */
+                filename?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/octet-stream": string;
+            };
+        };
+        responses: {
+            /** @description A majority of the nodes has stored it */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UploadedFile"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name, or too few nodes can store the file */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The task takes no file, or the tenant's quota is reached */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     plan_task_by_name: {
         parameters: {
             query?: never;
@@ -17913,6 +18065,64 @@ export interface operations {
             };
             /** @description The task never existed */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    upload_file: {
+        parameters: {
+            query?: {
+                /** @description The name that the execution shows */
+                filename?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/octet-stream": string;
+            };
+        };
+        responses: {
+            /** @description A majority of the nodes has stored it */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UploadedFile"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Too few nodes can store it */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The task takes no file, or the tenant's quota is reached */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };

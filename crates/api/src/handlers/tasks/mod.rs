@@ -4,6 +4,7 @@ pub(crate) mod apply;
 pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod by_name;
+pub(crate) mod files;
 pub(crate) mod owners;
 pub(crate) mod reruns;
 pub(crate) mod versions;

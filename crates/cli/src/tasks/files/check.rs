@@ -27,7 +27,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json;
 use escapement_service::schedules::describe_definition;
 use escapement_service::tasks::call_mismatches;
-use escapement_service::tasks::redaction::plaintext_warnings;
+use escapement_service::tasks::redaction::plaintext_warnings_of;
 use serde_json::{Value, json};
 
 use super::apply_order::sort_by_dependency;
@@ -218,7 +218,7 @@ impl<'a> Valid<'a> {
     fn add_warnings(&self, settings: &[Setting], now: Timestamp, warnings: &mut Vec<Warning>) {
         for (manifest, definition) in &self.tasks {
             let mut found = named_warnings(definition, None);
-            found.extend(Lint::PlainCredential.each(plaintext_warnings(&definition.action)));
+            found.extend(Lint::PlainCredential.each(plaintext_warnings_of(definition)));
             let find = |id| self.definition(id);
             found.extend(Lint::Call.each(call_mismatches(definition, &find)));
             found.extend(Lint::TimeZone.each(zone_warning(definition, &find)));

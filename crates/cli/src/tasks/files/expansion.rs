@@ -8,21 +8,23 @@ use std::io::Read as _;
 
 use escapement_client::system;
 use escapement_documents::icalendar;
-use escapement_documents::tasks::{Lint, Warning};
+use escapement_documents::tasks::{Lint, Warning, is_step_file};
 use escapement_domain::ledger::Day;
 use escapement_formats::json::{escaped, shown, suggestion};
 use escapement_formats::text;
 use serde_json::{Map, Value};
 
-use super::manifest_syntax::Syntax;
-use super::origin::Origin;
+use super::manifest_syntax::{Syntax, parse};
+use super::origin::{Origin, SourceFile};
 use super::variables::{Variables, references};
 
 /// Maximum size of a script file: that of a request. The node has the exact limit.
 const SCRIPT_FILE_MIB_MAX: u64 = 1;
 const CALENDAR_FILE_MIB_MAX: u64 = 16;
 /// Fields that take only text, or collections of text. A number in a variable is text there.
-const TEXT_FIELDS: [&str; 24] = [
+const TEXT_FIELDS: [&str; 26] = [
+    "with",
+    "path",
     "name",
     "description",
     "title",
@@ -73,6 +75,14 @@ pub(super) fn within_program(pointer: &str) -> Vec<&str> {
     path.strip_prefix(&["action"]).unwrap_or(path).to_vec()
 }
 
+/// Whether a document is the file of a reusable step. The `inputs` of a task are pointers.
+pub(super) fn is_reusable_step(fields: &Map<String, Value>) -> bool {
+    let inputs = fields.get("inputs").and_then(Value::as_object);
+    inputs.is_some_and(|inputs| inputs.values().all(Value::is_object))
+        && fields.contains_key("script")
+        && !fields.contains_key("name")
+}
+
 fn takes_text(path: &[&str]) -> bool {
     let mut fields = path.iter().take_while(|field| !JSON_FIELDS.contains(field));
     !matches!(path, ["resources", ..]) && fields.any(|field| TEXT_FIELDS.contains(field))
@@ -84,7 +94,8 @@ impl Expansion<'_> {
         let path = within_program(pointer);
         match value {
             _ if path == ["script"] => self.script(value, pointer),
-            Value::Number(_) | Value::Bool(_) if matches!(path[..], ["env", _]) => {
+            Value::String(_) if path == ["uses"] => self.uses(value, pointer),
+            Value::Number(_) | Value::Bool(_) if matches!(path[..], ["env", _] | ["with", ..]) => {
                 let written = self.syntax.keep_spelling(value, self.origin, pointer);
                 let read = value.to_string();
                 if written != read {
@@ -112,9 +123,13 @@ impl Expansion<'_> {
     }
 
     fn object(&mut self, fields: &mut Map<String, Value>, pointer: &str) {
+        let has_script = fields.get("script").is_some_and(|script| !script.is_null());
         for (key, mut value) in std::mem::take(fields) {
             let place = format!("{pointer}/{}", escaped(&key));
-            self.expand(&mut value, &place);
+            // Beside a copy of its script, the file of a step need not exist.
+            if !(has_script && within_program(&place) == ["uses"]) {
+                self.expand(&mut value, &place);
+            }
 
             match self
                 .variables
@@ -198,6 +213,34 @@ impl Expansion<'_> {
                  `env: {{{variable}: \"{reference}\"}}`, and use \"${variable}\""
             );
             self.fail(pointer, Some(text));
+        }
+    }
+
+    /// Replaces the path of a reusable step with its file.
+    fn uses(&mut self, uses: &mut Value, pointer: &str) {
+        match self.fill(uses.as_str().unwrap_or_default(), pointer, true) {
+            Ok(filled) => *uses = filled.unwrap_or_else(|| uses.take()),
+            Err(text) => return self.fail(pointer, text),
+        }
+        if !uses.as_str().is_some_and(is_step_file) {
+            return;
+        }
+
+        let mut named = Map::from_iter([("file".to_owned(), uses.clone())]);
+        let step = self.file(&mut named, pointer, "", SCRIPT_FILE_MIB_MAX).map_err(|(_, text)| text);
+        let step = step.and_then(|(path, text)| {
+            let (documents, _) =
+                parse(&SourceFile::new(&path, text)).map_err(|failure| failure.to_string())?;
+            match <[Value; 1]>::try_from(documents) {
+                Ok([Value::Object(step)]) if is_reusable_step(&step) => Ok(step),
+                _ => Err(Some(format!(
+                    "{path} is not a reusable step, which has `inputs`, a `script` and no `name`"
+                ))),
+            }
+        });
+        match step {
+            Ok(step) => *uses = Value::Object(step.into_iter().chain(named).collect()),
+            Err(text) => self.fail(pointer, text),
         }
     }
 

@@ -14,7 +14,7 @@ use escapement_formats::json::{nearest, shown, suggestion};
 use escapement_formats::text;
 use serde_json::{Map, Value, json};
 
-use super::expansion::Expansion;
+use super::expansion::{Expansion, is_reusable_step};
 use super::manifest::{Definitions, Manifest};
 use super::manifest_syntax::{Syntax, parse};
 use super::origin::{Origin, SourceFile};
@@ -152,6 +152,8 @@ impl Loader {
                     self.add_document(item, origin.child(&index.to_string()), scope);
                 }
             }
+            // The directory of some tasks can have their steps too.
+            Value::Object(fields) if !self.allows_unnamed && is_reusable_step(&fields) => {}
             Value::Object(mut fields) => {
                 let count = fields.len();
                 fields.retain(|key, _| key != "$schema" && !key.starts_with("x-"));
@@ -253,8 +255,9 @@ impl Loader {
 
 /// Whether an object holds lists of definitions instead of being a task, which can have `calendars` too.
 fn has_lists(fields: &Map<String, Value>) -> bool {
-    let is_task =
-        ["name", "trigger", "action", "script", "steps"].iter().any(|field| fields.contains_key(*field));
+    let is_task = ["name", "trigger", "action", "script", "uses", "steps"]
+        .iter()
+        .any(|field| fields.contains_key(*field));
     let is_list = |key: &&str| fields.get(*key).is_some_and(|list| !list[0].is_string());
     fields.contains_key("tasks") || !is_task && SettingKind::ALL.map(SettingKind::list).iter().any(is_list)
 }

@@ -17,13 +17,15 @@ use super::setting::{Setting, SettingKind};
 use escapement_client::table::visible;
 
 /// Fields that are written first.
-const LEADING_FIELDS: [&str; 12] = [
+const LEADING_FIELDS: [&str; 14] = [
     "name",
     "description",
     "kind",
     "trigger",
     "parameters",
     "title",
+    "uses",
+    "with",
     "env",
     "interpreter",
     "script",

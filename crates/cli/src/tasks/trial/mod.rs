@@ -28,6 +28,7 @@ use escapement_domain::braces;
 use escapement_domain::json::Json;
 use escapement_domain::ledger::Day;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::parameters;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::sealed::Sealed;
@@ -43,6 +44,7 @@ use self::recorded_run::RecordedRun;
 use self::single_step::SingleStep;
 use super::files::{Definitions, Manifest, VariableOptions, assumed_id, load_files};
 use super::task_run::{by_name, parse_assignment};
+use super::uploads::upload_files;
 use crate::arguments::time_input::parse_instant_in;
 use crate::executions::execution_ref::ExecutionRef;
 
@@ -168,7 +170,7 @@ impl TryCommand {
         let zone = task.definition.clock().name().parse().map_or(screen.zone, Zone);
         let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
         let at = at.or(self.date.map(|date| time_for_date(&task.definition, file, date)));
-        let parameters = self.values(&task, recorded.as_ref(), at)?;
+        let mut parameters = self.values(&task, recorded.as_ref(), at)?;
         if let Some(run) = recorded.as_ref().filter(|_| task.document["workspace"]["git"].is_string()) {
             take_commit(run, &mut task).await?;
         }
@@ -176,6 +178,7 @@ impl TryCommand {
             Some(name) => Some(SingleStep::isolate(name, &mut task, recorded.as_ref()).await?),
             None => None,
         };
+        let files = Vec::from_iter(ParameterKind::File.names(&task.definition.parameters).cloned());
         let mut tasks = Adaptation::new(file, self.here, self.isolated)?.with_called_tasks(task)?;
         let secrets = secrets::collect(&self.secrets, &tasks)?;
 
@@ -201,6 +204,8 @@ impl TryCommand {
             status = signals.next() => return Err(Failure::Exited(status)),
         };
 
+        upload_files(&mut parameters, &|name| files.iter().any(|file| file == name), &task_id, &client)
+            .await?;
         let run = start(&task_id, parameters, &client).await?;
         (node.resume_clock)();
         Follower::new(run, self.step.as_deref(), &client, screen).follow(&mut node, &mut signals).await

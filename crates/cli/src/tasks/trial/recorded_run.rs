@@ -12,6 +12,7 @@ use escapement_client::screen::{instant, note};
 use escapement_client::table::visible;
 use escapement_domain::execution::artifact::is_path;
 use escapement_domain::json::Json;
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::artifacts::Artifact;
 use escapement_responses::executions::Execution;
@@ -83,7 +84,11 @@ impl RecordedRun {
                 continue;
             };
             let follows_time = has_own_time && parameter.from.as_deref() == Some("/scheduled_at");
-            if follows_time || values.contains_key(&name) {
+            // Neither can be read back, so `--param` must give it.
+            if follows_time
+                || ParameterKind::of(parameter) != ParameterKind::Plain
+                || values.contains_key(&name)
+            {
                 continue;
             }
             if value.to_string().contains(MASK) {

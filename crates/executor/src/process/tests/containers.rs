@@ -137,7 +137,7 @@ async fn git_in_a_container_gets_a_token_that_the_engine_never_sees() {
     let host = mock_host();
     // The mock mounts nothing, so the script reads the source of the volume.
     let mut action = container(&format!(
-        r#"export ESCAPEMENT_GIT_TOKEN_FILE=$(grep -o '/dev/shm/e[^:]*' {}/arguments | head -1)
+        r#"export ESCAPEMENT_GIT_TOKEN_FILE=$(grep -o '/[^:=]*/token' {}/arguments | head -1)
         echo "$ESCAPEMENT_GIT_TOKEN_FILE"; sh -c "${{GIT_CONFIG_VALUE_2#!}} get""#,
         host.path().display()
     ));

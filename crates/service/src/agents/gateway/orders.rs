@@ -52,7 +52,8 @@ impl AgentService<'_> {
         Some(checked.and(order).and_then(|order| self.encode_order(order)))
     }
 
-    fn encode_order(self, order: AttemptOrder) -> Result<EncodedOrder, Failure> {
+    fn encode_order(self, mut order: AttemptOrder) -> Result<EncodedOrder, Failure> {
+        self.task_service().decrypt_values(&mut order).map_err(not_allowed)?;
         let (secrets, id_tokens) = self.resolve_references(&order)?;
         let encoded = codec::encode(&Order {
             tenant: order.tenant,

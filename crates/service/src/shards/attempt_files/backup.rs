@@ -2,19 +2,23 @@
 //!
 //! Invariant: a file is left out only if no node has it any more. One that cannot be read fails the backup.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
 use escapement_audit::backup::{AttemptFile, FileSink, FileSource};
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_domain::task::parameter_kinds::ParameterKind;
+use escapement_domain::task::sealed::Sealed;
 use futures::executor::block_on;
 use futures::future::join_all;
 
-use super::OutputOrigin;
+use super::{OutputOrigin, total_bytes};
 use crate::Service;
 use crate::read_models::{AttemptRow, ExecutionQuery, ExecutionRow, OutputPage, OutputQuery};
 use crate::shards::ShardService;
+use crate::tasks::uploads::upload_key;
 
 /// Executions, and lines of output, per read.
 const PAGE_ITEMS: usize = 1_000;
@@ -30,7 +34,50 @@ pub(crate) fn files_for_backup(service: Service) -> FileSource {
     Box::new(move |tenant, sink| service.shard_service().write_files(tenant, None, sink))
 }
 
+/// The files of parameters, which every backup has. The source blocks too.
+#[doc(hidden)]
+#[must_use]
+pub fn uploads_for_backup(service: Service) -> FileSource {
+    Box::new(move |tenant, sink| service.shard_service().write_uploads(tenant, sink))
+}
+
+fn takes_files(definition: &Sealed) -> bool {
+    definition.open_definition().is_ok_and(|it| ParameterKind::File.names(&it.parameters).next().is_some())
+}
+
 impl ShardService<'_> {
+    /// Writes the uploads that a tenant's executions have. It reads only the history of tasks that take or took files.
+    fn write_uploads(self, tenant: TenantId, sink: &mut FileSink<'_>) -> io::Result<()> {
+        let Ok(stores) = self.gateway.dependencies() else { return Ok(()) };
+        let Some(store) = &stores.artifacts else { return Ok(()) };
+        let mut tasks = BTreeSet::from_iter(block_on(store.uploads(tenant))?.iter().map(|key| key.task));
+
+        // This node may have been down during an upload.
+        let mut after: Option<TaskId> = None;
+        loop {
+            let page: Vec<_> = self.deps.machine.read(|state| {
+                state
+                    .tasks_of(tenant, after)
+                    .take(PAGE_ITEMS)
+                    .map(|it| (it.id, it.definition.clone()))
+                    .collect()
+            });
+            tasks.extend(page.iter().filter(|(_, definition)| takes_files(definition)).map(|(id, _)| *id));
+            let Some((last, _)) = page.last() else { break };
+            after = Some(*last);
+        }
+
+        for task in tasks {
+            let found = self.task_service().uploads_in_use(tenant, task);
+            let uploads = found
+                .ok_or_else(|| io::Error::other("cannot read the history of a task that takes files"))?;
+            for upload in uploads.into_values() {
+                self.write_artifacts(upload_key(tenant, upload), stores.node, upload.bytes, sink)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the files of a tenant's executions, or of the steps of one run.
     fn write_files(
         self,
@@ -77,7 +124,8 @@ impl ShardService<'_> {
                 let stored_id = OutputOrigin::Copied.stored_id(key.tenant, key.execution);
                 sink(AttemptFile::Output { key, stored_id, page })?;
             }
-            self.write_artifacts(key, attempt.artifact_node().unwrap_or(node), attempt, sink)?;
+            let node = attempt.artifact_node().unwrap_or(node);
+            self.write_artifacts(key, node, total_bytes(&attempt.artifacts), sink)?;
         }
         Ok(())
     }
@@ -110,10 +158,9 @@ impl ShardService<'_> {
         self,
         key: ArtifactKey,
         node: NodeId,
-        attempt: &AttemptRow,
+        total: u64,
         sink: &mut FileSink<'_>,
     ) -> io::Result<()> {
-        let total: u64 = attempt.artifacts.iter().map(|artifact| artifact.bytes).sum();
         for offset in (0..total).step_by(ARTIFACT_CHUNK_BYTES as usize) {
             let bytes = u32::try_from(total - offset).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);
             match block_on(self.read_artifacts(ArtifactRange { node, key, offset, bytes })) {

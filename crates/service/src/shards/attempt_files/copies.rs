@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{OutputOrigin, total_bytes, uploads_output};
 use crate::read_models::{AttemptRow, ExecutionRow};
 use crate::shards::ShardService;
+use crate::tasks::uploads::{upload_key, uploads_of};
 
 /// The files in one request to a node.
 const FILES_PER_REQUEST: usize = 1_024;
@@ -95,6 +96,10 @@ impl<'a> CopyCheck<'a> {
     pub(super) async fn check(&mut self, rows: &[Arc<ExecutionRow>]) -> Result<(), String> {
         let mut files = Vec::new();
         for row in rows {
+            for upload in uploads_of(row) {
+                let key = upload_key(row.tenant, upload);
+                files.push(File { key, home: None, copy: StoredFile::Artifacts(key, upload.bytes) });
+            }
             for attempt in &row.attempts {
                 files.extend(self.unfinished_output(row, attempt));
                 if attempt.outcome.is_some() {

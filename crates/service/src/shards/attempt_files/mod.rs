@@ -27,6 +27,7 @@ use escapement_domain::shard::original_of;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::backup::files_for_backup;
+pub use self::backup::uploads_for_backup;
 pub(crate) use self::copier::CopierState;
 pub use self::copier::{Handover, SweepCursor};
 pub use self::copies::{FileCopy, FileRetention, StoredFile};

@@ -8,6 +8,7 @@ use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::shard::{Departure, Place};
+use escapement_domain::task::parameter_kinds::Upload;
 use futures::StreamExt as _;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
@@ -191,7 +192,12 @@ impl ShardService<'_> {
     /// Reads a part of an attempt's artifacts. The range names the node as the row does.
     pub(crate) async fn read_artifacts(self, range: ArtifactRange) -> Result<Vec<u8>, ArtifactReadError> {
         if !self.is_moved_attempt(range.key.tenant, range.key.token) {
-            return self.read_own_artifacts(range).await;
+            let own = self.read_own_artifacts(range).await;
+            // Nothing says which cluster an upload came to.
+            let is_upload = Upload::bytes_of_token(range.key.token).is_some();
+            if own.is_ok() || !is_upload || self.source_of_files(range.key.tenant).is_none() {
+                return own;
+            }
         }
         let deadline = self.clock().monotonic() + SOURCE_TIMEOUT;
         loop {

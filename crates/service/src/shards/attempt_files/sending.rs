@@ -20,6 +20,7 @@ use crate::error::ServiceError;
 use crate::read_models::OutputPage;
 use crate::shards::link::{LinkError, LinkRequest};
 use crate::shards::mover::Mover;
+use crate::tasks::uploads::{upload_key, uploads_in};
 
 /// The size at which a batch is sent.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -120,8 +121,13 @@ impl<'a> FileSender<'a> {
         }
     }
 
-    /// Sends the files of the attempts that end in these records.
-    pub(in crate::shards) async fn send_ended_in(self, records: &[Record]) -> Result<(), LinkError> {
+    /// Sends the files of the attempts that end in these records, and those of the parameters in them.
+    pub(in crate::shards) async fn send_ended_in(mut self, records: &[Record]) -> Result<(), LinkError> {
+        for upload in self.find_uploads(records)? {
+            if !self.progress.sent.contains(&upload.file(FileKind::Artifacts)) {
+                self.send_artifacts(upload).await?;
+            }
+        }
         let ends = records.iter().filter_map(|it| Some((ended_execution(&it.event)?, it.header.sequence)));
         let attempts = self.find_attempts(ends.collect()).await?;
         self.send(&attempts).await
@@ -142,6 +148,32 @@ impl<'a> FileSender<'a> {
             attempt.artifact_bytes = result.map_or(0, |result| total_bytes(&result.artifacts));
         }
         self.send(&attempts).await
+    }
+
+    /// The uploads of the executions that open in these records. Any node may have them, like the files of an earlier move.
+    fn find_uploads(&self, records: &[Record]) -> Result<Vec<StoredAttempt>, ServiceError> {
+        let node = self.mover.service.gateway.dependencies()?.node;
+        let mut found = BTreeMap::new();
+        for record in records {
+            let Event::TaskScheduled { execution, binding: Some(binding), .. } = &record.event else {
+                continue;
+            };
+            for upload in uploads_in(binding.parameters.as_ref()) {
+                let key = upload_key(self.number, upload);
+                let stored = StoredAttempt {
+                    key,
+                    number: 0,
+                    node,
+                    artifact_node: node,
+                    is_moved: true,
+                    is_uploaded: false,
+                    artifact_bytes: upload.bytes,
+                    is_needed: self.waits_for_files_of(*execution),
+                };
+                found.insert(key, stored);
+            }
+        }
+        Ok(found.into_values().collect())
     }
 
     /// For each execution, the last attempt that was granted before a sequence number.

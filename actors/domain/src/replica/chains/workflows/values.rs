@@ -12,6 +12,7 @@ use crate::limits::{COMPARED_BYTES_MAX, READ_RESULTS_BYTES_MAX, RESULT_BYTES_MAX
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::JSON_BYTE_COST;
+use crate::task::parameter_kinds::ParameterKind;
 use crate::task::parameters::Parameter;
 use crate::task::rules::Timing;
 use crate::task::sealed::Sealed;
@@ -40,8 +41,11 @@ impl Replica {
             return Some(AttemptValues { document, parameters: definition.ok()?.parameters });
         };
         let document = run.attempt_document(whole, execution, planned, &planned.action_reads);
-        let checked =
-            run.plan.parameters.iter().filter(|(name, _)| !planned.unchecked_parameters.contains(*name));
+        // A script gets every parameter, so its attempt must know which ones are secret or files.
+        let checked = run.plan.parameters.iter().filter(|(name, parameter)| {
+            !planned.unchecked_parameters.contains(*name)
+                || ParameterKind::of(parameter) != ParameterKind::Plain
+        });
         let parameters = checked.map(|(name, parameter)| (name.clone(), parameter.clone())).collect();
         Some(AttemptValues { document, parameters })
     }

@@ -241,6 +241,10 @@ impl Case {
         action.change_extension(|extension| {
             extension.script = Some(Script::new("true", InterpreterSource::Default));
             extension.inherited = ["A".into()].into();
+            extension.uses = Some("sql".into());
+            extension.path = vec!["/opt/bin".into()];
+            extension.millicpus = Some(500);
+            extension.checkout = (has_workspace && self.work == Work::Workspace).then(Box::default);
             extension.reboots = self.work == Work::Script && self.items == Items::Rollout;
             extension.workspace = (has_workspace && self.work == Work::Workspace).then(|| Workspace {
                 git: Some("/git".into()),

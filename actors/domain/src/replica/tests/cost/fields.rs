@@ -36,7 +36,7 @@ impl Seen {
             max_runs, max_concurrent, pause_after_failures, notify, author, max_losses, deadline, parameters, hosts,
             lost_after, offline, delete_after, keep_executions, per_key, title, extension
         } }
-        note! { self, &*definition.extension, DefinitionExtension { has_env, triggers, reads_previous, host_order, offsets } }
+        note! { self, &*definition.extension, DefinitionExtension { has_env, triggers, reads_previous, host_order, offsets; has_special_values } }
         for (_, extension) in definition.triggers() {
             note! { self, extension, TriggerExtension { filter, parameters, dates } }
         }
@@ -44,7 +44,7 @@ impl Seen {
             note! { self, parameter, Parameter { schema, default, from } }
         }
         for action in definition.action.leaves() {
-            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots } }
+            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots, uses, path, checkout, millicpus } }
         }
         definition.workspace().into_iter().for_each(|workspace| self.workspace(workspace));
         definition.hosts.iter().for_each(|hosts| self.hosts(hosts));

@@ -120,6 +120,7 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
     ),
     ("complete_attempt", Some(Subject::Leased), "", r#"{"lease_token": "$token", "outcome": "succeeded"}"#),
     ("complete_attempt_with_files", Some(Subject::Leased), "", "$files"),
+    ("upload_file,upload_file_by_name", Some(Subject::TakesFile), "", "$upload"),
     ("start_bulk_operation", None, "action=retry", ""),
     ("start_bulk_operation", None, "action=retry&task_id=$each", ""),
     (
@@ -156,6 +157,8 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
 #[derive(Clone, Copy)]
 enum Subject {
     Task,
+    /// A task with a parameter of `type: file`.
+    TakesFile,
     Timer,
     Backfill,
     Queued,
@@ -194,6 +197,7 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
         Subject::Backfill => {
             with(action("idle"), json!({ "trigger": { "type": "cron", "expression": "0 * * * *" } }))
         }
+        Subject::TakesFile => json!({ "script": "true", "parameters": { "orders": { "type": "file" } } }),
         Subject::Leased => action("spare"),
         Subject::Failed => json!({ "steps": { "build": action("spare") } }),
         Subject::Cancelled => with(
@@ -215,7 +219,7 @@ fn create(world: &World, reader: &Client, subject: Subject) -> Target {
 
     let mut target = Target { id: task.clone(), name, token: String::new() };
     match subject {
-        Subject::Task => {}
+        Subject::Task | Subject::TakesFile => {}
         Subject::Timer => admin.put(&format!("{path}/timers/plain"), &json!({ "in": "1h" })),
         Subject::Backfill => {
             let range = json!({ "from": instant(-36_000_000), "to": instant(-1) });
@@ -334,6 +338,7 @@ fn probe(pattern: &str, route: &Route, target: &Target, query: &str, body: &str)
             let completion = json!({ "lease_token": "$token", "outcome": "succeeded" });
             (FORM_WITH_FILES, completion_form(&completion, "plain", "plain"))
         }
+        "$upload" => ("application/octet-stream", String::new()),
         _ if route.operation_id().is_some() => ("application/json", body.into()),
         _ => ("application/x-www-form-urlencoded", body.into()),
     };

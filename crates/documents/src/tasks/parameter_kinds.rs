@@ -1,0 +1,125 @@
+//! Checks where a task uses its secret parameters and its files.
+//!
+//! Invariant: a secret value is known only to an attempt, so nothing that the cluster decides or records may depend on it.
+
+use escapement_domain::expression::Expression;
+use escapement_domain::json::steps;
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::ParameterKind;
+use escapement_domain::task::texts::{References, Text};
+use escapement_domain::task::trigger::Trigger;
+use escapement_domain::template::value_references;
+use escapement_domain::workflow::{Axis, Step, Wait};
+use escapement_executor::base_reference;
+use escapement_formats::json::{Field, ValidationErrors, shown};
+
+use super::placed_actions;
+use super::steps::placed_steps;
+
+const ONLY_ATTEMPTS: &str = "is secret, so it can stand only where `{{secrets.NAME}}` can";
+
+/// Checks a task, and marks it if older releases could not run it.
+pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    let secrets = Vec::from_iter(ParameterKind::Secret.names(&definition.parameters).cloned());
+    let files = Vec::from_iter(ParameterKind::File.names(&definition.parameters).cloned());
+    let has_base = definition
+        .action
+        .leaves()
+        .any(|it| matches!(it, Action::Http(call) if base_reference(&call.url).is_some()));
+    let has_parameters = !secrets.is_empty() || !files.is_empty();
+    definition.extension.change(|extension| extension.has_special_values = has_parameters || has_base);
+    if !has_parameters {
+        return;
+    }
+
+    for name in secrets.iter().chain(&files) {
+        let parameter = &definition.parameters[name];
+        let noun = if secrets.contains(name) { "a secret parameter" } else { "a file" };
+        let detail = if parameter.default.is_some() || parameter.from.is_some() {
+            format!("{noun} has neither `default` nor `from`, because each start gives it")
+        } else if definition.trigger != Trigger::Manual {
+            format!("no trigger can give {noun}, so its task must be a manual one")
+        } else {
+            continue;
+        };
+        errors.add(format!("{}/parameters/{name}", task.pointer), detail);
+    }
+    if let Some(limits) =
+        definition.per_key.as_ref().filter(|it| secrets.iter().any(|name| **name == *it.parameter))
+    {
+        errors.add(task.pointer_to("per_key"), format!("`{}` {ONLY_ATTEMPTS}", limits.parameter));
+    }
+
+    definition.visit_texts(&mut |text| {
+        if let Some(detail) = misuse(&text, &secrets, &files) {
+            errors.add(format!("{}{}", task.pointer, text.pointer()), detail);
+        }
+    });
+    for (place, step) in placed_steps(task, definition.action.steps()) {
+        if let Some(name) = read_by_cluster(step).into_iter().find(|name| secrets.contains(name)) {
+            errors.add(place, format!("`{name}` {ONLY_ATTEMPTS}, and not in a condition or a matrix"));
+        }
+    }
+    for (place, action) in placed_actions(&definition.action) {
+        let detail = match action {
+            Action::Container(container, _) if container.kubernetes.is_some() && !files.is_empty() => {
+                "a Kubernetes Job cannot get the file of a parameter; pass it a URL"
+            }
+            Action::Queue { queue, .. } if !queue.is_empty() && definition.action.steps().is_empty() => {
+                "an external worker gets neither secret parameters nor files"
+            }
+            _ => continue,
+        };
+        errors.add(format!("{}{place}", task.pointer), detail);
+    }
+}
+
+/// What is wrong with the first reference in a text that cannot have its parameter.
+fn misuse(text: &Text<'_>, secrets: &[String], files: &[String]) -> Option<String> {
+    if matches!(text.references, References::Literal | References::Refused) {
+        return None;
+    }
+    let is_of_program =
+        ["args", "env", "stdin", "command", "entrypoint", "interpreter"].contains(&text.field);
+    value_references(text.value).into_iter().find_map(|(range, reference)| {
+        let path = reference.path()?;
+        let is_among = |names: &[String]| match path[..] {
+            ["parameters"] => !names.is_empty(),
+            ["parameters", name, ..] => names.iter().any(|other| other == name),
+            _ => false,
+        };
+        let detail = if is_among(secrets) && text.references != References::Secrets {
+            ONLY_ATTEMPTS
+        } else if is_among(files) && text.references != References::Recorded && !is_of_program {
+            "is a file, which only a program or a call of another task can get"
+        } else if is_among(files) && is_of_program && path.len() > 2 {
+            "has no value, because a program gets only the path of a file"
+        } else {
+            return None;
+        };
+        Some(format!("`{}` {detail}", shown(&text.value[range])))
+    })
+}
+
+/// The parameters in a step's conditions and in its matrix.
+fn read_by_cluster(step: &Step) -> Vec<String> {
+    let mut expressions = vec![step.extension.expression.as_ref()];
+    if let Some(poll) = step.poll() {
+        expressions.extend([poll.until.as_ref(), poll.fail_if.as_ref()]);
+    }
+    if let Some(Wait::Event(event, _)) = step.wait() {
+        expressions.push(event.expression.as_ref());
+    }
+
+    let axes = step
+        .matrix
+        .values()
+        .filter_map(|axis| if let Axis::From(pointer) = axis { Some(pointer) } else { None });
+    let pointers = step.condition.keys().chain(axes).filter_map(|pointer| steps(pointer));
+    let paths = expressions.into_iter().flatten().flat_map(Expression::paths).chain(pointers);
+    paths
+        .filter(|path| path.first().is_some_and(|root| root == "parameters"))
+        .filter_map(|path| path.get(1).cloned())
+        .collect()
+}

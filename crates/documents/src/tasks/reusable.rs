@@ -1,0 +1,383 @@
+//! Reusable steps: `uses` and `with` become a script and its variables, and are printed back from those.
+//!
+//! An input arrives in `INPUT_NAME`. For a list or a map, that variable has the indexes or keys, and each value is in
+//! `INPUT_NAME__KEY`. No value is ever part of a text that the script parses, so none can become code.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::braces;
+use escapement_domain::json::quoted;
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::template::value_references;
+use escapement_executor::ParameterSchema;
+use escapement_formats::json::{self, Field, Fields, Shape, ValidationErrors, escaped, shown, suggestion};
+use serde_json::{Map, Value};
+
+use super::program::{ARGUMENTS_MAX, PATH_BYTES_MAX, VARIABLE_BYTES_MAX};
+use super::standard_steps::{StandardStep, standard_step, standard_steps};
+use super::{placed_actions, typed_value};
+
+const PREFIX: &str = "INPUT_";
+const KEY_SEPARATOR: &str = "__";
+const INPUTS_MAX: usize = 64;
+
+type Variables = BTreeMap<String, String>;
+/// Reads an action, with this script if it has one.
+type ActionReader<'r> =
+    &'r mut dyn FnMut(Option<&Field<'_>>, &mut Fields<'_>, &mut ValidationErrors) -> Option<Action>;
+
+/// One input of a step.
+struct Input {
+    schema: Value,
+    /// As JSON text.
+    default: Option<String>,
+    /// Whether the step runs it as code, or it chooses the server that gets a credential.
+    is_literal: bool,
+}
+
+/// The file of a step.
+struct StepFile {
+    inputs: BTreeMap<String, Input>,
+    script: String,
+}
+
+fn is_input_name(name: &str) -> bool {
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9'));
+    name.split('_').all(is_word)
+}
+
+fn is_key(key: &str) -> bool {
+    !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+const INPUT_NAMES: &str =
+    "the name of an input has lower-case letters and digits, with single `_` between words";
+
+impl Input {
+    fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Self> {
+        field.object(errors)?;
+        let mut keywords: Map<String, Value> = serde_json::from_str(field.node.text()).ok()?;
+        let default = keywords.remove("default").map(|value| value.to_string());
+        let is_literal = keywords.remove("literal") == Some(Value::Bool(true));
+        // As for a parameter, it only repeats whether there is a default.
+        keywords.retain(|keyword, value| keyword != "required" || *value != default.is_none());
+
+        let schema = Value::Object(keywords);
+        let checked = if schema["type"] == "file" || !schema["secret"].is_null() {
+            Err((String::new(), "an input gets a file's path or a secret as a `string`".to_owned()))
+        } else {
+            ParameterSchema::cached(&schema.to_string()).map_err(|error| (error.pointer, error.detail))
+        };
+        checked.map_err(|(within, detail)| errors.add(format!("{}{within}", field.pointer), detail)).ok()?;
+        Some(Self { schema, default, is_literal })
+    }
+
+    /// Checks a value, and returns it in the shape that the schema asks for, as JSON text.
+    fn accept(&self, value: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+        let text = scalar(value);
+        let shaped = match (self.schema["type"].as_str(), text.as_deref()) {
+            (Some("array"), Some("")) => "[]".to_owned(),
+            (Some("object"), Some("")) => "{}".to_owned(),
+            (Some("array"), Some(text)) => format!("[{}]", quoted(text)),
+            (Some("object"), Some(_)) => {
+                errors.add(
+                    &value.pointer,
+                    "expected a map; its values can be references, but it cannot be one",
+                );
+                return None;
+            }
+            (_, Some(text)) => typed_value(&self.schema, text),
+            (_, None) => value.node.compact(),
+        };
+
+        if let Some((range, _)) = value_references(&shaped).first().filter(|_| self.is_literal) {
+            let detail = format!(
+                "`{}`: this input decides what runs or who gets a credential, so pass the value in another one",
+                shown(&shaped[range.clone()])
+            );
+            errors.add(&value.pointer, detail);
+        }
+        // The value of a reference is not known yet, but its shape must fit.
+        let is_known = !braces::occur_in(&shaped) || self.schema["type"] == "string" && text.is_none();
+        if is_known && let Err(error) = ParameterSchema::cached(&self.schema.to_string()).ok()?.check(&shaped)
+        {
+            errors.add(format!("{}{}", value.pointer, error.pointer), error.detail);
+        }
+        Some(shaped)
+    }
+}
+
+impl StepFile {
+    fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Self> {
+        fields.read("description", errors, super::description);
+        let script = fields.read_required("script", None, errors, Field::string);
+        let declared = fields.required("inputs", errors)?.entries_up_to(INPUTS_MAX, "inputs", errors)?;
+
+        let before = errors.len();
+        let mut inputs = BTreeMap::new();
+        for (name, field) in declared {
+            if !is_input_name(&name) {
+                errors.add(&field.pointer, INPUT_NAMES);
+            }
+            inputs.extend(Input::read(&field, errors).map(|input| (name, input)));
+        }
+        (errors.len() == before).then_some(Self { inputs, script: script? })
+    }
+
+    fn standard(step: &StandardStep) -> Option<Self> {
+        let text = step.document.to_string();
+        let errors = &mut ValidationErrors::default();
+        Self::read(&mut Field::new(json::parse(text.as_bytes()).ok()?, "").object(errors)?, errors)
+    }
+
+    /// The variables with the given values and the defaults. `place` is the pointer of `with`.
+    fn variables(
+        &self,
+        given: &[(String, Field<'_>)],
+        place: &str,
+        errors: &mut ValidationErrors,
+    ) -> Variables {
+        let names = Vec::from_iter(self.inputs.keys().map(String::as_str));
+        let mut is_misspelt = false;
+        for (name, field) in given.iter().filter(|(name, _)| !self.inputs.contains_key(name)) {
+            errors.add(
+                &field.pointer,
+                format!("the step has no input `{}`; {}", shown(name), suggestion(name, &names)),
+            );
+            is_misspelt = true;
+        }
+
+        let mut variables = Variables::new();
+        for (name, input) in &self.inputs {
+            let pointer = format!("{place}/{name}");
+            let value = match given.iter().find(|(other, _)| other == name) {
+                Some((_, field)) => input.accept(field, errors),
+                None if input.default.is_none() && !is_misspelt => {
+                    errors.add(&pointer, format!("the input `{name}` is required"));
+                    None
+                }
+                None => input.default.clone(),
+            };
+            if let Some(Ok(node)) = value.as_ref().map(|value| json::parse(value.as_bytes())) {
+                flatten(name, &Field::new(node, pointer), &mut variables, errors);
+            }
+        }
+        variables
+    }
+}
+
+/// A string, a number or a boolean as text.
+fn scalar(field: &Field<'_>) -> Option<String> {
+    match field.node.shape() {
+        Shape::Number | Shape::Bool => Some(field.node.text().to_owned()),
+        Shape::Null => Some(String::new()),
+        _ => field.node.string(),
+    }
+}
+
+/// Adds the variables of one input.
+fn flatten(name: &str, value: &Field<'_>, variables: &mut Variables, errors: &mut ValidationErrors) {
+    let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
+    let parts = match value.node.shape() {
+        Shape::List => value
+            .elements_up_to(ARGUMENTS_MAX, "values", errors)
+            .map(|all| all.into_iter().enumerate().map(|(index, it)| (index.to_string(), it)).collect()),
+        Shape::Object => value.entries_up_to(ARGUMENTS_MAX, "values", errors),
+        _ => None,
+    };
+
+    let mut add = |variable: String, field: &Field<'_>, errors: &mut ValidationErrors| match scalar(field) {
+        Some(text) if !text.contains('\0') && variable.len() + text.len() <= VARIABLE_BYTES_MAX => {
+            variables.insert(variable, text);
+        }
+        _ => errors
+            .add(&field.pointer, "expected a number, a boolean, or text of less than 128 KiB without NUL"),
+    };
+    let Some(parts) = parts else { return add(variable, value, errors) };
+    for (key, part) in &parts {
+        if !is_key(key) {
+            errors.add(&part.pointer, "a key in an input has only ASCII letters, digits and `_`");
+        }
+        add(format!("{variable}{KEY_SEPARATOR}{key}"), part, errors);
+    }
+
+    // A client may send the keys of a map in any order.
+    let mut keys = Vec::from_iter(parts.iter().map(|(key, _)| key.as_str()));
+    keys.sort_by_key(|key| key.parse::<usize>().map_err(|_| *key));
+    variables.insert(variable, keys.join(" "));
+}
+
+/// The name in `uses`, and the step unless the task has its own copy of the script.
+fn resolve(
+    uses: &Field<'_>,
+    copy: Option<&str>,
+    errors: &mut ValidationErrors,
+) -> Option<(String, Option<StepFile>)> {
+    if uses.node.shape() == Shape::Object {
+        let mut fields = uses.object(errors)?;
+        let name = fields.read_required("file", None, errors, |it, errors| it.line(PATH_BYTES_MAX, errors));
+        let file = StepFile::read(&mut fields, errors);
+        fields.finish("a reusable step", errors);
+        return Some((name?, Some(file?)));
+    }
+
+    let name = uses.line(PATH_BYTES_MAX, errors)?;
+    let standard = standard_step(&name).filter(|step| copy.is_none_or(|copy| step.script() == copy));
+    if standard.is_none() && copy.is_none() {
+        let names = Vec::from_iter(standard_steps().iter().map(|step| step.name));
+        let detail = match is_file(&name) {
+            true => "only the command line reads the file of a step; apply the task with it".to_owned(),
+            false => format!(
+                "there is no standard step `{}`; {}. The path of your own step begins with `./`",
+                shown(&name),
+                suggestion(&name, &names)
+            ),
+        };
+        errors.add(&uses.pointer, detail);
+        return None;
+    }
+    Some((name, standard.and_then(StepFile::standard)))
+}
+
+/// Whether `uses` names a file.
+#[must_use]
+pub fn is_file(uses: &str) -> bool {
+    ["./", "../", "/"].iter().any(|start| uses.starts_with(start))
+}
+
+/// Reads an action that may have `uses`. With `script` beside it, that is the task's own copy of the step.
+pub(super) fn read(
+    script: Option<&Field<'_>>,
+    fields: &mut Fields<'_>,
+    errors: &mut ValidationErrors,
+    read_action: ActionReader<'_>,
+) -> Option<Action> {
+    let with = fields.take("with");
+    let Some(uses) = fields.take("uses") else {
+        if let Some(with) = with {
+            errors.add(&with.pointer, "`with` requires `uses`; a script of your own gets values in `env`");
+        }
+        return read_action(script, fields, errors);
+    };
+
+    let copy = script.and_then(|script| script.node.string());
+    let (name, file) = resolve(&uses, copy.as_deref(), errors).unzip();
+    let file = file.flatten();
+    let mut given =
+        with.as_ref().and_then(|it| it.entries_up_to(INPUTS_MAX, "inputs", errors)).unwrap_or_default();
+    given.retain(|(_, value)| value.node.shape() != Shape::Null);
+
+    let mut variables = Variables::new();
+    match &file {
+        // Responses have the inputs among the variables.
+        Some(_) if script.is_some() && with.is_none() => {}
+        Some(file) => variables = file.variables(&given, &fields.pointer_to("with"), errors),
+        None if name.is_none() => {}
+        None => {
+            for (name, value) in &given {
+                if !is_input_name(name) {
+                    errors.add(&value.pointer, INPUT_NAMES);
+                }
+                flatten(name, value, &mut variables, errors);
+            }
+        }
+    }
+
+    // After an error, the other fields are still checked.
+    let text = quoted(file.as_ref().map_or("true", |file| &file.script));
+    let own = Field::new(json::parse(text.as_bytes()).ok()?, uses.pointer.clone());
+    let mut action = read_action(Some(script.unwrap_or(&own)), fields, errors)?;
+    for (variable, value) in variables {
+        if action.env_mut()?.insert(variable.clone(), value).is_some() {
+            let place = format!("{}/{}", fields.pointer_to("env"), escaped(&variable));
+            errors.add(place, "this variable has an input of the step; set it in `with`");
+        }
+    }
+    action.change_extension(|extension| extension.uses = name);
+    Some(action)
+}
+
+/// The pointer below `with` of the input that a variable has.
+pub(super) fn input_pointer(variable: &str) -> Option<String> {
+    let input = variable.strip_prefix(PREFIX)?;
+    Some(match input.split_once(KEY_SEPARATOR) {
+        Some((name, key)) => format!("/with/{}/{key}", name.to_ascii_lowercase()),
+        None => format!("/with/{}", input.to_ascii_lowercase()),
+    })
+}
+
+/// The inverse of [`flatten`], which takes the variables out of `env`.
+fn take_inputs(env: &mut Map<String, Value>) -> Map<String, Value> {
+    let names = env.keys().filter_map(|name| name.strip_prefix(PREFIX));
+    let names =
+        Vec::from_iter(names.filter(|it| **it == it.to_ascii_uppercase()).map(str::to_ascii_lowercase));
+
+    let mut with = Map::new();
+    for name in names.into_iter().filter(|name| is_input_name(name)) {
+        let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
+        let Some(Value::String(text)) = env.remove(&variable) else { continue };
+        let part = |key: &str| format!("{variable}{KEY_SEPARATOR}{key}");
+        let keys = Vec::from_iter(text.split(' '));
+
+        let value = if keys.iter().all(|key| env.contains_key(&part(key))) {
+            let parts = keys.iter().filter_map(|key| Some(((*key).to_owned(), env.remove(&part(key))?)));
+            let is_list = keys.iter().enumerate().all(|(index, key)| index.to_string() == *key);
+            if is_list { parts.map(|(_, value)| value).collect() } else { Value::Object(parts.collect()) }
+        } else {
+            text.into()
+        };
+        with.insert(name, value);
+    }
+    with
+}
+
+/// Writes the inputs of an action with `uses` as `with`. A standard step needs neither its script nor its defaults.
+pub(super) fn shorten(action: &mut Map<String, Value>) {
+    let Some(uses) = action.get("uses").and_then(Value::as_str) else { return };
+    let script = action.get("script").and_then(Value::as_str);
+    let standard = standard_step(uses).filter(|step| script == Some(step.script()));
+
+    let mut with = action.get_mut("env").and_then(Value::as_object_mut).map(take_inputs).unwrap_or_default();
+    if let Some(step) = standard {
+        action.remove("script");
+        with.retain(|name, value| {
+            let schema = &step.document["inputs"][name];
+            if let Some(text) = value.as_str().filter(|_| schema["type"] != "array") {
+                *value = serde_json::from_str(&typed_value(schema, text)).unwrap_or_default();
+            }
+            let is_empty_collection =
+                *value == "" && (schema["type"] == "array" || schema["type"] == "object");
+            schema["default"].is_null() || *value != schema["default"] && !is_empty_collection
+        });
+    }
+    action.retain(|name, value| name != "env" || value.as_object().is_none_or(|env| !env.is_empty()));
+    action.extend((!with.is_empty()).then(|| ("with".to_owned(), with.into())));
+}
+
+/// Whether an action has the script of a standard step of this release. `None` unless it uses one.
+pub(super) fn is_current(action: &Action) -> Option<bool> {
+    Some(standard_step(action.extension().uses.as_deref()?)?.script() == action.script()?.text)
+}
+
+/// Warns of each copy of a standard step that differs from this release's.
+pub(super) fn outdated_warnings(definition: &Definition) -> impl Iterator<Item = String> {
+    placed_actions(&definition.action).filter(|(_, action)| is_current(action) == Some(false)).map(|(place, action)| {
+        let name = action.extension().uses.as_deref().unwrap_or_default();
+        format!("{place}/uses: this release has another version of the step `{name}`; to get it, save the task without this step's `script`")
+    })
+}
+
+/// Says which steps a replacement gives another version of what they use, which no line of the task's own file shows.
+#[must_use]
+pub fn new_step_versions(stored: &Definition, new: &Definition) -> Vec<String> {
+    let before = BTreeMap::from_iter(placed_actions(&stored.action));
+    let changed = placed_actions(&new.action).filter_map(|(place, action)| {
+        let name = action.extension().uses.as_ref()?;
+        let old = before.get(&place).filter(|old| old.extension().uses.as_ref() == Some(name))?;
+        (old.script() != action.script())
+            .then(|| format!("{place}/uses: the task gets a newer version of the step `{name}`"))
+    });
+    changed.collect()
+}

@@ -1,0 +1,55 @@
+//! The reusable steps that are built into the program. Their files are in `crates/documents/steps`.
+
+use std::sync::LazyLock;
+
+use escapement_formats::yaml;
+use serde_json::Value;
+
+/// A built-in step.
+#[derive(Debug)]
+pub struct StandardStep {
+    /// What `uses` calls it.
+    pub name: &'static str,
+    /// Its file.
+    pub text: &'static str,
+    /// That file's `description`, `inputs` and `script`.
+    pub document: Value,
+}
+
+impl StandardStep {
+    /// Its script.
+    #[must_use]
+    pub fn script(&self) -> &str {
+        self.document["script"].as_str().unwrap_or_default()
+    }
+
+    /// What it does.
+    #[must_use]
+    pub fn description(&self) -> &str {
+        self.document["description"].as_str().unwrap_or_default()
+    }
+}
+
+/// All of them, by name.
+#[must_use]
+pub fn standard_steps() -> &'static [StandardStep] {
+    static STEPS: LazyLock<[StandardStep; 4]> = LazyLock::new(|| {
+        let files = [
+            ("mail", include_str!("../../steps/mail.yaml")),
+            ("python", include_str!("../../steps/python.yaml")),
+            ("sql", include_str!("../../steps/sql.yaml")),
+            ("ssh", include_str!("../../steps/ssh.yaml")),
+        ];
+        files.map(|(name, text)| {
+            let document = yaml::read(text).ok().and_then(|mut all| all.pop()).unwrap_or_default();
+            StandardStep { name, text, document }
+        })
+    });
+    &*STEPS
+}
+
+/// The one with this name.
+#[must_use]
+pub fn standard_step(name: &str) -> Option<&'static StandardStep> {
+    standard_steps().iter().find(|step| step.name == name)
+}

@@ -1,0 +1,154 @@
+//! `uses` and `with`, and the other fields that reusable steps need: `path`, `base_url`, files and secret parameters.
+
+use escapement_domain::codec;
+
+use super::*;
+
+fn using(uses: Value, with: Value) -> Value {
+    json!({ "name": "a", "parameters": { "day": { "type": "string" } }, "uses": uses, "with": with })
+}
+
+fn own_step() -> Value {
+    let inputs =
+        json!({ "text": { "type": "string", "minLength": 2 }, "to": { "type": "array", "default": [] } });
+    json!({ "file": "./say.yaml", "inputs": inputs, "script": r#"echo "$INPUT_TEXT""# })
+}
+
+/// The task as it is exported, which must mean the same.
+#[track_caller]
+fn exported(task: &Value) -> Value {
+    let definition = accepted(task);
+    assert_eq!(codec::encode(&definition)[0], 25, "{task}");
+    assert_eq!(accepted(&definition_json(&definition)), definition);
+
+    let short = Value::from(minimal_fields(&definition_json(&definition), &defaults()));
+    assert_eq!(accepted(&short), definition, "{short}");
+    short
+}
+
+#[test]
+fn inputs_become_variables_and_never_part_of_the_script() {
+    let definition =
+        accepted(&using(own_step(), json!({ "text": "$(id) {{parameters.day}}", "to": ["ann", 7] })));
+
+    let variables = json!({ "INPUT_TEXT": "$(id) {{parameters.day}}", "INPUT_TO": "0 1", "INPUT_TO__0": "ann", "INPUT_TO__1": "7" });
+    assert_eq!(json!(definition.action.env()), variables);
+    assert_eq!(definition.action.script().expect("a script").text, r#"echo "$INPUT_TEXT""#);
+}
+
+#[test]
+fn an_export_has_uses_and_with_and_the_script_only_of_an_own_step() {
+    let with = json!({ "url": "sqlite:a", "query": "select :day", "parameters": { "day": "{{parameters.day}}" }, "transaction": false });
+    let standard = exported(&using(json!("sql"), with.clone()));
+    let action = standard.get("action").unwrap_or(&standard);
+    assert_eq!([&action["uses"], &action["with"], &action["script"]], [&json!("sql"), &with, &Value::Null]);
+
+    let own = exported(&using(own_step(), json!({ "text": "hello" })));
+    let action = own.get("action").unwrap_or(&own);
+    assert_eq!([&action["uses"], &action["script"]], ["./say.yaml", r#"echo "$INPUT_TEXT""#]);
+}
+
+#[test]
+fn a_wrong_input_is_refused_at_its_place() {
+    refused(&using(own_step(), json!({})), "/with/text", "is required");
+    refused(&using(own_step(), json!({ "txet": "hi" })), "/with/txet", "`text`");
+    refused(&using(own_step(), json!({ "text": "a" })), "/with/text", "2");
+    refused(&using(own_step(), json!({ "text": "{{parameters.month}}" })), "/with/text", "month");
+    refused(&using(json!("sqll"), json!({})), "/uses", "`sql`");
+    refused(&using(json!("./say.yaml"), json!({})), "/uses", "only the command line");
+
+    let injection = json!({ "url": "sqlite:a", "query": "select {{parameters.day}}" });
+    refused(&using(json!("sql"), injection), "/with/query", "decides what runs");
+    let diversion = json!({ "url": "postgres://a:{{secrets.db}}@{{parameters.day}}/b", "query": "select 1" });
+    refused(&using(json!("sql"), diversion), "/with/url", "who gets a credential");
+}
+
+#[test]
+fn a_copy_of_another_version_is_kept_and_reported() {
+    let mut task = using(json!("sql"), json!({ "url": "sqlite:a", "query": "select 1" }));
+    let current = accepted(&task);
+    task["script"] = json!("echo older");
+    let older = accepted(&task);
+
+    assert_eq!(older.action.script().expect("a script").text, "echo older");
+    assert_eq!(crate::tasks::reusable::outdated_warnings(&older).count(), 1);
+    assert_eq!(new_step_versions(&older, &current).len(), 1);
+    assert_eq!(new_step_versions(&current, &current).len(), 0);
+    exported(&task);
+}
+
+#[test]
+fn no_standard_step_has_a_warning() {
+    for (name, with) in [
+        ("mail", json!({ "server": "smtp://a", "from": "a@b", "to": "c@d", "subject": "s" })),
+        ("python", json!({})),
+        ("sql", json!({ "url": "sqlite:a", "query": "select 1" })),
+        ("ssh", json!({ "host": "a", "script": "true" })),
+    ] {
+        let task = json!({ "name": "a", "workspace": true, "uses": name, "with": with });
+        let warnings = named_warnings(&accepted(&task), None);
+        assert!(warnings.is_empty(), "{name}: {warnings:?}");
+        exported(&task);
+    }
+}
+
+#[test]
+fn a_relative_path_needs_a_workspace() {
+    let mut task =
+        json!({ "name": "a", "path": [".venv/bin"], "steps": [{ "name": "b", "script": "true" }] });
+    refused(&task, "/path", "workspace");
+    task["workspace"] = json!(true);
+    exported(&task);
+}
+
+#[test]
+fn with_a_path_the_node_must_allow_bash_in_place_of_the_interpreter() {
+    let steps = json!([{ "name": "b", "script": "print(1)", "interpreter": "python3" }]);
+    let task = json!({ "name": "a", "path": "/opt/bin", "steps": steps });
+    let allowing =
+        |program: &str| checked(&task, Purpose::Create, &ProgramsOffered::Listed([program.into()].into()));
+
+    assert!(allowing("/usr/bin/bash").is_ok());
+    assert_eq!(allowing("/usr/bin/python3").expect_err("refused")[0].pointer, "/steps/0/script");
+}
+
+#[test]
+fn a_value_chooses_the_server_of_credentials_only_from_an_enum() {
+    let call = |schema: Value, headers: Value| {
+        let action = json!({ "type": "http", "base_url": "{{parameters.server}}", "url": "/jobs", "headers": headers });
+        json!({ "name": "a", "parameters": { "server": schema }, "action": action })
+    };
+    let credentials = json!({ "Authorization": "{{secrets.key}}" });
+    exported(&call(json!({ "type": "string" }), json!({})));
+    exported(&call(json!({ "enum": ["https://a.example"] }), credentials.clone()));
+
+    let diverted =
+        checked(&call(json!({ "type": "string" }), credentials), Purpose::Create, &ProgramsOffered::Any);
+    assert!(diverted.expect_err("refused")[0].detail.contains("`enum`"));
+    check_field("/action/url", json!("{{secrets.server}}/jobs"), "base_url");
+}
+
+#[test]
+fn a_secret_parameter_stands_only_where_a_secret_can() {
+    let task = |field: &str, value: Value| {
+        let parameters =
+            json!({ "password": { "type": "string", "secret": true }, "orders": { "type": "file" } });
+        json!({ "name": "a", "parameters": parameters, "script": "true", field: value })
+    };
+    exported(&task("env", json!({ "A": "{{parameters.password}}", "B": "{{parameters.orders}}" })));
+    refused(&task("title", json!("{{parameters.password}}")), "/title", "is secret");
+
+    let mut with_default = task("priority", json!(5));
+    with_default["parameters"]["password"]["default"] = json!("hunter2");
+    refused(&with_default, "/parameters/password", "`default`");
+}
+
+#[test]
+fn the_options_of_a_checkout_survive_an_export() {
+    let workspace =
+        json!({ "git": "git@a.example:b", "ssh_key": "{{secrets.key}}", "lfs": true, "submodules": true });
+    assert_eq!(
+        exported(&json!({ "name": "a", "workspace": workspace, "script": "true" }))["workspace"],
+        workspace
+    );
+}
