@@ -42,10 +42,19 @@ NEW_FIELDS = re.compile(
     r"`(business_days|day_starts_at)` is not a field of a trigger of type (cron|rrule)"
     r"|`(timezone|by)` is not a field of a trigger of type after"
     r"|`(wait|poll)` is not a field of a step"
+    r"|`(uses|with|path|image)` is not a field of a task"
+    r"|`(uses|with|path)` is not a field of a step"
+    r"|`(base_url|ssh_key|known_hosts|lfs|submodules)` is not a field of"
+    r'|unknown keyword `secret`|expected one of "array", "boolean"'
     r"|`[^`]*`: a run has no value `(previous_)?business_date`"
 )
 # The release rejects the examples that match, and most of their variants.
-NEW_IN_JSON = re.compile(r'"(business_days|day_starts_at|by|wait|poll)":|run\.(previous_)?business_date')
+NEW_IN_JSON = re.compile(
+    r'"(business_days|day_starts_at|by|wait|poll|uses|path|base_url|secret)":|"type": "file"'
+    r"|run\.(previous_)?business_date"
+)
+# The release does not know that a new field stands in for another, or for a part of it.
+REPLACED_FIELDS = {"wait": "action", "uses": "action", "base_url": "url"}
 # A definition may change only with this warning: the release took `{{run.date}}` in a default for text.
 ACTIVATION = "is text in the stored version"
 ODD_VALUES: list[Json] = [None, True, -1, 1, "3", "", "x", "2GB", [], {}, ["x"], "{{run.id}}", "{{ nothing }}"]
@@ -200,9 +209,8 @@ def compare_stored(node: Node, task: Json, stored: Json) -> Iterator[str]:
 def compare_rejected(node: Node, task: Json, released: Json) -> Iterator[str]:
     status, problem = node.request("POST", f"{TASKS}by-name/{task['name']}/plan", task)
     known = {error["pointer"] for error in released.get("errors", []) if not is_new_field(error)}
-    # The release does not know that a step with `wait` needs no action.
-    waits = (pointer.removesuffix("/wait") for pointer in pointers(released) - known if pointer.endswith("/wait"))
-    known -= {f"{step}/action" for step in waits}
+    for owner, _, field in [pointer.rpartition("/") for pointer in pointers(released) - known]:
+        known.discard(f"{owner}/{REPLACED_FIELDS.get(field, field)}")
     expected = {pointer for pointer in known if not is_new_spelling(task, pointer)}
     is_accepted = status < 400 and pointers(released) and not expected
     if not is_accepted and (problem.get("code") != released["code"] or not expected <= pointers(problem)):
