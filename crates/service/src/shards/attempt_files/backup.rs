@@ -34,7 +34,7 @@ pub(crate) fn files_for_backup(service: Service) -> FileSource {
     Box::new(move |tenant, sink| service.shard_service().write_files(tenant, None, sink))
 }
 
-/// The files of parameters, which every backup has. The source blocks too.
+/// The files of parameters, for every backup of a running node. The source blocks too.
 #[doc(hidden)]
 #[must_use]
 pub fn uploads_for_backup(service: Service) -> FileSource {
