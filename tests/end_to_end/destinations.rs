@@ -142,6 +142,22 @@ fn a_failing_destination_is_visible_everywhere_until_it_is_corrected() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_corrected_destination_that_responds_slowly_gets_its_message_once() {
+    // Longer than the interval at which the leader lists the notifications.
+    const SLOW: &str = "/slow/2500";
+    let development = Development::start();
+    let target = Target::start();
+    let api = development.api();
+    fail_to_deliver(&api, &target);
+
+    let corrected = json!({ "channel": { "type": "webhook", "url": target.url(SLOW) } });
+    api.send("PUT", PATH, &[], Some(&corrected.to_string())).expect(200);
+    until("the message has been accepted", || api.get(PATH)["destinations"][0]["failing"].is_null());
+    assert_eq!(target.calls_to(SLOW).len(), 1);
+}
+
+#[test]
 fn an_incident_of_any_kind_is_acknowledged_by_those_who_may() {
     let development = Development::start();
     let target = Target::start();

@@ -3,7 +3,7 @@
 //! Each notification has its own task, so a dead channel cannot delay the others. Does not contain: what is
 //! sent and when, which the service decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +12,14 @@ use escapement_service::Service;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How often new or changed notifications are picked up.
+/// How often new notifications are picked up.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a notification is retried after an error.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// A notification's tenant, name and version.
-type NotificationKey = (Arc<str>, Arc<str>, u32);
+/// A notification's tenant and name. Its task follows changes by itself: if a new version restarted the task,
+/// a message that it had already begun to send would be sent twice.
+type NotificationKey = (Arc<str>, Arc<str>);
 
 /// Runs the delivery tasks of notifications.
 pub(crate) struct Notifier {
@@ -37,10 +38,11 @@ impl Notifier {
         while self.leadership.wait_for(|now| now.leading).await.is_ok() {
             let mut running: BTreeMap<NotificationKey, AbortOnDropHandle<()>> = BTreeMap::new();
             while self.leadership.borrow().leading {
-                let present = self.service.notification_service().all_notifications();
+                let all = self.service.notification_service().all_notifications();
+                let present = BTreeSet::from_iter(all.into_iter().map(|(tenant, name, _)| (tenant, name)));
                 running.retain(|notification, _| present.contains(notification));
                 for notification in present {
-                    running.entry(notification).or_insert_with_key(|(tenant, name, _)| {
+                    running.entry(notification).or_insert_with_key(|(tenant, name)| {
                         let following = follow(self.service.clone(), tenant.clone(), name.clone());
                         AbortOnDropHandle::new(tokio::task::spawn_local(following))
                     });

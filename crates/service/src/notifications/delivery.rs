@@ -59,14 +59,10 @@ impl<'a> NotificationService<'a> {
     #[boxed('a)]
     pub async fn notify_next(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let has_incidents = |replica: &Replica| (replica.supports(Capability::Incidents)).then_some(());
-        if self.deps.machine.read(has_incidents).is_none() {
-            return tokio::select! {
-                biased;
-                () = self.until(has_incidents) => Ok(()),
-                done = self.notify_next_batch(tenant, name) => done,
-            };
+        let uses_batches = self.deps.machine.read(has_incidents).is_none();
+        if !uses_batches {
+            self.barrier().await?;
         }
-        self.barrier().await?;
         let Some(version) = self.stored_notification(tenant, name).map(|stored| stored.version) else {
             tokio::time::sleep(PAUSE).await;
             return Ok(());
@@ -75,7 +71,9 @@ impl<'a> NotificationService<'a> {
         tokio::select! {
             biased;
             () = self.until(is_changed) => Ok(()),
-            done = self.serve(tenant, name, version) => done,
+            () = self.until(has_incidents), if uses_batches => Ok(()),
+            done = self.notify_next_batch(tenant, name), if uses_batches => done,
+            done = self.serve(tenant, name, version), if !uses_batches => done,
         }
     }
 
