@@ -326,6 +326,25 @@ fn a_step_that_waits_for_an_earlier_one_pages_with_the_reason_and_the_real_delay
 }
 
 #[test]
+fn the_retry_of_a_step_is_notified_with_the_step_and_its_error() {
+    let target = Target::start();
+    let development = Development::start();
+    let api = development.api();
+    let channel = json!({ "type": "webhook", "url": target.url("/ok") });
+    put(&api, "hook", &json!({ "channel": channel, "events": ["TaskRetry"] }));
+
+    let retry = json!({ "max_attempts": 2, "initial_delay": "1s" });
+    let copy = json!({ "script": "test $ESCAPEMENT_ATTEMPT = 2", "retry": retry });
+    let task = api.create_id(&json!({ "name": "transfer", "steps": { "copy": copy } }));
+    await_status(&api, &run(&api, &task), "succeeded");
+
+    until("the retry is notified", || !target.calls_to("/ok").is_empty());
+    let event = &events(&target.calls_to("/ok"))[0];
+    assert_eq!(text(event, "type"), "TaskRetry");
+    assert!(text(&event["data"]["subjects"][0], "error").starts_with("step copy: exit code 1"), "{event}");
+}
+
+#[test]
 fn undelivered_messages_can_be_discarded() {
     let target = Target::start();
     let development = Development::start();

@@ -19,6 +19,7 @@ pub(super) fn reason(record: &Record) -> String {
         Event::TaskFailed { ended, cause, .. } => {
             ended.error.as_ref().map_or_else(|| cause.explanation().to_owned(), ToString::to_string)
         }
+        Event::TaskRetry { ended, .. } => ended.error.as_deref().unwrap_or("its attempt failed").to_owned(),
         Event::TaskTimedOut { ended, cause, .. } => {
             let error = ended.as_ref().and_then(|ended| ended.error.as_ref());
             error.map_or_else(|| cause.timeout_explanation().to_owned(), ToString::to_string)

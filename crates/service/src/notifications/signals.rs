@@ -68,9 +68,9 @@ pub(super) fn event_types(rule: &Rule, tracker: &Tracker) -> Vec<String> {
 }
 
 /// Whether notifications ignore an event: a workflow has one incident, which follows its runs and not their steps.
-/// An approval or a loss of contact belongs to a step too, but nothing else would announce it.
+/// An approval, a retry or a loss of contact belongs to a step too, but nothing else would announce it.
 pub(super) fn is_reported_by_its_run(event: &Event) -> bool {
-    event.is_of_step() && !matches!(event, Event::Workflow(..) | Event::Agent(..))
+    event.is_of_step() && !matches!(event, Event::Workflow(..) | Event::Agent(..) | Event::TaskRetry { .. })
 }
 
 fn watches_starts(rule: &Rule, tracker: &Tracker) -> bool {
@@ -214,6 +214,15 @@ impl<'a> Translator<'a> {
             Event::TaskDeleted { .. } => {
                 let announce = is_selected || self.rule.notifies_on(RECOVERED);
                 return self.clear_all(record, announce, |subject| subject.task == Some(task));
+            }
+            Event::TaskRetry { execution, .. } if is_selected => {
+                let row = self.service.execution_service().execution(self.caller, *execution).await;
+                let mut detail = self.detail(record);
+                if let Some(step) = row.as_ref().ok().and_then(|row| row.step_name()) {
+                    detail.reason = format!("step {step}: {}", detail.reason).into();
+                }
+                self.notice(record, Some(detail));
+                return true;
             }
             Event::TaskStarted { attempt: 1, .. } if self.watches_starts => {
                 self.read_start(record, task).await;

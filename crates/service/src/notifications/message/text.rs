@@ -196,6 +196,7 @@ fn verb_phrase(event: &str) -> &str {
     match event {
         "TaskFailed" => "failed",
         ERROR_CHANGED => "failed with a new error",
+        "TaskRetry" => "will be retried",
         "TaskTimedOut" => "timed out",
         "TaskLost" => "was lost",
         "TaskMissed" => "missed its schedule",
