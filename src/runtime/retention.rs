@@ -126,7 +126,10 @@ impl Retention {
         clock: &dyn Clock,
     ) -> Result<Pruned, String> {
         let now = clock.now();
-        let own = own_retentions(machine).await;
+        let mut own = own_retentions(machine).await;
+        // The state no longer has deleted tasks.
+        let with_deleted = projections.own_retentions_before(now.minus(span(self.executions))).await;
+        own.append(&mut with_deleted.map_err(|error| error.to_string())?);
         let of_tasks = prune_tasks(&own, projections, now).await?;
         let pruned = self.prune(projections, now, &own).await?;
 

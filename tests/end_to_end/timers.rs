@@ -82,18 +82,28 @@ fn a_timer_is_forgotten_with_its_execution() {
 }
 
 #[test]
-fn a_task_keeps_its_executions_longer_than_its_node() {
+fn a_task_keeps_its_executions_longer_than_its_node_even_after_its_deletion() {
     let development = Development::start_as(|mut command| {
         command.env("ESCAPEMENT__EXECUTION__KEEP_EXECUTIONS", "1s");
         command
     });
     let api = development.api();
-    let kept = run(&api, &api.create_id(&with(noop("kept", &manual()), json!({ "keep_executions": "1h" }))));
-    await_status(&api, &kept, "succeeded");
-    let other = api.create_id(&noop("other", &manual()));
-    run(&api, &other);
-    until("the later execution is pruned", || executions(&api, &other).is_empty());
-    await_status(&api, &kept, "succeeded");
+    let run_to_end = |name: &str, fields: Value| {
+        let execution = run(&api, &api.create_id(&with(noop(name, &manual()), fields)));
+        await_status(&api, &execution, "succeeded");
+        execution
+    };
+    let kept = ["kept", "deleted"].map(|name| run_to_end(name, json!({ "keep_executions": "1h" })));
+    run_cli(&api, &["task", "delete", "deleted"], None).expect(0);
+
+    let other = run(&api, &api.create_id(&noop("other", &manual())));
+    run_cli(&api, &["task", "delete", "other"], None).expect(0);
+    until("the later execution is pruned", || {
+        api.send("GET", &format!("/api/executions/{other}"), &[], None).status == 404
+    });
+    for execution in &kept {
+        await_status(&api, execution, "succeeded");
+    }
 }
 
 #[test]

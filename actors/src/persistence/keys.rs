@@ -85,6 +85,12 @@ pub(crate) fn task_status(tenant: TenantId, task: TaskId, status: Status) -> Vec
     key
 }
 
+/// Splits a key that starts with [`task_status`] into the task, that prefix and the execution.
+pub(crate) fn task_execution_of(key: &[u8]) -> Option<(TaskId, &[u8], ExecutionId)> {
+    let task = TaskId(u128::from_be_bytes(*tenant_of(key)?.1.first_chunk()?));
+    Some((task, key.split_last_chunk::<16>()?.0, last_execution(key)?))
+}
+
 /// The key prefix of executions with a status.
 pub(crate) fn status(tenant: TenantId, status: Status) -> Vec<u8> {
     let mut key = scope(tenant);

@@ -1,13 +1,20 @@
 //! Prunes the executions of a task that has its own `keep_executions`, and decides which calls outlast their retention.
 
+use std::collections::BTreeMap;
+use std::io;
+
 use escapement_boxed::boxed;
+use escapement_domain::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::execution::ExecutionRow;
 use super::executions::{Executions, load, remove_row};
 use super::handle::Projections;
+use super::marks::Mark;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree};
@@ -16,6 +23,65 @@ use crate::ports::{Storage, Tree};
 const PRUNE_BATCH: usize = 256;
 
 impl Projections {
+    /// The `keep_executions` of the tasks that have executions from before `cutoff`. A deleted task has its last one, for
+    /// as long as its events are stored.
+    ///
+    /// # Errors
+    /// [`Failure`] if the storage fails or a record cannot be read.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn own_retentions_before(
+        &self,
+        cutoff: Timestamp,
+    ) -> Result<BTreeMap<(TenantId, TaskId), Span>, Failure> {
+        let mut found = BTreeMap::new();
+        for tenant in self.log().heads().into_keys() {
+            let mut from = keys::scope(tenant);
+            let to = keys::end_of(keys::scope(tenant));
+            // Each read finds the oldest execution of the next task and status.
+            while let Some((key, _)) =
+                self.core().storage.scan(Tree::TaskExecutions, &from, &to, 1, false)?.pop()
+            {
+                let Some((task, group, oldest)) = keys::task_execution_of(&key) else { break };
+                from = keys::end_of(group.to_vec());
+                if oldest < keys::first_at(cutoff) {
+                    found.extend(self.own_retention(tenant, task).await?.map(|keep| ((tenant, task), keep)));
+                    from = keys::end_of(keys::stream(tenant, task));
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
+        Ok(found)
+    }
+
+    async fn own_retention(&self, tenant: TenantId, task: TaskId) -> Result<Option<Span>, Failure> {
+        let machine = &self.core().machine;
+        if let Some(own) =
+            machine.read(|state| state.task(tenant, task).map(|task| task.rules.keep_executions))
+        {
+            return Ok(own);
+        }
+
+        // The state is ahead of the indexes, which may not have the deletion yet.
+        self.wait_folded(machine.applied()).await.map_err(|failure| Failure::Files(failure.to_io()))?;
+        let mut records =
+            self.marked(tenant, &Mark::ChangeOf(Subject::Task(task)), 0..u64::MAX, true)?.records;
+        // A creation has no mark, and a deletion by `delete_after` records no definition.
+        if let Some(end) = self.last_of_stream(tenant, task)? {
+            records.extend(self.stream(tenant, task, end, 0, 1)?.records);
+        }
+
+        let definition = records.iter().find_map(|record| match &record.event {
+            Event::TaskCreated { definition, .. } | Event::TaskUpdated { definition, .. } => Some(definition),
+            Event::Change(change, _) if let ChangeEvent::Replaced(_, Saved::Task(saved)) = &**change => {
+                Some(&saved.definition)
+            }
+            _ => None,
+        });
+        let opened = definition.map(Sealed::open_definition).transpose();
+        Ok(opened.map_err(|error| Failure::Files(io::Error::other(error)))?.and_then(|it| it.keep_executions))
+    }
+
     /// Removes a task's executions that ended before `cutoff`, with their steps, and returns their number. Stops
     /// at a legal hold or a move.
     ///
