@@ -7,8 +7,11 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use escapement_actors::ports::ArtifactKey;
 use escapement_audit::Archive;
-use escapement_audit::backup::{Backup, Manifest, NewFile, Rescued, Verified, rescue};
+use escapement_audit::backup::{
+    AttemptFile, Backup, FileSource, Manifest, NewFile, Rescued, Verified, rescue,
+};
 use escapement_cli::audit::data_source::DataSource;
 use escapement_cli::cluster::download::{download, interruption, unusable};
 use escapement_cli::secrets::master_key::{ADVICE, MasterKeyOptions};
@@ -20,8 +23,10 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::with_node;
+use escapement_domain::task::parameter_kinds::Upload;
 use escapement_raft::{DataDirectory, RescuedLog};
 use escapement_security::{DataKeys, Vault};
+use escapement_store::{ArchiveLocation, read_uploads};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -105,6 +110,7 @@ fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Resul
     let cluster = DataDirectory::reopen(data).map(|directory| directory.local().cluster).unwrap_or_default();
     let keys = source.master_key.data_keys(data)?;
     let cipher = DataKeys::of_log(keys.as_ref());
+    let uploads = uploads_of(data.to_owned(), source.archive.clone(), keys.clone());
     let archive = Archive::open_encrypted(data, source.archive.as_ref(), keys)?;
     let read_log = |from| RescuedLog::read(data, cipher, from);
     let mut progress = Progress::new("events replayed");
@@ -118,10 +124,28 @@ fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Resul
             contents.manifest().at
         ));
     }
-    let contents = contents.encrypted(&source.master_key.of(data)?, &RandomBits);
+    let contents = contents.encrypted(&source.master_key.of(data)?, &RandomBits).with_uploads(uploads);
     let manifest = contents.manifest().clone();
     let bytes = contents.save(file, &CancellationToken::new()).map_err(unwritable)?;
     Ok((manifest, bytes))
+}
+
+/// The files of parameters on a stopped node. An unreadable file must not prevent the rescue of everything else.
+fn uploads_of(data: PathBuf, archive: Option<ArchiveLocation>, keys: Option<DataKeys>) -> FileSource {
+    Box::new(move |tenant, sink| {
+        let mut write = |key: ArtifactKey, offset, content: Vec<u8>| {
+            let is_last = Upload::bytes_of_token(key.token) == Some(offset + content.len() as u64);
+            sink(AttemptFile::Artifacts { key, offset, is_last, content: content.into() })
+        };
+        for (key, error) in read_uploads(&data, archive.as_ref(), keys.as_ref(), tenant, &mut write)? {
+            note(&format!(
+                "warning: the backup lacks a file that was uploaded for task {}: {error}. If the node has an archive, \
+                 name it with --archive",
+                key.task
+            ));
+        }
+        Ok(())
+    })
 }
 
 fn verify(path: &Path, master_key: Option<Vault>, screen: &mut Screen<'_>) -> Result<(), Failure> {

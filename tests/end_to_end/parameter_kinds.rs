@@ -9,8 +9,8 @@ use crate::backups::{backup, restore};
 use crate::harness::agent::{Agent, join_token, output_lines};
 use crate::harness::api::{Api, Reply, items, text};
 use crate::harness::cluster::{Cluster, Settings};
-use crate::harness::definitions::{await_status, event_log, execution, with};
-use crate::harness::program::run_cli;
+use crate::harness::definitions::{await_status, event_log, execution, run, with};
+use crate::harness::program::{escapement, run_cli};
 use crate::harness::shards::{Shards, WEST, move_tenant};
 use crate::harness::wait::{eventually, until};
 
@@ -109,6 +109,33 @@ fn a_retry_has_both_values_after_a_new_master_key_and_a_restore_without_files() 
     fs::write(&keys, new).expect("written");
     restore(&mut cluster, &file, &[]);
     retry(&cluster.any(), &id, 2);
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn scheduled_backups_and_those_of_a_stopped_node_have_the_file() {
+    let mut cluster = Cluster::start(1);
+    let api = cluster.any();
+    let id = run_once(&api, &api.create_id(&printing("load")));
+
+    let folder = cluster.scratch_dir().join("backups");
+    let action = json!({ "type": "builtin", "operation": "backup", "parameters": { "directory": folder } });
+    let task = api.create_id(&json!({ "name": "backup", "action": action }));
+    await_status(&api, &run(&api, &task), "succeeded");
+    let scheduled =
+        fs::read_dir(&folder).expect("it exists").next().expect("a backup").expect("listed").path();
+
+    cluster.kill(1);
+    let rescued = cluster.scratch_dir().join("rescued").display().to_string();
+    let data = cluster.data(1).display().to_string();
+    let created = escapement(&["backup", "create", &rescued, "--data", &data]).expect(0);
+    assert!(!created.err.contains("uploaded"), "{}", created.err);
+
+    for file in [scheduled.display().to_string(), rescued] {
+        restore(&mut cluster, &file, &[]);
+        retry(&cluster.any(), &id, 2);
+        cluster.kill(1);
+    }
 }
 
 #[test]

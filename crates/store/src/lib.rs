@@ -42,6 +42,7 @@ pub use encryption::{
 };
 pub use files::{
     ArchiveLocation, ArtifactStoreOptions, DiskArtifacts, DiskFiles, MemoryFiles, files_conformance,
+    read_uploads,
 };
 pub use key_copies::repair_key_copies;
 pub use master_key::{MASTER_KEY_VARIABLE, MasterKeyError, MasterKeySource};

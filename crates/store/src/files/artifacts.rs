@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::{
-    ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock,
+    ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock,
 };
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
@@ -147,6 +147,53 @@ pub(crate) fn encrypt_artifacts(data: &Path, keys: &DataKeys) -> io::Result<()> 
         }
     }
     Ok(())
+}
+
+/// Passes the files of a tenant's parameters on a stopped node to `sink`, in parts with their offsets. `archive` is the
+/// node's own. Returns the files that cannot be read, of which `sink` has not received the last part.
+///
+/// # Errors
+/// Those of `sink`, or if the files cannot be listed.
+#[doc(hidden)]
+pub fn read_uploads(
+    data: &Path,
+    archive: Option<&ArchiveLocation>,
+    keys: Option<&DataKeys>,
+    tenant: TenantId,
+    sink: &mut dyn FnMut(ArtifactKey, u64, Vec<u8>) -> io::Result<()>,
+) -> io::Result<Vec<(ArtifactKey, io::Error)>> {
+    let archive = archive.map(ArchiveLocation::open).transpose()?;
+    let read = |position: FramePosition, key| {
+        let file = segment_file(key, position.segment());
+        let (from, max_bytes) = position.in_segment();
+        let stored = match (read_part(&data.join(&file), from, max_bytes), &archive) {
+            (Err(error), Some(archive)) if error.kind() == io::ErrorKind::NotFound => {
+                archive.read_range(&file, from, max_bytes)?
+            }
+            (local, _) => local?,
+        };
+        position.decode(&stored, keys)
+    };
+
+    let mut unreadable = Vec::new();
+    for key in stored_uploads(data, tenant)? {
+        let bytes = Upload::bytes_of_token(key.token).unwrap_or_default();
+        for offset in (0..bytes).step_by(ARTIFACT_CHUNK_BYTES as usize) {
+            match read(FramePosition::of(key, offset), key) {
+                Ok(content) => sink(key, offset, content)?,
+                Err(error) => {
+                    unreadable.push((key, error));
+                    break;
+                }
+            }
+        }
+    }
+    Ok(unreadable)
+}
+
+fn stored_uploads(data: &Path, tenant: TenantId) -> io::Result<Vec<ArtifactKey>> {
+    let keys = names(data)?.into_iter().filter_map(|name| Index::parse(&name)).map(|index| index.key);
+    Ok(keys.filter(|key| key.tenant == tenant && Upload::bytes_of_token(key.token).is_some()).collect())
 }
 
 fn remove_if_present(path: &Path) -> io::Result<()> {
@@ -356,11 +403,7 @@ impl ArtifactStore for DiskArtifacts {
 
     fn uploads(&self, tenant: TenantId) -> BoxFuture<'static, io::Result<Vec<ArtifactKey>>> {
         let inner = self.0.clone();
-        Box::pin(in_background(move || {
-            let indexes = names(&inner.options.data)?.into_iter().filter_map(|name| Index::parse(&name));
-            let own = indexes.map(|index| index.key).filter(|key| key.tenant == tenant);
-            Ok(own.filter(|key| Upload::bytes_of_token(key.token).is_some()).collect())
-        }))
+        Box::pin(in_background(move || stored_uploads(&inner.options.data, tenant)))
     }
 }
 

@@ -35,7 +35,7 @@ use catalogue::Catalogue;
 
 pub use archive::ArchiveLocation;
 pub(crate) use artifacts::encrypt_artifacts;
-pub use artifacts::{ArtifactStoreOptions, DiskArtifacts};
+pub use artifacts::{ArtifactStoreOptions, DiskArtifacts, read_uploads};
 pub use conformance::files_conformance;
 pub use memory::MemoryFiles;
 
