@@ -83,10 +83,16 @@ fn a_report_counts_the_failures_that_retries_have_cured() {
     let retry = json!({ "max_attempts": 2, "initial_delay": "10ms" });
     let task = json!({ "name": "flaky", "retry": retry, "script": "[ $ESCAPEMENT_ATTEMPT = 2 ]" });
     await_status(&api, &run(&api, &api.create_id(&task)), "succeeded");
+    let step = json!({ "retry": retry, "script": task["script"] });
+    let workflow = json!({ "name": "steps", "steps": { "a": step, "b": step } });
+    await_status(&api, &run(&api, &api.create_id(&workflow)), "succeeded");
 
     let report = run_cli(&api, &["report"], None).expect(0).out;
-    assert!(report.contains("Cured by retries\n- flaky: 1 of 1 that failed at first"), "{report}");
+    let cured = report.split_once("Cured by retries\n").expect(&report).1;
+    for name in ["flaky", "steps"] {
+        assert!(cured.contains(&format!("- {name}: 1 of 1 that failed at first")), "{report}");
+    }
     let table = run_cli(&api, &["report", "--csv"], None).expect(0).out;
     let last_cells = Vec::from_iter(table.lines().filter_map(|line| line.rsplit(',').next()));
-    assert_eq!(last_cells, ["cured_by_retries", "1"]);
+    assert_eq!(last_cells, ["cured_by_retries", "1", "1"]);
 }

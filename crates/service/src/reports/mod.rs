@@ -7,6 +7,7 @@ pub mod compliance;
 pub(crate) mod large_ranges;
 mod page;
 pub mod statistics;
+mod step_retries;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ pub use table::table;
 
 use self::compliance::Compliance;
 use self::statistics::{ExecutionAggregates, Statistics, StatisticsQuery};
+use self::step_retries::StepRetriesByTask;
 use self::verdicts::{PeriodVerdicts, beside};
 use crate::read_models::{QUARTER, UNDIGESTED_EVENTS_MAX};
 use crate::{Caller, LargeRead, Service, ServiceError};
@@ -64,6 +66,7 @@ pub struct Report {
     before: ExecutionAggregates,
     verdicts: PeriodVerdicts,
     verdicts_before: Counts,
+    step_retries: StepRetriesByTask,
     compliance: Option<Compliance>,
     /// The sections on test results.
     tests: Vec<(String, Vec<String>)>,
@@ -132,6 +135,7 @@ impl Report {
         };
         let tasks: Vec<_> = now.tasks.iter().map(|(task, ..)| *task).collect();
         let tests = service.test_result_service().report_sections(caller, &tasks, (from, to)).await?;
+        let step_retries = reports.step_retries(caller, &now).await?;
         Ok(Self {
             tenant: caller.tenant().to_owned(),
             query,
@@ -139,6 +143,7 @@ impl Report {
             before,
             verdicts,
             verdicts_before,
+            step_retries,
             compliance,
             tests,
         })
@@ -188,17 +193,26 @@ impl Report {
 
     /// The tasks whose failures retries have cured most often.
     fn cured(&self) -> Option<(String, Vec<String>)> {
-        let mut tasks = self.tasks();
-        tasks.retain(|(_, metrics, _)| metrics.saved > 0);
-        tasks.sort_by_key(|(_, metrics, _)| std::cmp::Reverse(metrics.saved));
+        let mut tasks = Vec::new();
+        for (task, name, metrics) in &self.now.tasks {
+            let of_steps = self.step_retries.get(task).copied().flatten();
+            let cured = metrics.saved + of_steps.map_or(0, |retries| retries.cured_runs);
+            if cured > 0 {
+                tasks.push((cured, name.clone().unwrap_or_else(|| task.to_string()), metrics.failed()));
+            }
+        }
+        tasks.sort_by_key(|(cured, ..)| std::cmp::Reverse(*cured));
 
-        let line = |(name, metrics, _): &(String, ExecutionAggregates, Counts)| {
-            format!("{name}: {} of {} that failed at first", metrics.saved, metrics.saved + metrics.failed())
-        };
-        let mut lines = Vec::from_iter(tasks.iter().take(CURED_TASKS).map(line));
+        let mut lines = Vec::new();
+        for (cured, name, failed) in tasks.iter().take(CURED_TASKS) {
+            lines.push(format!("{name}: {cured} of {} that failed at first", cured + failed));
+        }
         lines.extend(
             (tasks.len() > CURED_TASKS).then(|| format!("and {} more tasks", tasks.len() - CURED_TASKS)),
         );
+        if self.step_retries.values().any(Option::is_none) {
+            lines.push("some workflows have too many executions to count the retries of their steps".into());
+        }
         (!lines.is_empty()).then(|| ("Cured by retries".to_owned(), lines))
     }
 
@@ -256,7 +270,8 @@ impl Report {
         let due = beside(&self.verdicts_before);
         let before = before
             .map(|rate| format!("the success rate in the previous period was {}{due}", format_rate(rate)));
-        let saved = self.now.total.saved;
+        let of_steps = self.step_retries.values().flatten().map(|retries| retries.cured_runs);
+        let saved = self.now.total.saved + of_steps.sum::<u64>();
         let saved = (saved > 0).then(|| format!("{saved} succeeded only after a retry"));
         let partial = self.now.left_out.is_none().then(|| {
             format!(
