@@ -30,8 +30,6 @@ jobs:
       - uses: ./.github/actions/setup
       - name: Run packaging/release, and check its packages
         run: .ci/long package
-        env:
-          RELEASE_OPTIONS: --optimize
       - uses: actions/upload-artifact@v4
         with:
           name: packages
