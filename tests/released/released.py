@@ -6,9 +6,11 @@
 
 Each archive holds the data directories, encrypted under fixed fake keys in newer recordings, and what the release answered when it was asked about them. Everything
 in them is at rest: paused, manual, far in the future or ended, so that a later program must answer the same, and may say more.
-Needs Python 3 alone.
+The check sets the program's clock to the day after the recording, so that "far in the future" stays so.
+Needs Python 3 and libfaketime.
 """
 import contextlib
+import datetime
 import hashlib
 import http.client
 import http.server
@@ -87,6 +89,7 @@ class Nodes:
 
     def __init__(self, binary, place):
         self.binary, self.place, self.running = os.path.abspath(binary), place, []
+        self.environment = {**os.environ, **KEEP}
 
     def __enter__(self):
         return self
@@ -96,8 +99,7 @@ class Nodes:
 
     def start(self, port, *arguments):
         log = open(self.place / f"log-{port}", "ab")
-        environment = {**os.environ, **KEEP}
-        process = subprocess.Popen([self.binary, *arguments], cwd=self.place, env=environment, stdout=log, stderr=log)
+        process = subprocess.Popen([self.binary, *arguments], cwd=self.place, env=self.environment, stdout=log, stderr=log)
         self.running.append((port, process))
 
     def ready(self):
@@ -155,7 +157,7 @@ def three_nodes(nodes):
     nodes.ready()
     mint = ["token", "mint", "--key-file", str(key), "--subject", "root", "--tenant", "acme", "--role", "admin", "--ttl", "1h"]
     mint += ["--role", "cluster-admin"]
-    minted = subprocess.run([nodes.binary, *mint], check=True, capture_output=True, text=True)
+    minted = subprocess.run([nodes.binary, *mint], env=nodes.environment, check=True, capture_output=True, text=True)
     return Api(API[1], minted.stdout.strip())
 
 
@@ -513,6 +515,17 @@ def record(binary, release, hooks):
             print(f"{release}, {kind}: {sum(map(len, told.values()))} things")
 
 
+def clock_after(events: dict[str, dict]) -> dict[str, str]:
+    """The variables with which a program's clock starts a day after the last of these events."""
+    library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+    if library is None:
+        raise SystemExit("libfaketime is missing: install it")
+
+    last = max(datetime.datetime.fromisoformat(event["at"]) for event in events.values())
+    offset = last + datetime.timedelta(days=1) - datetime.datetime.now(datetime.UTC)
+    return {"LD_PRELOAD": str(library), "FAKETIME": f"{offset.total_seconds():+.0f}", "DONT_FAKE_MONOTONIC": "1"}
+
+
 def check(binary, hooks):
     failed = passed = 0
     for archive in sorted(HERE.glob("*/*.tar.xz")):
@@ -521,8 +534,9 @@ def check(binary, hooks):
         with tempfile.TemporaryDirectory() as scratch, Nodes(binary, pathlib.Path(scratch)) as nodes:
             with tarfile.open(archive) as packed:
                 packed.extractall(nodes.place)
-            api = KINDS[kind](nodes)
             was = json.loads((nodes.place / "answers.json").read_text())
+            nodes.environment |= clock_after(was["event"])
+            api = KINDS[kind](nodes)
             found = list(differences(was, answers(api), what))
             if (nodes.place / "credentials.json").exists():
                 stored = json.loads((nodes.place / "credentials.json").read_text())
