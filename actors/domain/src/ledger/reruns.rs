@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Cause, Link, Outcome};
+use super::entry::{Cause, Entry, Link, Outcome};
 use super::fold::Fold;
 use crate::by_date::{Rerun, RerunEntry};
 use crate::identifier::{ExecutionId, TaskId};
@@ -58,6 +58,7 @@ impl Fold<'_> {
         let Some(failure) = failure else { return drop(reruns.remove(&date)) };
 
         if let Some(mut entry) = own.filter(|it| it.outcome.is_success()) {
+            self.keep_lateness(task, &mut entry);
             entry.link = Link::Other(execution);
             entry.set_outcome(failure);
             self.put(task, entry);
@@ -67,11 +68,20 @@ impl Fold<'_> {
             let (mut entries, has_counted) = self.reader().entries_on(other, date);
             let only = entries.pop().filter(|_| entries.is_empty() && !has_counted);
             if let Some(mut entry) = only.filter(|it| it.outcome.is_success()) {
+                self.keep_lateness(other, &mut entry);
                 entry.link = Link::None;
                 entry.outcome = Outcome::NotRun(Cause::Predecessor);
                 entry.notes_mut().predecessor = Some(task);
                 self.put(other, entry);
             }
+        }
+    }
+
+    /// A success has dropped its deadline. One that missed it gets it back, so that its replacement is late too.
+    fn keep_lateness(&mut self, task: TaskId, entry: &mut Entry) {
+        if matches!(entry.outcome, Outcome::Overdue(_)) {
+            let deadline = self.task(task).deadline.as_ref().map_or(entry.at, |rule| rule.plan(entry.at));
+            entry.notes_mut().deadline = Some(deadline);
         }
     }
 }

@@ -9,8 +9,8 @@ use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::TenantId;
 use crate::limits::CHAIN_TASKS_MAX;
 use crate::run_values::BusinessDates;
-use crate::schedule::LocalClock;
 use crate::schedule::calendar::Calendar;
+use crate::schedule::{BusinessClock, LocalClock};
 use crate::task::definition::Definition;
 use crate::task::trigger::Trigger;
 use crate::timestamp::Timestamp;
@@ -21,18 +21,41 @@ pub(super) fn dated_time(occurrence: Occurrence, scheduled_at: Timestamp) -> Tim
 }
 
 impl Replica {
-    /// The definition whose trigger gives a task's runs their business dates: its own, or that of its first predecessor.
+    /// The definition whose trigger gives a task's runs their zone and business days: its own, or that of its first predecessor.
     #[doc(hidden)]
     #[must_use]
     pub fn dating_definition<'a>(&self, tenant: TenantId, own: &'a Definition) -> Cow<'a, Definition> {
         let mut found = Cow::Borrowed(own);
         for _ in 0..CHAIN_TASKS_MAX {
-            let Trigger::After { tasks, .. } = &found.trigger else { break };
-            let first = tasks.first().and_then(|task| self.task(tenant, *task));
-            let Some(Ok(earlier)) = first.map(|task| task.definition.open_definition()) else { break };
+            let Some(earlier) = self.first_predecessor(tenant, &found) else { break };
             found = Cow::Owned(earlier);
         }
         found
+    }
+
+    /// The clock of a task's business dates. A join by date has the latest time of its schedules, which lies within its
+    /// date only on the clock whose days start last. The tasks after it have the same time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dating_clock(&self, tenant: TenantId, own: &Definition) -> BusinessClock {
+        let mut found = Cow::Borrowed(own);
+        for _ in 0..CHAIN_TASKS_MAX {
+            let Trigger::After { tasks, .. } = &found.trigger else { break };
+            if found.joins_by_date() {
+                let roots = tasks.iter().flat_map(|task| self.roots_of(tenant, *task));
+                let schedules = roots.filter_map(|root| root.definition.open_definition().ok());
+                let latest = schedules.max_by_key(Definition::day_starts_at);
+                return latest.as_ref().unwrap_or(&found).business_clock();
+            }
+            let Some(earlier) = self.first_predecessor(tenant, &found) else { break };
+            found = Cow::Owned(earlier);
+        }
+        found.business_clock()
+    }
+
+    fn first_predecessor(&self, tenant: TenantId, definition: &Definition) -> Option<Definition> {
+        let Trigger::After { tasks, .. } = &definition.trigger else { return None };
+        self.task(tenant, *tasks.first()?)?.definition.open_definition().ok()
     }
 
     /// The clock of a task's other dates and of its deadline. A join by date takes that of its predecessors.
@@ -63,7 +86,7 @@ impl Replica {
     fn dates_of_uncalled(&self, run: &Execution, definition: &Definition) -> BusinessDates {
         let dated = |definition: &Definition, at: Timestamp| {
             let dating = self.dating_definition(run.tenant, definition);
-            (dating.business_clock().date(at), self.business_calendar(run.tenant, &dating))
+            (self.dating_clock(run.tenant, definition).date(at), self.business_calendar(run.tenant, &dating))
         };
 
         if let Some(date) = self.origin_of_run(run).and_then(|origin| origin.occurrence.date()) {

@@ -137,10 +137,7 @@ impl<'a> DateService<'a> {
 
     async fn start_of(self, caller: &Caller, task: &Task, date: Day) -> Result<RerunStart, ServiceError> {
         let definition = task.definition.open_definition()?;
-        let clock = self
-            .deps
-            .machine
-            .read(|replica| replica.dating_definition(task.tenant, &definition).business_clock());
+        let clock = self.deps.machine.read(|replica| replica.dating_clock(task.tenant, &definition));
         let (first, end) = (clock.first_instant(date), clock.first_instant(Day(date.0 + 1)));
         let day = (first, end.minus(Span(1)));
         if let Some((scheduled_at, values)) = self.given_values(task, first, end)? {

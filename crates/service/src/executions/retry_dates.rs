@@ -1,6 +1,7 @@
-//! Refuses a retry that would work for another business date than its run did.
+//! Refuses a retry that would work for another business date than its run did, or repeat work that was made up.
 
 use escapement_domain::execution::state::Occurrence;
+use escapement_domain::ledger::Verdict;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 
@@ -19,6 +20,34 @@ fn uses_business_dates(definition: &Definition) -> bool {
 }
 
 impl ExecutionService<'_> {
+    /// For bulk retries, whose requester has not seen that another execution has done the occurrence's work.
+    pub(super) fn refuse_made_up(self, caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
+        // A backfill may do other work at the time of an occurrence.
+        let is_due = matches!(
+            row.occurrence,
+            Occurrence::Scheduled(_)
+                | Occurrence::Moved(_)
+                | Occurrence::After { .. }
+                | Occurrence::Joined { .. }
+        );
+        if !is_due {
+            return Ok(());
+        }
+
+        let entry =
+            self.ledger_service().read(caller.tenant(), |ledger| ledger.entry(row.task, row.scheduled_at))?;
+        let success =
+            entry.flatten().filter(|entry| matches!(entry.verdict(), Verdict::Done | Verdict::Late));
+        match success.and_then(|entry| entry.execution(row.task)).filter(|other| *other != row.id) {
+            Some(other) => Err(ServiceError::Unprepared {
+                reason: format!(
+                    "execution {other} has done the work of this occurrence; to do it again, retry this one alone"
+                ),
+            }),
+            None => Ok(()),
+        }
+    }
+
     /// A date follows from the current trigger of the task that began the run.
     pub(crate) async fn refuse_other_date(
         self,

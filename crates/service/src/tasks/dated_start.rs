@@ -24,10 +24,7 @@ impl TaskService<'_> {
     ) -> Result<Timestamp, ServiceError> {
         self.require(Capability::BusinessDays, "starts with `date`").await?;
         let definition = task.definition.open_definition()?;
-        let clock = self
-            .deps
-            .machine
-            .read(|replica| replica.dating_definition(task.tenant, &definition).business_clock());
+        let clock = self.deps.machine.read(|replica| replica.dating_clock(task.tenant, &definition));
         let now = self.now();
         let today = clock.date(now);
         if date > today {

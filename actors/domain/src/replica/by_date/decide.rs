@@ -40,7 +40,10 @@ impl ApplyContext<'_> {
             DateRequest::Warn(risks) => {
                 check_limit("warnings in one command", risks.len(), PLANS_PER_COMMAND_MAX)?;
                 for (tenant, risk) in risks {
-                    if self.at < risk.due && self.replica.deadlines.may_warn((*tenant, risk.task), risk) {
+                    let key = (*tenant, risk.task);
+                    // A watch reports its own deadline, but a step of a chain has none before it starts.
+                    let is_watched = risk.execution.is_some() || self.replica.by_date.is_join(key);
+                    if (self.at < risk.due || !is_watched) && self.replica.deadlines.may_warn(key, risk) {
                         self.record(*tenant, DateEvent::AtRisk(risk.clone()).into());
                     }
                 }

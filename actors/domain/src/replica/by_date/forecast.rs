@@ -260,7 +260,7 @@ impl Replica {
                 // An estimate grows no faster than time passes.
                 let at_risk = now.plus(watched.due.since(watched.estimate.ends_at.max(now))).plus(Span(1));
                 if watched.estimate.ends_at > watched.due {
-                    search.risks.push((key.0, self.risk(task, &watched)));
+                    search.risks.push((key.0, self.risk(task, &watched, now)));
                 }
                 search.next = Some(search.next.unwrap_or(at_risk).min(at_risk));
             }
@@ -303,6 +303,7 @@ impl Replica {
     }
 
     /// A step of a chain has no watch before it starts, but a deadline that is a time of day is known from the first fire on.
+    /// Its warning may come after the deadline, because nothing else would report that. Returns the oldest such occurrence.
     fn unstarted_successor(&self, task: &Task, forecast: &mut Forecast<'_>) -> Option<Watched> {
         let rule =
             task.rules.deadline.as_ref().filter(|rule| matches!(rule.deadline, Deadline::TimeOfDay(_)))?;
@@ -323,16 +324,30 @@ impl Replica {
             .filter_map(|id| self.execution(*id))
             .filter(is_undecided)
             .filter_map(|it| self.origin_of_run(it));
-        let origin =
-            origins.filter(|it| self.is_watched(root, it.occurrence)).max_by_key(|it| it.scheduled_at)?;
+        let mut pending = BTreeMap::new();
+        for origin in origins.filter(|it| self.is_watched(root, it.occurrence)) {
+            pending.insert(origin.scheduled_at, origin.occurrence);
+        }
+        pending.extend(self.by_date.unstarted_dates((root.tenant, root.id), OCCURRENCES_PER_TASK_MAX));
 
-        let scheduled_at = origin.scheduled_at;
-        let due = Some(rule.plan(scheduled_at)).filter(|due| *due > forecast.now)?;
-        let date = self.date_of(task.tenant, root.id, origin.occurrence, scheduled_at)?;
-        self.deadlines.may_warn_before_start((task.tenant, task.id), scheduled_at).then(|| {
-            let estimate = forecast.of(Target { task: task.id, date, at: Some(scheduled_at) });
-            Watched { execution: None, scheduled_at, due, estimate }
-        })
+        let last_success = task.activity.last_execution.filter(|last| last.status == Status::Succeeded);
+        let key = (task.tenant, task.id);
+        pending.into_iter().filter(|(at, _)| self.deadlines.may_warn_before_start(key, *at)).find_map(
+            |(scheduled_at, origin)| {
+                let due = Some(rule.plan(scheduled_at)).filter(|due| *due > task.updated_at)?;
+                if due <= forecast.now && last_success.is_some_and(|last| last.scheduled_at >= scheduled_at) {
+                    return None;
+                }
+                let date = self.date_of(task.tenant, root.id, origin, scheduled_at)?;
+                let estimate = forecast.of(Target { task: task.id, date, at: Some(scheduled_at) });
+                (estimate != Estimate::DONE).then_some(Watched {
+                    execution: None,
+                    scheduled_at,
+                    due,
+                    estimate,
+                })
+            },
+        )
     }
 
     fn is_watched(&self, root: &Task, origin: Occurrence) -> bool {
@@ -342,7 +357,7 @@ impl Replica {
         }
     }
 
-    fn risk(&self, task: &Task, watched: &Watched) -> Risk {
+    fn risk(&self, task: &Task, watched: &Watched, now: Timestamp) -> Risk {
         let Watched { execution, scheduled_at, due, ref estimate } = *watched;
         let deadline = match task.rules.deadline.as_ref().map(|rule| rule.deadline) {
             Some(time @ Deadline::TimeOfDay(_)) => time.to_string(),
@@ -352,12 +367,14 @@ impl Replica {
             let step = cause.step.as_ref().map(|step| format!("the step `{step}` of ")).unwrap_or_default();
             format!(", because {step}`{}` {}", self.name_of(task.tenant, cause.task), cause.state)
         });
-        let explanation = format!(
-            "`{}` will miss {deadline}{}; it is expected to end {} later",
-            self.name_of(task.tenant, task.id),
-            cause.unwrap_or_default(),
-            estimate.ends_at.since(due).max(Span::seconds(1)).rough(),
-        );
+        let name = self.name_of(task.tenant, task.id);
+        let cause = cause.unwrap_or_default();
+        let explanation = if now < due {
+            let delay = estimate.ends_at.since(due).max(Span::seconds(1)).rough();
+            format!("`{name}` will miss {deadline}{cause}; it is expected to end {delay} later")
+        } else {
+            format!("`{name}` has missed {deadline}{cause}")
+        };
         Risk {
             task: task.id,
             execution,

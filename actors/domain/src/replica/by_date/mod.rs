@@ -203,6 +203,15 @@ impl ByDate {
         Some(date)
     }
 
+    /// The expected times and the occurrences of the dates for which a join is due and has not run, among its `latest`.
+    fn unstarted_dates(&self, key: TaskKey, latest: usize) -> impl Iterator<Item = (Timestamp, Occurrence)> {
+        let days = self.tasks.get(&key).into_iter().flat_map(|task| task.days.iter().rev());
+        days.take(latest).filter_map(|(date, day)| {
+            let join = day.join.as_deref().filter(|join| !join.has_run && join.rounds == 0)?;
+            Some((join.expected_at?, Occurrence::for_date(*date, 0)))
+        })
+    }
+
     /// The scheduled time that a join was expected to get, if the date was due.
     pub(super) fn expected_at(&self, key: TaskKey, date: Day) -> Option<Timestamp> {
         self.join(key, date)?.expected_at

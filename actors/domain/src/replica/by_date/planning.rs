@@ -39,7 +39,7 @@ impl Replica {
     #[doc(hidden)]
     #[must_use]
     pub fn business_clock_of(&self, task: &Task) -> Option<BusinessClock> {
-        Some(self.dating_definition(task.tenant, &task.definition.open_definition().ok()?).business_clock())
+        Some(self.dating_clock(task.tenant, &task.definition.open_definition().ok()?))
     }
 
     /// The business date of a task in a run that began with this occurrence, at this scheduled time.
@@ -67,7 +67,7 @@ impl Replica {
     }
 
     /// The ancestors of a task that run after no other.
-    pub(super) fn roots_of(&self, tenant: TenantId, task: TaskId) -> Vec<&Task> {
+    pub(in crate::replica) fn roots_of(&self, tenant: TenantId, task: TaskId) -> Vec<&Task> {
         let mut seen = BTreeSet::from([task]);
         let mut found = vec![task];
         let mut roots = Vec::new();
@@ -97,8 +97,7 @@ impl Replica {
     fn plan_run(&self, run: &Execution) -> Option<Answer> {
         let date = self.business_dates(run, &run.definition.open_definition().ok()?)?.date;
         let first = self.callers_from(run.caller()).last().unwrap_or(run);
-        let clock =
-            self.dating_definition(run.tenant, &first.definition.open_definition().ok()?).business_clock();
+        let clock = self.dating_clock(run.tenant, &first.definition.open_definition().ok()?);
 
         let steps = self.workflow_run(run.id)?.plan().steps.iter().enumerate();
         let times = steps.filter_map(|(step, planned)| match planned.step.wait()? {

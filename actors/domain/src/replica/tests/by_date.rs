@@ -496,6 +496,39 @@ fn the_deadline_of_a_step_of_a_chain_reaches_back_too() {
 }
 
 #[test]
+fn a_task_after_a_join_that_cannot_start_is_reported_once_at_its_deadline() {
+    let mut world = loads();
+    world.create(3, &by_date(&[1, 2]), None);
+    let deadline = Deadline::parse_time_of_day("06:00");
+    world.create(4, &Definition { deadline, ..after(&[3], AfterCondition::AllSucceeded) }, None);
+    world.fire_next(PRICES);
+    world.fire_next(ORDERS);
+    world.succeed_with(ORDERS, "1");
+
+    assert_eq!(world.overdue_at(DAY + 6 * HOUR - 1), [""; 0]);
+    let [report] = &world.overdue_at(DAY + 6 * HOUR + 1)[..] else { panic!("one report") };
+    assert!(report.ends_with("has missed 06:00, because `prices` is still running"), "{report}");
+    assert_eq!(world.overdue_at(DAY + 7 * HOUR), [""; 0]);
+}
+
+#[test]
+fn a_late_date_stays_late_after_a_failed_rerun() {
+    let mut world = night();
+    world.fire_next(PRICES);
+    world.fire_next(ORDERS);
+    world.now += 8 * HOUR;
+    for task in [PRICES, ORDERS, SETTLE] {
+        world.succeed_with(task, "1");
+    }
+
+    world.rerun(PRICES, 0).expect("started");
+    world.end_after(PRICES, 0, failed());
+    world.load(PRICES, 0, "2");
+    world.succeed_with(SETTLE, "2");
+    assert_eq!(world.verdicts_by_date(SETTLE), "0 late");
+}
+
+#[test]
 fn a_backfilled_date_has_no_deadline() {
     let mut world = night();
     world.now = 9 * DAY;

@@ -130,6 +130,38 @@ fn a_rerun_keeps_the_given_values_and_a_retry_is_refused_with_outdated_ones() {
 }
 
 #[test]
+fn a_run_for_its_date_makes_up_for_a_task_after_a_join_and_a_bulk_retry_does_not_repeat_it() {
+    let api = Client::start();
+    api.create_id(&daily("prices", 18));
+    api.create_id(&noop(
+        "orders",
+        &json!({ "type": "cron", "expression": "0 1 * * *", "day_starts_at": "07:00" }),
+    ));
+    api.create_id(&join());
+    let send = api.create_id(&noop("send", &json!({ "type": "after", "tasks": ["settle"] })));
+    api.pass(6 * HOUR_MS);
+    follow(&api);
+    api.pass(7 * HOUR_MS);
+    while executions(&api, &send).is_empty() {
+        let running = api.list("/api/executions?status=running");
+        api.node().succeed(text(&running[0], "id").parse().expect("an id"));
+        api.pass(1);
+    }
+    api.fail(&text(&executions(&api, &send)[0], "id"));
+    assert_eq!(verdict(&api, &send), "failed");
+
+    api.post(&format!("/api/scheduled-tasks/{send}/run"), &json!({ "date": "2026-03-01" })).expect(202);
+    follow(&api);
+    assert_eq!(verdict(&api, &send), "done");
+
+    let operation = text(&api.post("/api/bulk-operations?action=retry", &Value::Null).expect(202), "id");
+    while api.system.block_on(api.node().service.execution_service().advance_bulk_operations()) {}
+    let outcomes = api.get(&format!("/api/bulk-operations/{operation}/outcomes")).to_string();
+    assert!(outcomes.contains("has done the work of this occurrence"), "{outcomes}");
+    assert!(statuses(&api, &send).contains(&"failed".into()));
+}
+
+#[test]
 fn a_new_wait_passes_for_a_success_from_before_it_existed() {
     let api = Client::start();
     api.create(&daily("prices", 18));
