@@ -21,6 +21,7 @@ lints! {
     Condition = "condition", true;
     CronSyntax = "cron-syntax", true;
     Deadline = "deadline", true;
+    DroppedCatchUp = "dropped-catch-up", false;
     DroppedStart = "dropped-start", true;
     FailureHandler = "failure-handler", false;
     Home = "home", true;

@@ -1,7 +1,7 @@
 //! Warns of an overlap policy that drops work which no later occurrence makes up for.
 
 use escapement_domain::expression::Expression;
-use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::task::definition::{Definition, MisfirePolicy, Overlap};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::Step;
 
@@ -22,6 +22,19 @@ pub(super) fn of_overlap(definition: &Definition) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// The warning for `misfire: run_all`, whose missed occurrences all become due at once.
+pub(super) fn of_catch_up(definition: &Definition) -> Option<String> {
+    let is_dropped = definition.misfire.policy == MisfirePolicy::RunAll
+        && definition.trigger.has_schedule()
+        && !matches!(definition.trigger, Trigger::Once { .. })
+        && !matches!(definition.overlap, Overlap::QueueAll | Overlap::Allow);
+    is_dropped.then(|| {
+        "/misfire: `run_all` starts the missed occurrences together, and this task's `overlap` drops most of them; \
+         add `overlap: queue_all` to run each"
+            .into()
+    })
 }
 
 /// Whether the next scheduled run does the work of a dropped event, because nothing tells the two apart.

@@ -52,6 +52,7 @@ pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules
         Lint::OutdatedStep.each(super::reusable::outdated_warnings(definition)),
         Lint::NoEffect.each(losses),
         Lint::Wildcard.each(super::expression::pattern_warning(definition)),
+        Lint::DroppedCatchUp.each(super::overlap_warning::of_catch_up(definition)),
         Lint::DroppedStart.each(super::overlap_warning::of_overlap(definition)),
         Lint::UnreachableStep.each(super::unreachable_steps::warnings(definition)),
         Lint::Condition.each(super::condition_warnings::warnings(definition)),
