@@ -104,7 +104,11 @@ def postgresql(terminal: Terminal) -> None:
 
 
 def sqlite(terminal: Terminal) -> None:
-    check_database(terminal, f"sqlite:{terminal.directory}/shop.db", ":item")
+    url = f"sqlite:{terminal.directory}/shop.db"
+    use(terminal, "sql", "… there is no database … failed …", url=url, query="pragma integrity_check")
+    assert not (terminal.directory / "shop.db").exists()
+    check_database(terminal, f"{url}?mode=rwc", ":item")
+    assert use(terminal, "sql", "… succeeded", url=url, query="select * from sales")["count"] == 0
 
 
 def mariadb(terminal: Terminal) -> None:

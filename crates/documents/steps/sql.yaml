@@ -9,7 +9,7 @@ inputs:
     type: string
     minLength: 1
     literal: true
-    description: "`postgres://USER:PASSWORD@HOST/DATABASE`, `mysql://…` or `sqlite:PATH`. The query of a MySQL URL has options of the client, such as `ssl-ca=FILE`"
+    description: "`postgres://USER:PASSWORD@HOST/DATABASE`, `mysql://…` or `sqlite:PATH`. Only `sqlite:PATH?mode=rwc` creates a missing file. The query of a MySQL URL has options of the client, such as `ssl-ca=FILE`"
   database: {type: string, default: "", description: The database or path that replaces the one in the URL}
   query: {type: string, default: "", literal: true, description: The statements}
   file: {type: string, default: "", literal: true, description: "The path of a file with them, in place of `query`"}
@@ -121,8 +121,11 @@ script: |
     need sqlite3
     check_use :
     local path=${INPUT_URL#sqlite:}
+    path=${path%'?mode=rwc'}
     path=${INPUT_DATABASE:-${path#//}}
     [[ $path == /* ]] || path=./$path
+    # SQLite would create an empty database, and a backup or a check of that succeeds.
+    [[ -e $path || $INPUT_URL == *'?mode=rwc' ]] || fail "there is no database '$path'; to create it, end the URL with ?mode=rwc"
     client=(sqlite3 -init /dev/null -batch -bail -json -cmd '.timeout 10000' -cmd '.parameter init' "$path")
   }
 
