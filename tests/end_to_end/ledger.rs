@@ -113,6 +113,14 @@ fn the_events_give_the_same_ledger_as_the_node() {
         without_time(escapement(&ledger(&["--events", &path, "-o", "json"])).expect(1).json()),
         online
     );
+    let edited = |from: &str, to: &str| {
+        std::fs::write(&file, export.replacen(from, to, 1)).expect("written");
+        escapement(&ledger(&["--events", &path])).expect(1).err
+    };
+    assert!(!edited("", "").contains("differs"));
+    assert!(edited(r#""actor":""#, r#""actor":"not "#).contains("line 1 of"));
+    assert!(edited(r#""data":{"#, r#""data":{"by":"ada","#).contains("warning: the `data` of line 1,"));
+
     let mut lines: Vec<_> = export.lines().collect();
     lines.remove(1);
     std::fs::write(&file, lines.join("\n")).expect("written");

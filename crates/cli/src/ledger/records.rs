@@ -1,6 +1,7 @@
 //! An export whose lines also carry their records as stored, so that the ledger can be computed from it.
 //!
-//! The JSON of an event leaves out details, and its hash covers the stored bytes. Only those bytes are read back.
+//! The JSON of an event leaves out details, and its hash covers the stored bytes. Only those bytes are read back, and the
+//! JSON is compared with them, because that is what people read.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -16,10 +17,13 @@ use escapement_client::table::visible;
 use escapement_domain::codec;
 use escapement_domain::record::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::offline::{Recomputed, choose_tenant};
 
 const HEADER_BYTES_MAX: usize = 1 << 16;
+/// The readable fields that every release writes in the same way.
+const HEADER_FIELDS: [&str; 5] = ["seq", "at", "actor", "correlation_id", "type"];
 const ADVICE: &str = "write the file with `escapement audit export --format jsonl --records`";
 
 /// The parts of a record that its hash covers, in base64.
@@ -42,6 +46,8 @@ struct ReadLine {
     hash: String,
     previous_hash: String,
     record: StoredRecord,
+    #[serde(flatten)]
+    readable: Value,
 }
 
 /// Prints all events of one tenant.
@@ -78,11 +84,18 @@ impl ReadLine {
 pub(super) fn read(path: &Path, tenant: Option<&str>) -> Result<Recomputed, Failure> {
     let unreadable = |error: std::io::Error| Failure::file("read", path, &error);
     let mut ledger = Recomputed::default();
+    let mut with_other_data = Vec::new();
     for (number, line) in (1_u64..).zip(BufReader::new(File::open(path).map_err(unreadable)?).lines()) {
         let invalid = |what: &str| Failure::stopped(format!("line {number} of {} {what}", path.display()));
         let line: ReadLine = serde_json::from_str(&line.map_err(unreadable)?)
             .map_err(|_| invalid("is not an event with its record").advise(ADVICE))?;
         let record = line.record().ok_or_else(|| invalid("was changed, or is from a newer release"))?;
+        let expected =
+            serde_json::to_value(AuditEvent::of(&record, &line.tenant)).map_err(Failure::stopped)?;
+        if let Some(field) = HEADER_FIELDS.iter().find(|field| line.readable[field] != expected[field]) {
+            return Err(invalid(&format!("was changed: its `{field}` differs from its record")));
+        }
+        with_other_data.extend((line.readable["data"] != expected["data"]).then_some(number));
         if tenant.is_some_and(|tenant| tenant != line.tenant) {
             return Err(invalid(&format!("belongs to the tenant {}", visible(&line.tenant))));
         }
@@ -97,6 +110,13 @@ pub(super) fn read(path: &Path, tenant: Option<&str>) -> Result<Recomputed, Fail
     }
     if ledger.head.sequence == 0 {
         return Err(Failure::stopped(format!("{} has no events", path.display())).advise(ADVICE));
+    }
+    if let [first, others @ ..] = &with_other_data[..] {
+        note(&format!(
+            "warning: the `data` of line {first}, and of {} more, differs from the record. The file was edited, or another \
+             release wrote it",
+            others.len()
+        ));
     }
     Ok(ledger)
 }
