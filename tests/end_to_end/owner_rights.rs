@@ -244,3 +244,13 @@ fn no_token_is_issued_for_a_disabled_owner_while_an_older_format_is_pinned() {
     assert_fails(&admin, &run(&admin, &task), "disabled or revoked");
     assert!(target.calls().is_empty());
 }
+
+#[test]
+fn disabling_a_user_names_the_api_keys_that_they_have_created() {
+    let development = Development::start();
+    let admin = development.api();
+    key(&key(&admin, "ada", "admin", json!({})), "spare", "admin", json!({}));
+
+    let warnings = run_cli(&admin, &["user", "disable", "key:ada"], None).expect(0).err;
+    assert!(warnings.contains("token revoke spare") && !warnings.contains("token revoke ada"), "{warnings}");
+}

@@ -6,7 +6,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_responses::access::{DisabledUser, OwnedTask};
+use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
 use escapement_service::access::input::{UserToDisable, WantedOwner};
 
 use crate::arguments::listing::ListOptions;
@@ -67,6 +67,7 @@ impl UserCommand {
                     .await?;
                 note(&format!("disabled {}", body.subject));
                 note_stopped_tasks(&body.subject, client).await;
+                note_created_keys(&body.subject, client).await;
                 Ok(())
             }
             Self::Transfer { subject, to, tasks } => transfer(&subject, to, &tasks, client).await,
@@ -103,6 +104,22 @@ async fn note_stopped_tasks(owner: &str, client: &Client) {
             note(&format!("give them another owner with `escapement user transfer {owner} --to OWNER`"));
         }
         Err(failure) => note(&format!("cannot list the tasks that no longer run: {failure}")),
+    }
+}
+
+/// An API key is a user of its own, but its creator may still have it.
+async fn note_created_keys(creator: &str, client: &Client) {
+    let listed: Result<Vec<ApiKey>, _> = client.fetch_all(&Request::get(["api", "api-keys"])).await;
+    match listed {
+        Ok(keys) => {
+            for key in keys.iter().filter(|key| key.created_by == creator) {
+                let name = visible(&key.name);
+                note(&format!(
+                    "warning: {creator} created the API key {name}, which still works; end it with `escapement token revoke {name}`"
+                ));
+            }
+        }
+        Err(failure) => note(&format!("cannot list the API keys that {creator} has created: {failure}")),
     }
 }
 
