@@ -187,14 +187,14 @@ impl TaskRow {
         self.pauses.retain(|pause| unsettled.is_some_and(|first| first <= pause.through));
     }
 
-    /// The outcome of an occurrence at an instant of a pause.
+    /// The outcome of an occurrence at an instant of a pause. A timed pause ends without a record if its task is deleted first.
     pub(super) fn paused_at(&self, at: Timestamp) -> Option<Outcome> {
-        let pause = self.pauses.iter().rfind(|pause| pause.after < at && at <= pause.through)?;
-        Some(pause.outcome.clone())
+        let covers = |pause: &&Pause| pause.after < at && at <= pause.through.min(pause.until.unwrap_or(at));
+        Some(self.pauses.iter().rfind(covers)?.outcome.clone())
     }
 
     pub(super) fn current_pause(&self) -> Option<Outcome> {
-        self.paused_at(Timestamp::MAX)
+        Some(self.pauses.iter().rfind(|pause| pause.through == Timestamp::MAX)?.outcome.clone())
     }
 
     /// Follows a new or changed entry.

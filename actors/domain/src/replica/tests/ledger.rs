@@ -206,6 +206,7 @@ fn a_timed_pause_does_not_excuse_the_outage_after_it() {
     world.client(Request::PauseTask { task, terms }).expect("paused");
 
     world.now = 3 * DAY + 5 * HOUR;
+    assert_eq!(world.verdicts(task), "excused pending pending", "before any record ends the pause");
     let items = vec![(world.task(task).slot, until)];
     world.scheduler(Request::EndPauses { items, since: Since }).expect("accepted");
     world.fire_due(task, &Definition { misfire, ..daily() });
