@@ -17,6 +17,7 @@ inputs:
   transaction: {type: boolean, default: true, description: Whether all statements run in one transaction}
   csv: {type: string, default: "", description: "The path of a file for the rows, with a header. Without rows, only PostgreSQL writes the header"}
   json: {type: string, default: "", description: "The path of a file for the `rows` and their `count`, in place of `csv`. It keeps nulls and numbers"}
+one_of: [query, file]
 script: |
   fail() { printf 'sql: %s\n' "$1" >&2; exit 1; }
   need() { command -v "$1" >/dev/null || fail "$1 is not on the PATH of this host"; }

@@ -3,6 +3,8 @@
 //!
 //! Invariant: the text of a script is never changed by a variable.
 
+use std::sync::Arc;
+
 use escapement_formats::json::{escaped, shown, suggestion};
 use serde_json::{Map, Value};
 
@@ -11,7 +13,7 @@ use super::reading::Environment;
 use super::syntax::{Syntax, parse};
 use super::variables::{Variables, references};
 use crate::icalendar;
-use crate::tasks::{Lint, Warning, is_step_file};
+use crate::tasks::{Lint, Warning, is_step_file, step_file_errors};
 
 /// Maximum size of a script file: that of a request. The node has the exact limit.
 const SCRIPT_FILE_MIB_MAX: u64 = 1;
@@ -227,19 +229,30 @@ impl Expansion<'_> {
 
         let mut named = Map::from_iter([("file".to_owned(), uses.clone())]);
         let step = self.file(&mut named, pointer, "", SCRIPT_FILE_MIB_MAX).map_err(|(_, text)| text);
-        let step = step.and_then(|(path, text)| {
-            let (documents, _) = parse(&SourceFile::new(&path, text)).map_err(|error| error.message)?;
-            match <[Value; 1]>::try_from(documents) {
-                Ok([Value::Object(step)]) if is_reusable_step(&step) => Ok(step),
-                _ => Err(Some(format!(
-                    "{path} is not a reusable step, which has `inputs`, a `script` and no `name`"
-                ))),
-            }
-        });
-        match step {
+        match step.and_then(|(path, text)| self.step(&SourceFile::new(&path, text))) {
             Ok(step) => *uses = Value::Object(step.into_iter().chain(named).collect()),
             Err(text) => self.fail(pointer, text),
         }
+    }
+
+    /// Reads the file of a reusable step. Mistakes in its fields are reported at their places in that file.
+    fn step(&mut self, file: &Arc<SourceFile>) -> Result<Map<String, Value>, Option<String>> {
+        let (documents, _) = parse(file).map_err(|error| error.message)?;
+        let step = match <[Value; 1]>::try_from(documents) {
+            Ok([Value::Object(step)]) if is_reusable_step(&step) => step,
+            _ => {
+                let expected = "which has `inputs`, a `script` and no `name`";
+                return Err(Some(format!("{} is not a reusable step, {expected}", file.name)));
+            }
+        };
+
+        let errors = step_file_errors(&step.clone().into());
+        for error in &errors {
+            let message = Origin::of(file).child("0").about("the step", &error.pointer, &error.detail);
+            // Several tasks may use the file.
+            self.errors.extend(Some(message).filter(|message| !self.errors.contains(message)));
+        }
+        if errors.is_empty() { Ok(step) } else { Err(None) }
     }
 
     /// Replaces each `{file: PATH}` among the days of a calendar with the days of that iCalendar file.

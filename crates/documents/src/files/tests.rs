@@ -210,3 +210,18 @@ fn a_pointer_leads_to_its_line() {
         assert_eq!(line_in_task(text, pointer), line, "{pointer}");
     }
 }
+
+#[test]
+fn a_mistake_in_the_file_of_a_step_is_shown_there_once() {
+    let read = |_: &std::path::Path, _| Ok("script: ls\ninputs:\n  Text: {type: string}\n".into());
+    let mut reader = Reader::new(Environment { read, allows_unnamed: false, ..Environment::without_files() });
+    let tasks = "- {name: a, uses: ./say.yaml}\n- {name: b, uses: ./say.yaml}\n";
+    reader.add_file(&SourceFile::new("f.yaml", tasks.into())).expect("valid syntax");
+
+    assert!(
+        matches!(&reader.errors[..], [only] if only.starts_with("./say.yaml:3:3: ")),
+        "{:?}",
+        reader.errors
+    );
+    assert!(reader.tasks.is_empty());
+}

@@ -99,16 +99,13 @@ pub fn minimal_steps(action: &Value) -> Vec<(String, Value)> {
             ..Step::new(name, StepWork::Approval(Approval::default()))
         }
     });
-    let names: Vec<String> = match step_order::sorted(graph.collect()) {
-        Ok(sorted) => sorted.into_iter().map(|step| step.name).collect(),
-        Err(_) => steps.keys().cloned().collect(),
-    };
+    let names = step_order::sorted(graph.collect(), &mut |_| {}).into_iter().map(|step| step.name);
     let minimal = |name: String| {
         let mut step = steps[&name].clone();
         shorten_step(&mut step);
         (name, step)
     };
-    names.into_iter().map(minimal).collect()
+    names.map(minimal).collect()
 }
 
 fn shorten_step(step: &mut Value) {

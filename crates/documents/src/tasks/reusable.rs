@@ -10,7 +10,9 @@ use escapement_domain::json::quoted;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::template::value_references;
-use escapement_formats::json::{self, Field, Fields, Shape, ValidationErrors, escaped, shown, suggestion};
+use escapement_formats::json::{
+    self, Field, Fields, Shape, ValidationError, ValidationErrors, escaped, shown, suggestion,
+};
 use escapement_formats::schema::ParameterSchema;
 use serde_json::{Map, Value};
 
@@ -39,6 +41,8 @@ struct Input {
 /// The file of a step.
 struct StepFile {
     inputs: BTreeMap<String, Input>,
+    /// The inputs of which a task must give exactly one.
+    one_of: Vec<String>,
     script: String,
 }
 
@@ -113,9 +117,22 @@ impl StepFile {
     fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Self> {
         fields.read("description", errors, super::description);
         let script = fields.read_required("script", None, errors, Field::string);
+        let choices =
+            fields.read("one_of", errors, |it, errors| it.elements_up_to(INPUTS_MAX, "inputs", errors));
         let declared = fields.required("inputs", errors)?.entries_up_to(INPUTS_MAX, "inputs", errors)?;
 
         let before = errors.len();
+        let optional = declared.iter().filter(|(_, input)| input.node.field("default").is_some());
+        let optional = Vec::from_iter(optional.map(|(name, _)| name.as_str()));
+        let mut one_of = Vec::new();
+        for choice in choices.unwrap_or_default() {
+            let Some(name) = choice.string(errors) else { continue };
+            if !optional.contains(&name.as_str()) {
+                choice.unknown(&name, "an input with a `default`", &optional, errors);
+            }
+            one_of.push(name);
+        }
+
         let mut inputs = BTreeMap::new();
         for (name, field) in declared {
             if !is_input_name(&name) {
@@ -123,7 +140,7 @@ impl StepFile {
             }
             inputs.extend(Input::read(&field, errors).map(|input| (name, input)));
         }
-        (errors.len() == before).then_some(Self { inputs, script: script? })
+        (errors.len() == before).then_some(Self { inputs, one_of, script: script? })
     }
 
     fn standard(step: &StandardStep) -> Option<Self> {
@@ -147,6 +164,15 @@ impl StepFile {
                 format!("the step has no input `{}`; {}", shown(name), suggestion(name, &names)),
             );
             is_misspelt = true;
+        }
+
+        let is_chosen =
+            |(name, value): &&(String, Field<'_>)| self.one_of.contains(name) && value.node.text() != "\"\"";
+        if !self.one_of.is_empty() && !is_misspelt && given.iter().filter(is_chosen).count() != 1 {
+            errors.add(
+                place,
+                format!("the step needs exactly one of the inputs `{}`", self.one_of.join("`, `")),
+            );
         }
 
         let mut variables = Variables::new();
@@ -207,6 +233,18 @@ fn flatten(name: &str, value: &Field<'_>, variables: &mut Variables, errors: &mu
     let mut keys = Vec::from_iter(parts.iter().map(|(key, _)| key.as_str()));
     keys.sort_by_key(|key| key.parse::<usize>().map_err(|_| *key));
     variables.insert(variable, keys.join(" "));
+}
+
+/// The errors in the file of a step, with pointers into that file.
+pub(crate) fn step_file_errors(document: &Value) -> Vec<ValidationError> {
+    let text = document.to_string();
+    let mut errors = ValidationErrors::default();
+    let root = json::parse(text.as_bytes()).map(|node| Field::new(node, ""));
+    if let Some(mut fields) = root.ok().and_then(|root| root.object(&mut errors)) {
+        StepFile::read(&mut fields, &mut errors);
+        fields.finish("a reusable step", &mut errors);
+    }
+    errors.into_vec()
 }
 
 /// The name in `uses`, and the step unless the task has its own copy of the script.

@@ -14,25 +14,33 @@ pub(super) fn named_steps<'a>(
         return field.entries_up_to(most, what, errors);
     }
 
-    let before = errors.len();
     let mut named = Vec::new();
-    for element in field.elements_up_to(most, what, errors)? {
+    for (index, element) in field.elements_up_to(most, what, errors)?.into_iter().enumerate() {
         let hint = Some("each step of a list has one");
         let name = element
             .object(errors)
             .and_then(|mut fields| fields.read_required("name", hint, errors, Field::string));
-        named.extend(name.map(|name| (name, element)));
+        named.push((name.unwrap_or_else(|| placeholder_name(&field.pointer, index)), element));
     }
-    (errors.len() == before).then_some(named)
+    Some(named)
 }
 
-/// The keys of the steps in a map or a list, each with the step's name.
-pub(super) fn keys_and_names(steps: Node<'_>) -> Vec<(String, String)> {
+/// Stands in for the missing name of a step, so that its other mistakes are found. `list` is the pointer of its list.
+fn placeholder_name(list: &str, index: usize) -> String {
+    let kind = if list.ends_with("/finally") { "finally-step" } else { "step" };
+    format!("unnamed-{kind}-{}", index + 1)
+}
+
+/// The keys of the steps in the map or the list at a pointer, each with the step's name.
+pub(super) fn keys_and_names(steps: Node<'_>, pointer: &str) -> Vec<(String, String)> {
     if let Some(entries) = steps.entries() {
         return entries.into_iter().map(|(name, _)| (name.clone(), name)).collect();
     }
-    let elements = steps.elements().into_iter().flatten().enumerate();
-    elements.filter_map(|(index, step)| Some((index.to_string(), step.field("name")?.string()?))).collect()
+    let named = |(index, step): (usize, Node<'_>)| {
+        let name = step.field("name").and_then(Node::string);
+        (index.to_string(), name.unwrap_or_else(|| placeholder_name(pointer, index)))
+    };
+    steps.elements().into_iter().flatten().enumerate().map(named).collect()
 }
 
 /// What the order of a list depends on.

@@ -7,13 +7,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::workflow::Step;
+use escapement_formats::json::{Field, ValidationErrors};
+
+/// Reports and removes the `needs` of each ordinary step that has a `finally` step among them. `fields` are the steps as written.
+pub(super) fn drop_needs_of_finally(
+    steps: &mut [Step],
+    fields: &[&Field<'_>],
+    errors: &mut ValidationErrors,
+) {
+    let last = Vec::from_iter(steps.iter().filter(|step| step.is_finally).map(|step| step.name.clone()));
+    for (step, field) in steps.iter_mut().zip(fields).filter(|(step, _)| !step.is_finally) {
+        if let Some(need) = step.needs.iter().find(|need| last.contains(need)) {
+            errors.add(
+                field.pointer_to("needs"),
+                format!("`{need}` is a `finally` step, which runs after this one"),
+            );
+            step.needs.clear();
+        }
+    }
+}
 
 /// Sorts steps by their longest path from a step without needs, and then by name. `finally` steps come last.
-/// Every need must be one of the steps.
-///
-/// # Errors
-/// A cycle: names of which each needs the next, and the last equals the first.
-pub(super) fn sorted(steps: Vec<Step>) -> Result<Vec<Step>, Vec<String>> {
+/// Every need must be one of the steps. A cycle is reported, and the steps that it blocks lose their `needs`.
+pub(super) fn sorted(steps: Vec<Step>, report_cycle: &mut dyn FnMut(Vec<String>)) -> Vec<Step> {
     let mut waiting: BTreeMap<String, Step> =
         steps.into_iter().map(|step| (step.name.clone(), step)).collect_tree();
     let mut unmet: BTreeMap<String, BTreeSet<String>> = waiting
@@ -25,7 +41,9 @@ pub(super) fn sorted(steps: Vec<Step>) -> Result<Vec<Step>, Vec<String>> {
         let ready: Vec<String> =
             unmet.iter().filter(|(_, needs)| needs.is_empty()).map(|(name, _)| name.clone()).collect();
         if ready.is_empty() {
-            return Err(cycle(&unmet));
+            report_cycle(cycle(&unmet));
+            sorted.extend(waiting.into_values().map(|step| Step { needs: Vec::new(), ..step }));
+            break;
         }
         for name in &ready {
             unmet.remove(name);
@@ -37,10 +55,10 @@ pub(super) fn sorted(steps: Vec<Step>) -> Result<Vec<Step>, Vec<String>> {
     }
     let (last, mut first): (Vec<Step>, Vec<Step>) = sorted.into_iter().partition(|step| step.is_finally);
     first.extend(last);
-    Ok(first)
+    first
 }
 
-/// Every remaining step needs another remaining one, so following needs returns to a step.
+/// Names of which each needs the next, and the last equals the first. Every remaining step needs another remaining one, so following needs returns to a step.
 fn cycle(unmet: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let mut path: Vec<String> = Vec::new();
     let mut next = unmet.keys().next();

@@ -220,7 +220,7 @@ fn step_pointers(task: Node<'_>) -> BTreeMap<String, String> {
     let mut pointers = BTreeMap::new();
     for group in [steps_pointer(task), "/finally"] {
         let steps = group.split('/').skip(1).try_fold(task, Node::field);
-        for (key, name) in steps.map(step_lists::keys_and_names).unwrap_or_default() {
+        for (key, name) in steps.map(|it| step_lists::keys_and_names(it, group)).unwrap_or_default() {
             pointers.insert(name, format!("{group}/{key}"));
         }
     }
@@ -249,7 +249,7 @@ pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &D
     own.map(|own| ("/action".to_owned(), own)).into_iter().chain(steps)
 }
 
-/// Reads a map or a list of steps, and the task's `finally`. Returns `None` if the steps have no valid order.
+/// Reads a map or a list of steps, and the task's `finally`. Returns `None` if two steps have one name.
 pub(super) fn read(
     field: &Field<'_>,
     finally: Option<&Field<'_>>,
@@ -271,11 +271,11 @@ pub(super) fn read(
     let are_lists =
         [Some(field), finally].map(|group| group.is_some_and(|it| it.node.shape() == Shape::List));
     let mut steps = Vec::new();
-    let mut has_order = true;
+    let mut has_duplicate = false;
     for (position, (name, field)) in entries.iter().chain(&last).enumerate() {
         if known[..position].contains(&name.as_str()) {
             errors.add(&field.pointer, format!("`{}` is already the name of a step", shown(name)));
-            has_order = false;
+            has_duplicate = true;
         }
         let is_finally = position >= entries.len();
         let is_listed = are_lists[usize::from(is_finally)];
@@ -290,32 +290,19 @@ pub(super) fn read(
         }
         steps.push(step);
     }
-    for (step, (_, field)) in steps.iter().zip(entries.iter().chain(&last)) {
-        let is_last = |name: &&String| steps.iter().any(|other| other.is_finally && other.name == **name);
-        if let Some(need) = step.needs.iter().filter(|_| !step.is_finally).find(is_last) {
-            errors.add(
-                field.pointer_to("needs"),
-                format!("`{need}` is a `finally` step, which runs after this one"),
-            );
-            has_order = false;
-        }
-    }
-    if !has_order {
+
+    let fields = Vec::from_iter(entries.iter().chain(&last).map(|(_, field)| field));
+    step_order::drop_needs_of_finally(&mut steps, &fields, errors);
+    if has_duplicate {
         return None;
     }
-    match step_order::sorted(steps) {
-        Ok(steps) => Some(DomainAction::Workflow { steps, since: Since }),
-        Err(cycle) => {
-            let place = entries
-                .iter()
-                .chain(&last)
-                .find(|(name, _)| Some(name) == cycle.first())?
-                .1
-                .pointer_to("needs");
-            errors.add(place, format!("the steps form a cycle: {}", cycle.join(" needs ")));
-            None
+    let steps = step_order::sorted(steps, &mut |cycle| {
+        for (_, field) in entries.iter().chain(&last).filter(|(name, _)| Some(name) == cycle.first()) {
+            errors
+                .add(field.pointer_to("needs"), format!("the steps form a cycle: {}", cycle.join(" needs ")));
         }
-    }
+    });
+    Some(DomainAction::Workflow { steps, since: Since })
 }
 
 /// What the reader of one step knows about its task.

@@ -33,6 +33,7 @@ use super::apply_report::{
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
 use super::call_warnings::is_resolved;
+use super::check::note_warnings_of_refused;
 use super::export_portability::{
     correct_warnings, depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors,
     with_other_tasks, without_other_tasks,
@@ -499,6 +500,7 @@ async fn plan(
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {
                 is_forbidden |= problem.status == 403;
+                note_warnings_of_refused(&manifest);
                 errors.push(manifest.refusal(&problem));
             }
             Err(failure) => return Err(failure),

@@ -159,6 +159,21 @@ pub(crate) fn assumed_id(name: &str) -> TaskId {
     TaskId(u128::from_be_bytes(Hash::of(name.as_bytes()).0.first_chunk().copied().unwrap_or_default()))
 }
 
+/// The other tasks that a task names, each with the id that stands in for it.
+fn assumed_names(task: json::Node<'_>) -> TaskNames {
+    predecessor_names(task).into_iter().map(|name| (name.clone(), vec![assumed_id(&name)])).collect()
+}
+
+/// Prints the warnings about a task that a node has refused. The refusal has only its errors.
+pub(super) fn note_warnings_of_refused(manifest: &Manifest) {
+    let text = manifest.task.to_string();
+    let Ok(node) = json::parse(text.as_bytes()) else { return };
+    let compiled = compile_without_cluster(node, &assumed_names(node), system::now());
+    for warning in manifest.shown_warnings(compiled.warnings()) {
+        note(&format!("warning: {}", warning.text));
+    }
+}
+
 impl<'a> Valid<'a> {
     fn calendar(&self, name: &str) -> Option<Arc<Calendar>> {
         self.calendars.get(name).cloned()
@@ -194,11 +209,8 @@ impl<'a> Valid<'a> {
             errors.push(manifest.error("/name", "a name that is only dots cannot be part of a URL"));
         }
 
-        let mut names = TaskNames::new();
-        for name in predecessor_names(node) {
-            self.names.insert(assumed_id(&name), name.clone());
-            names.insert(name.clone(), vec![assumed_id(&name)]);
-        }
+        let names = assumed_names(node);
+        self.names.extend(names.keys().map(|name| (assumed_id(name), name.clone())));
         let compiled = compile_without_cluster(node, &names, now);
         if !compiled.errors.is_empty() {
             warnings.extend(manifest.shown_warnings(compiled.warnings()));

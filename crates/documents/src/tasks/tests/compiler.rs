@@ -58,6 +58,26 @@ fn an_invalid_matrix_or_poll_hides_no_reference() {
 }
 
 #[test]
+fn a_missing_name_or_an_impossible_order_hides_no_mistake_in_the_steps() {
+    let env = json!({ "A": "{{parameters.gone}}" });
+    let unnamed = json!({ "name": "job", "finally": [{ "script": "ls", "env": env }], "steps": [
+        { "script": "ls", "retry": "many", "env": env },
+        { "name": "b", "script": "ls", "env": env },
+    ] });
+    let expected =
+        "/finally/0/env/A /finally/0/name /steps/0/env/A /steps/0/name /steps/0/retry /steps/1/env/A";
+    assert_eq!(pointers(&unnamed).join(" "), expected);
+
+    let unordered = json!({ "name": "job", "finally": { "z": { "script": "ls" } }, "steps": {
+        "a": { "needs": "b", "script": "ls", "env": env },
+        "b": { "needs": "a", "script": "ls", "if": "steps.a.status == 'succeeded'" },
+        "c": { "needs": "z", "script": "ls", "env": env },
+    } });
+    assert_eq!(pointers(&unordered).join(" "), "/steps/a/env/A /steps/a/needs /steps/c/env/A /steps/c/needs");
+    assert_eq!(warned(&unordered), [""; 0]);
+}
+
+#[test]
 fn only_a_boolean_parameter_is_a_condition() {
     for (condition, warnings) in [
         ("parameters.n", 1),

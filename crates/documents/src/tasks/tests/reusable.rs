@@ -2,7 +2,7 @@
 
 use escapement_domain::codec;
 
-use super::compiler::definition;
+use super::compiler::{definition, pointers};
 use super::*;
 
 fn using(uses: Value, with: Value) -> Value {
@@ -191,4 +191,19 @@ fn a_file_that_its_predecessor_never_keeps_gets_a_warning() {
         );
         assert_eq!(artifact_warnings(&task, &|_| Some(predecessor.clone())).is_empty(), is_kept, "{path}");
     }
+}
+
+#[test]
+fn a_task_gives_exactly_one_input_of_a_choice() {
+    for (query, file, errors) in
+        [("", "", 1), ("select 1", "a.sql", 1), ("select 1", "", 0), ("", "a.sql", 0)]
+    {
+        let task = using(json!("sql"), json!({ "url": "sqlite:a", "query": query, "file": file }));
+        assert_eq!(pointers(&task), vec!["/with"; errors], "{task}");
+    }
+    assert_eq!(pointers(&using(json!("sql"), json!({ "url": "sqlite:a" }))), ["/with"]);
+
+    let mut step = own_step();
+    step["one_of"] = json!(["to", "text"]);
+    assert_eq!(pointers(&using(step, json!({ "text": "hello" }))), ["/uses/one_of/1"]);
 }
