@@ -9,7 +9,7 @@ use std::sync::Arc;
 use clap::Args;
 use escapement_audit::ReplayUntil;
 use escapement_audit::backup::{
-    Backup, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore_with,
+    Backup, RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore_with,
 };
 use escapement_cli::audit::parse_until;
 use escapement_cli::cluster::download::unusable;
@@ -100,9 +100,12 @@ impl RestoreCommand {
         };
         let backup = Backup::open(&self.file).and_then(|backup| backup.unlocked(&vault));
         let backup = backup.map_err(unusable(&self.file))?;
-        let mut progress = Progress::new("events verified");
-        backup.verify(&mut |done, all| progress.show(done, all)).map_err(unusable(&self.file))?;
-        progress.finish();
+        // A restore of all events verifies them as it goes.
+        if self.until.is_some() {
+            let mut progress = Progress::new("events verified");
+            backup.verify(&mut |done, all| progress.show(done, all)).map_err(unusable(&self.file))?;
+            progress.finish();
+        }
         if node.data.join(STORE).exists() {
             return Err(occupied(&node.data));
         }
@@ -201,8 +204,11 @@ impl RestoreCommand {
             relocations(peers, &config.cluster, state)
         };
         let restoring = restore_with(backup, &options, target, extras, inspect, &mut show);
-        let restored = actix_web::rt::System::new().block_on(restoring);
-        Ok((restored.map_err(|error| Failure::caused_by(&error))?, rewound))
+        match actix_web::rt::System::new().block_on(restoring) {
+            Ok(restored) => Ok((restored, rewound)),
+            Err(RestoreError::Backup(error)) => Err(unusable(&self.file)(error)),
+            Err(error) => Err(Failure::caused_by(&error)),
+        }
     }
 
     fn print_summary(

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::harness::agent::{Agent, join_token, output_lines};
 use crate::harness::api::{Api, items, text};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{
     all_executions, await_count, await_status, call, event_log, every_second, executions, manual, noop, run,
     script, with,
@@ -125,6 +125,50 @@ fn a_restore_names_the_watermarks_that_it_rewinds_and_new_work_starts_at_once() 
     for task in [task, workflow] {
         await_status(&api, &run(&api, &task), "succeeded");
     }
+}
+
+/// Changes the first letter of a text in a backup's events, and corrects the checksums of the file.
+fn with_changed_event(mut file: Vec<u8>, text: &[u8]) -> Vec<u8> {
+    const EVENTS: u8 = 3;
+    let mut at = b"ESCBACKUP".len() + 1;
+    let mut checksum = crc32c::crc32c(&file[..at]);
+    while at < file.len() {
+        let end = at + 5 + u32::from_be_bytes(*file[at + 1..].first_chunk().expect("a length")) as usize;
+        if file[at] == EVENTS
+            && let Some(found) = file[at..end].windows(text.len()).position(|bytes| bytes == text)
+        {
+            file[at + found] ^= 1;
+        }
+        checksum = crc32c::crc32c_append(checksum, &file[at..end]);
+        file[end..end + 4].copy_from_slice(&checksum.to_be_bytes());
+        at = end + 4;
+    }
+    file
+}
+
+#[test]
+fn a_restore_names_a_changed_event_and_leaves_no_node_data() {
+    let cluster = Cluster::start_with(1, Settings { no_master_key: true, ..Settings::default() });
+    let api = cluster.any();
+    // The last block of events is read in another way than the others.
+    api.create(&noop("first-witness", &manual()));
+    for name in ["padding", "more padding"] {
+        api.create(&script(name, &manual(), &"#\n".repeat(20_000)));
+    }
+    api.create(&noop("last-witness", &manual()));
+    let file = cluster.scratch_dir().join("one.backup").display().to_string();
+    backup(&api, &file).expect(0);
+    let intact = fs::read(&file).expect("read");
+
+    let data = cluster.scratch_dir().join("restored").display().to_string();
+    for witness in ["first-witness", "last-witness"] {
+        fs::write(&file, with_changed_event(intact.clone(), witness.as_bytes())).expect("written");
+        let refused = escapement(&["backup", "restore", &file, "--data", &data]).expect(1).err;
+        assert!(refused.contains("one.backup: record ") && refused.contains("it was changed"), "{refused}");
+    }
+
+    fs::write(&file, intact).expect("written");
+    escapement(&["backup", "restore", &file, "--data", &data]).expect(0);
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub use base::{BaseChain, BaseHeader, NewBase, StoredBase};
 pub(crate) use base::{IncomingBase, read_part, write_part};
 pub use block::{BLOCK_BYTES_MAX, pack, unpack};
 pub(crate) use extents::{Extent, ExtentKind};
-pub(crate) use fetched::{FetchError, FetchedBlock};
+pub(crate) use fetched::{FetchError, last_sequence};
 pub use merging::{Merged, merged, merged_from};
 pub use reading::{EventPage, Records};
 pub(crate) use replacement::Replacement;

@@ -1,6 +1,7 @@
 //! Fetches the records that the event log lacks, from a peer or a backup.
 //!
-//! While one response is folded, the next is transferred, and then verified on the files' thread.
+//! While one response is verified and folded, the next is transferred. Each block is decoded just before it is folded,
+//! so that its records are still in the processor's cache.
 
 use std::io;
 use std::task::Poll;
@@ -10,16 +11,15 @@ use escapement_domain::identifier::TenantId;
 use futures::future::BoxFuture;
 
 use super::Runner;
-use crate::event_log::{FetchError, FetchedBlock, IncomingBase};
+use crate::event_log::{FetchError, IncomingBase, last_sequence};
 use crate::persistence::failure::{Failure, FetchRejection};
 use crate::projection::executions::Flush;
-use crate::projection::repair::blocking;
 
 /// Ticks to wait after an empty fetch.
 const TICKS_TO_FETCH: u64 = 1;
 
-/// The blocks of one response, each verified or rejected.
-pub(super) type Fetched = io::Result<Vec<Result<FetchedBlock, FetchRejection>>>;
+/// The blocks of one response.
+pub(super) type Fetched = io::Result<Vec<Bytes>>;
 
 impl Runner {
     pub(super) fn begin_fetch(&mut self) {
@@ -39,21 +39,14 @@ impl Runner {
     }
 
     fn fetch(&self, tenant: TenantId, after: u64) -> Option<(BoxFuture<'static, Fetched>, TenantId)> {
-        let core = self.core.clone();
-        let response = core.history.get()?.fetch(tenant, after);
-        let fetched = async move {
-            let blocks = response.await?;
-            let read = move |bytes: &Bytes| FetchedBlock::read(tenant, after, bytes);
-            blocking(&core, move |_| Ok(blocks.iter().map(read).collect())).await
-        };
-        Some((Box::pin(fetched), tenant))
+        Some((self.core.history.get()?.fetch(tenant, after), tenant))
     }
 
     pub(super) async fn end_fetch(&mut self, (outcome, tenant): (Fetched, TenantId)) -> Result<(), Failure> {
         let before = self.core.log.head(tenant).sequence;
         match outcome {
             Ok(blocks) => {
-                let last = blocks.last().and_then(|block| block.as_ref().ok()?.last_sequence());
+                let last = blocks.last().and_then(|block| last_sequence(tenant, block));
                 if let Some(last) = last.filter(|last| self.catch_up.lacks_only(tenant, *last)) {
                     self.fetching = self.fetch(tenant, last);
                 }
@@ -106,20 +99,14 @@ impl Runner {
         Ok(())
     }
 
-    async fn take_fetched(
-        &mut self,
-        tenant: TenantId,
-        blocks: Vec<Result<FetchedBlock, FetchRejection>>,
-    ) -> Result<(), Failure> {
+    async fn take_fetched(&mut self, tenant: TenantId, blocks: Vec<Bytes>) -> Result<(), Failure> {
         let core = self.core.clone();
         for block in blocks {
             advance(&mut self.fetching).await;
             advance(&mut self.writing).await;
             tokio::task::yield_now().await;
 
-            let appended =
-                block.map_err(FetchError::from).and_then(|block| core.log.append_fetched(tenant, block));
-            let records = match appended {
+            let records = match core.log.append_fetched(tenant, &block) {
                 Ok(records) => records,
                 Err(FetchError::Failed(failure)) => return Err(failure),
                 Err(FetchError::Refused(FetchRejection::OutOfSequence { expected, found, .. }))

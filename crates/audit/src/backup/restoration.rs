@@ -10,6 +10,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use escapement_domain::task::plan::TimetableError;
 use escapement_domain::timestamp::{Stamp, Timestamp};
 use escapement_raft::{Address, Foundation};
 use futures::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::attempt_files::restore_files;
 use super::frozen_state::FrozenState;
@@ -166,6 +167,8 @@ pub async fn restore_with(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, RestoreError> {
     let (RestoreTarget { foundation, storage, files, address }, backup) = (target, Arc::new(backup));
+    // Before the state, so that only one of the two is in memory.
+    backup.begin()?;
     let (log_index, state) = backup.state_at(options)?;
     let at = state.logged();
     let machine = Arc::new(Machine::default());
@@ -205,7 +208,8 @@ pub async fn restore_with(
     Ok(restored)
 }
 
-/// Lets the read models fetch all events up to the state.
+/// Lets the read models fetch all events up to the state. They verify each one, so the backup is verified as a whole only
+/// to explain a failure.
 async fn fill(
     read_models: &Projections,
     backup: Arc<Backup>,
@@ -216,20 +220,34 @@ async fn fill(
         machine.read(|state| state.tenants().iter().map(|tenant| tenant.head.sequence).collect());
     let total = ends.iter().sum();
     let (failed, mut failure) = watch::channel(None);
-    read_models.fetch_from(Arc::new(BackupHistory { backup, ends, failed }));
+    let history = Arc::new(BackupHistory {
+        backup: backup.clone(),
+        unrequested: ends.iter().map(|_| AtomicU64::new(0)).collect(),
+        ends,
+        failed,
+        rejected: Notify::new(),
+    });
+    read_models.fetch_from(history.clone());
+
+    let verify = || backup.verify(&mut |_, _| {});
     loop {
         let fetched: u64 = read_models.log().heads().into_values().map(|head| head.sequence).sum();
         progress(fetched, total);
         tokio::select! {
             complete = read_models.wait_complete() => {
-                complete.map_err(|failure| io::Error::other(failure.to_string()))?;
+                if let Err(failure) = complete {
+                    verify()?;
+                    return Err(io::Error::other(failure.to_string()).into());
+                }
                 progress(total, total);
                 return Ok(());
             }
             error = failure.wait_for(Option::is_some) => {
                 let message = error.ok().and_then(|error| error.clone()).unwrap_or_default();
+                verify()?;
                 return Err(io::Error::other(message).into());
             }
+            () = history.rejected.notified() => drop(verify()?),
             () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
         }
     }
@@ -368,11 +386,20 @@ struct BackupHistory {
     backup: Arc<Backup>,
     /// The sequence of the last record to restore, per tenant.
     ends: Vec<u64>,
+    /// The lowest sequence after which no records were requested yet, per tenant.
+    unrequested: Vec<AtomicU64>,
     failed: watch::Sender<Option<String>>,
+    /// The read models request records again that they have rejected, and would do so for ever.
+    rejected: Notify,
 }
 
 impl History for BackupHistory {
     fn fetch(&self, tenant: TenantId, after: u64) -> BoxFuture<'static, io::Result<Vec<Bytes>>> {
+        let unrequested = self.unrequested.get(tenant.0 as usize);
+        if unrequested.is_some_and(|it| after < it.fetch_max(after + 1, Ordering::Relaxed)) {
+            self.rejected.notify_one();
+        }
+
         let end = self.ends.get(tenant.0 as usize).copied().unwrap_or(0);
         let read = self.backup.blocks_after(tenant, after, end, FETCH_BYTES);
         let read = read.map_err(|error| {
