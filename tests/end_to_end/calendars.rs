@@ -112,6 +112,17 @@ fn a_backfill_runs_each_past_occurrence_once_within_its_concurrency() {
     calls.sort_unstable();
     assert_eq!(calls.len(), 5, "each once");
     assert!(calls.windows(3).all(|three| three[2] - three[0] >= 600), "never three at once: {calls:?}");
+
+    assert!(!output.err.contains("warning"), "{}", output.err);
+    let again = |from, to| {
+        run_cli(&api, &["task", "backfill", &task, "--from", from, "--to", to], None).expect(0).err
+    };
+    let overlapping = again("2026-01-05T00:00:00Z", "2026-01-06T12:00:00Z");
+    assert!(
+        overlapping.contains("repeats work that is done, such as the occurrence at 2026-01-05"),
+        "{overlapping}"
+    );
+    assert_eq!(again("2026-01-07T00:00:00Z", "2026-01-07T12:00:00Z"), "");
 }
 
 #[test]

@@ -12,19 +12,24 @@ use escapement_client::screen::{Screen, instant, note, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
 use escapement_domain::identifier::CommandId;
+use escapement_domain::ledger::Verdict;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use escapement_responses::received::Task;
 use escapement_responses::schedules::occurrence::Backfill;
 use escapement_responses::workflows::run::Run;
+use escapement_service::ledger::LedgerQuery;
 
 use crate::arguments::time_input::parse_instant;
+use crate::ledger::{dates_around, fetch};
 use crate::tasks::task::{ResolvedTask, TaskName};
 use crate::tasks::task_run::{by_name, parse_assignment, typed_values};
 
 /// Polling interval of `--follow`.
 const POLL: Duration = Duration::from_millis(250);
+/// The successes among which an occurrence is looked for. The others are manual runs.
+const EXECUTIONS_READ: u32 = 100;
 
 const BACKFILL_EXAMPLES: &str = "Examples:
   escapement task backfill ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
@@ -119,15 +124,60 @@ impl BackfillOptions {
             fields += &format!(r#","parameters":{}"#, typed_values(&declared, &given));
         }
 
+        // Before the start, because the backfill's own successes would count afterwards.
+        let done = if given.is_empty() { self.done_occurrence(client, task).await } else { Ok(None) };
+
         let request = Request::post(task.path(&["backfill"])).with_fresh_key()?.body(format!("{{{fields}}}"));
         let response = client.execute(&request).await?;
         screen.response(&response, started)?;
-        if !given.is_empty() {
-            note(
+        let backfill: Backfill = response.parse()?;
+        match done {
+            Ok(Some(at)) => note(&format!(
+                "warning: this repeats work that is done, such as the occurrence at {at}; to stop it, run \
+                 `escapement task cancel-backfill {} {}`",
+                task.0, backfill.id
+            )),
+            Ok(None) if given.is_empty() => {}
+            Ok(None) => note(
                 "a backfill with --param changes no verdict; `escapement resolve` closes an occurrence that it replaces",
-            );
+            ),
+            Err(failure) => {
+                note(&format!("warning: it is unknown whether this repeats work that is done: {failure}"))
+            }
         }
-        if self.follow { self.follow(client, task, &response.parse()?).await } else { Ok(()) }
+        if self.follow { self.follow(client, task, &backfill).await } else { Ok(()) }
+    }
+
+    /// The scheduled time of an occurrence in the range that has succeeded.
+    async fn done_occurrence(&self, client: &Client, task: ResolvedTask) -> Result<Option<String>, Failure> {
+        // The ledger only counts the successes of a frequent task, and lacks the time before a task existed.
+        let request =
+            self.executions(task).query("status", Some("succeeded")).query("limit", Some(EXECUTIONS_READ));
+        let executions: List<Execution> = client.fetch(&request).await?;
+        let is_occurrence =
+            |it: &Execution| it.trigger == TriggeredBy::Schedule || it.trigger == TriggeredBy::Backfill;
+        if let Some(execution) = executions.items.into_iter().find(is_occurrence) {
+            return Ok(Some(execution.scheduled_at));
+        }
+
+        // Verdicts last longer than executions.
+        let query = LedgerQuery {
+            days: dates_around(self.from, self.to),
+            task: Some(task.0.to_string()),
+            label: None,
+        };
+        let done = fetch(client, &query, &[Verdict::Done, Verdict::Late]).await?.items;
+        let is_in_range = |at: &String| instant(at).is_some_and(|at| (self.from..=self.to).contains(&at));
+        Ok(done.into_iter().map(|item| item.scheduled_at).find(is_in_range))
+    }
+
+    /// Requests the task's executions in the range.
+    fn executions(&self, task: ResolvedTask) -> Request {
+        // The API's `to` is exclusive, and the backfill's is inclusive.
+        Request::get(["api", "executions", ""])
+            .query("task_id", Some(task.0))
+            .query("from", Some(self.from))
+            .query("to", Some(Timestamp(self.to.0.saturating_add(1))))
     }
 
     /// Shows progress until the backfill is no longer listed, then summarizes the outcomes.
@@ -157,14 +207,9 @@ impl BackfillOptions {
         task: ResolvedTask,
         since: Option<Timestamp>,
     ) -> Result<BTreeMap<String, u64>, Failure> {
-        // The API's `to` is exclusive, and the backfill's is inclusive.
-        let request = Request::get(["api", "executions", ""])
-            .query("task_id", Some(task.0))
-            .query("from", Some(self.from))
-            .query("to", Some(Timestamp(self.to.0.saturating_add(1))));
         let mut outcomes = BTreeMap::new();
         let mut has_steps = true;
-        for execution in client.fetch_all::<Execution>(&request).await? {
+        for execution in client.fetch_all::<Execution>(&self.executions(task)).await? {
             if execution.trigger != TriggeredBy::Backfill || instant(&execution.fired_at) < since {
                 continue;
             }
