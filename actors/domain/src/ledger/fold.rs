@@ -194,6 +194,10 @@ impl Fold<'_> {
             Event::Agent(AgentEvent::Loan(ref loan), _) => {
                 let row = self.task(task);
                 match loan.fact {
+                    // An update can move `next` past a lent instant that has not passed yet.
+                    LoanFact::Lent { ref instants, .. } => {
+                        row.lent_from = row.lent_from.or(instants.first().copied())
+                    }
                     LoanFact::Passed { first, next, .. } => {
                         row.lent_from.get_or_insert(first);
                         row.next = next;
@@ -202,7 +206,7 @@ impl Fold<'_> {
                         row.lent_from = None;
                         row.next = next;
                     }
-                    LoanFact::Lent { .. } | LoanFact::Recalled => {}
+                    LoanFact::Recalled => {}
                 }
             }
             Event::Chain(RunEvent::RunCancelled { run, .. }) => self.cancel_successors(task, run),

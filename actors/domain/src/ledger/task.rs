@@ -51,7 +51,7 @@ pub(super) struct TaskRow {
 
     /// Its first instant that the cluster has not settled.
     pub(super) next: Option<Timestamp>,
-    /// Its first instant that was left to its host, and has no outcome.
+    /// Its first instant that was lent to its host, and has no outcome.
     pub(super) lent_from: Option<Timestamp>,
     /// The current pause, and those that may cover unsettled instants.
     pub(super) pauses: Vec<Pause>,

@@ -56,7 +56,7 @@ fn failure() -> AttemptOutcome {
 
 impl World {
     /// Folds in memory and through stored rows, which must agree.
-    fn ledger_of(&self, task: TaskId) -> (TaskDays, Standing) {
+    pub(super) fn ledger_of(&self, task: TaskId) -> (TaskDays, Standing) {
         let mut whole = Ledger::default();
         let mut stored = Stored::default();
         for record in self.records.iter().filter(|record| record.header.tenant == self.tenant()) {

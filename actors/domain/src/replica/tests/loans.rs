@@ -6,6 +6,7 @@ use crate::agent::loan::{LentDecision, LentOutcome, Loan, LoanChange, LoanObstac
 use crate::agent::{AgentEnd, AgentId, AgentRejection, AgentRequest, AttemptUpdate};
 use crate::codec::Since;
 use crate::command::Change;
+use crate::ledger::Verdict;
 use crate::replica::placement::ConcurrencyLimit;
 use crate::task::state::PauseTerms;
 
@@ -169,6 +170,19 @@ fn an_occurrence_that_ran_during_a_pause_is_not_missed_as_well() {
     world.fire_due(TASK, &offline());
     assert_eq!(world.count(|it| matches!(it, Event::TaskMissed { first, .. } if *first == minute(2))), 1);
     assert_eq!(world.count(|it| matches!(it, Event::TaskMissed { .. })), 1);
+}
+
+#[test]
+fn a_pause_excuses_a_lent_occurrence_that_an_update_has_removed() {
+    let mut world = World::with_loan();
+    world.update_task(minute(2));
+    world.client(Request::PauseTask { task: TASK, terms: PauseTerms::NONE }).expect("paused");
+    world.now = minute(1).0 + 1;
+    world.client(Request::ResumeTask { task: TASK }).expect("resumed");
+    world.report_lent(1, LentDecision::Missed);
+
+    let first = &world.ledger_of(TASK).0.entries[0];
+    assert_eq!((first.at, first.verdict()), (minute(1), Verdict::Excused));
 }
 
 #[test]
