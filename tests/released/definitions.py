@@ -218,6 +218,16 @@ def compare_rejected(node: Node, task: Json, released: Json) -> Iterator[str]:
         yield f"the release reports {json.dumps(released)}\n  this program reports {json.dumps(problem)}"
 
 
+def accepted_by(released: str, examples: list[Json]) -> list[Json]:
+    """Many examples need a pool or a calendar. Their variants would all be rejected for that, and compare little."""
+    with tempfile.TemporaryDirectory() as scratch, chdir(scratch):
+        node = Node(released)
+        with node.running(released):
+            tasks = named(examples).items()
+            statuses = [node.request("PUT", f"{TASKS}by-name/{name}", task)[0] for name, task in tasks]
+    return [example for example, status in zip(examples, statuses, strict=True) if status < 400]
+
+
 def compare_definitions(released: str, binary: str, tasks: dict[str, Json]) -> list[str]:
     node = Node(released)
     with node.running(released):
@@ -261,13 +271,14 @@ def main() -> int:
     options = parser.parse_args()
     print(f"seed {options.seed}")
 
+    os.umask(0o077)
     files = example_files()
     examples = [task for text in files for task in tasks_in(text)]
-    tasks = named([*examples, *variants(examples, options.variants, random.Random(options.seed))])
+    valid = accepted_by(options.released, examples)
+    tasks = named([*examples, *variants(valid, options.variants, random.Random(options.seed))])
     # Each start of the command line takes time, so it gets a sample of the variants.
     files += [json.dumps(task) for task in list(tasks.values())[len(examples) :: 10]]
 
-    os.umask(0o077)
     with tempfile.TemporaryDirectory() as scratch, chdir(scratch), ThreadPoolExecutor(2) as pool:
         differences = compare_definitions(options.released, options.binary, tasks)
         checks = pool.map(lambda file: compare_checks(options.released, options.binary, *file), enumerate(files))
