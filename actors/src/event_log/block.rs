@@ -2,7 +2,7 @@
 //!
 //! Layout: a version byte, the hash of the preceding record, then for each record its length-prefixed header,
 //! its length-prefixed body, and its hash. Storing each hash lets verification identify the first modified
-//! record. Nodes exchange blocks in the same format.
+//! record. Nodes exchange blocks in this format, or in the [compact form](super::packing).
 //!
 //! The header of a copied record is stored as it was hashed, after a prefix with its position in this cluster.
 
@@ -230,6 +230,7 @@ pub(crate) struct BlockReader<'a> {
     expected: u64,
     previous: Hash,
     frames: Frames<'a>,
+    checks_hashes: bool,
 }
 
 impl<'a> BlockReader<'a> {
@@ -240,7 +241,12 @@ impl<'a> BlockReader<'a> {
     pub(crate) fn new(tenant: TenantId, first: u64, bytes: &'a [u8]) -> Result<Self, HashChainError> {
         let (previous, frames) = open(bytes)
             .map_err(|detail| HashChainError::new(tenant, first, HashChainErrorKind::Unreadable(detail)))?;
-        Ok(Self { tenant, expected: first, previous, frames })
+        Ok(Self { tenant, expected: first, previous, frames, checks_hashes: true })
+    }
+
+    /// Skips the check of each hash, for a block whose hashes were just computed from its records.
+    pub(super) fn trust_hashes(&mut self) {
+        self.checks_hashes = false;
     }
 
     /// The hash of the record before the next one.
@@ -298,7 +304,7 @@ impl<'a> BlockReader<'a> {
         if header.tenant != self.tenant {
             return Err(self.error(HashChainErrorKind::Foreign { found: header.tenant }));
         }
-        if link(&header, frame.body, self.previous) != frame.hash {
+        if self.checks_hashes && link(&header, frame.body, self.previous) != frame.hash {
             return Err(self.error(HashChainErrorKind::Changed));
         }
         let event = event_in(frame.body).map_err(unreadable)?;

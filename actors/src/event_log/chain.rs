@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
 
@@ -33,6 +34,8 @@ struct OpenBlock {
     bytes: Vec<u8>,
     /// Number of its bytes on disk.
     written: usize,
+    /// A peer's packed form of its first bytes, with their number.
+    packed: Option<(usize, Bytes)>,
 }
 
 /// The part of a hash chain being written.
@@ -57,7 +60,7 @@ impl Chain {
     /// Resumes the open block from disk, or starts a new one if there is none.
     pub(super) fn resume(&mut self, open: Option<(u64, Vec<u8>)>) {
         self.unloaded = false;
-        self.open = open.map(|(first, bytes)| OpenBlock { first, written: bytes.len(), bytes });
+        self.open = open.map(|(first, bytes)| OpenBlock { first, written: bytes.len(), bytes, packed: None });
     }
 
     /// Appends a record that follows the head.
@@ -76,11 +79,18 @@ impl Chain {
             open.written = 0;
         }
         if record.ends_tenant()
-            && let Some(block) = self.open.take()
+            && let Some(mut block) = self.open.take()
         {
             // End the block, so that later records do not share it with erased ones.
             let retires_key = record.header.origin.is_none();
             self.full.insert(block.first, block.filled(block.bytes.len(), self.head.sequence, retires_key));
+        }
+    }
+
+    /// Keeps a peer's packed form of the open block, so that the block need not be packed again.
+    pub(super) fn keep_packed(&mut self, block: &[u8], packed: &Bytes) {
+        if let Some(open) = self.open.as_mut().filter(|open| open.bytes == block) {
+            open.packed = Some((block.len(), packed.clone()));
         }
     }
 
@@ -145,11 +155,13 @@ impl Chain {
 
 impl OpenBlock {
     fn after(head: ChainHead) -> Self {
-        Self { first: head.sequence + 1, bytes: block::begin(head.hash), written: 0 }
+        Self { first: head.sequence + 1, bytes: block::begin(head.hash), written: 0, packed: None }
     }
 
     /// Its first `length` bytes, which end with the record `last`.
-    fn filled(&self, length: usize, last: u64, ends_tenant: bool) -> FullBlock {
-        FullBlock { first: self.first, last, bytes: self.bytes[..length].into(), found: false, ends_tenant }
+    fn filled(&mut self, length: usize, last: u64, ends_tenant: bool) -> FullBlock {
+        let bytes = self.bytes[..length].into();
+        let packed = self.packed.take().filter(|(covered, _)| *covered == length).map(|(_, packed)| packed);
+        FullBlock { first: self.first, last, bytes, packed, found: false, ends_tenant }
     }
 }

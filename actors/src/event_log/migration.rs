@@ -67,6 +67,7 @@ fn copy(before: &BlockStore, segments: &Segments, tenant: TenantId, head: u64, f
                     first,
                     last: next - 1,
                     bytes: bytes.into(),
+                    packed: None,
                     found: true,
                     ends_tenant: false,
                 });

@@ -107,15 +107,35 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
             let bodies = parts::take(&mut rest)?;
             joined(&proof, &bodies).ok_or_else(|| "the block is truncated".into())
         }
-        COMPACT => {
-            let hashes = parts::take(&mut rest)?;
-            let shapes = parts::take(&mut rest)?;
-            let literals = parts::take(&mut rest)?;
-            expanded(&hashes, DeltaReader::new(&shapes, &literals))
-                .ok_or_else(|| "the block is malformed".into())
-        }
+        COMPACT => expand(rest).map(|expanded| expanded.block),
         other => Err(format!("the block is packed in form {other}, which this program does not know")),
     }
+}
+
+/// A block that was decoded from the compact form.
+pub(super) struct Expanded {
+    pub(super) block: Vec<u8>,
+    /// Whether every recomputed hash has its stored prefix.
+    pub(super) is_intact: bool,
+}
+
+/// The parts of a block in the compact form. An unpacked block begins with another byte, so a peer may send either.
+pub(super) fn compact_parts(bytes: &[u8]) -> Option<&[u8]> {
+    bytes.strip_prefix(&[COMPACT])
+}
+
+/// The number of records of a block in the compact form.
+pub(super) fn compact_count(packed: &[u8]) -> Option<u64> {
+    let hashes = parts::take(&mut compact_parts(packed)?).ok()?;
+    Some((hashes.len().checked_sub(size_of::<Hash>())? / HASH_PREFIX_BYTES) as u64)
+}
+
+/// Decodes the [parts](compact_parts) of a compact block.
+pub(super) fn expand(mut rest: &[u8]) -> Result<Expanded, String> {
+    let hashes = parts::take(&mut rest)?;
+    let shapes = parts::take(&mut rest)?;
+    let literals = parts::take(&mut rest)?;
+    expanded(&hashes, DeltaReader::new(&shapes, &literals)).ok_or_else(|| "the block is malformed".into())
 }
 
 /// A way to decode a packed block.
@@ -160,18 +180,20 @@ fn joined(proof: &[u8], mut bodies: &[u8]) -> Option<Vec<u8>> {
     (headers.is_empty() && bodies.is_empty()).then_some(block)
 }
 
-fn expanded(hashes: &[u8], mut deltas: DeltaReader<'_>) -> Option<Vec<u8>> {
+fn expanded(hashes: &[u8], mut deltas: DeltaReader<'_>) -> Option<Expanded> {
     let (previous, hash_prefixes) = hashes.split_first_chunk()?;
     let mut previous = Hash(*previous);
     let mut block = block::begin(previous);
     let mut header = Vec::new();
     let mut body = Vec::new();
+    let mut is_intact = true;
     for hash_prefix in hash_prefixes.chunks_exact(HASH_PREFIX_BYTES) {
         deltas.take(&mut header, &mut body)?;
         previous = link_encoded(version_of(&body), block::hashed_part(&header), digest_of(&body), previous);
+        is_intact &= previous.0.starts_with(hash_prefix);
         Frame { header: &header, body: &body, hash: with_prefix(previous, hash_prefix) }.put(&mut block);
     }
-    deltas.is_at_end().then_some(block)
+    deltas.is_at_end().then_some(Expanded { block, is_intact })
 }
 
 /// If the stored prefix differs, the record was modified, and verification will report a hash mismatch.

@@ -9,12 +9,14 @@ use escapement_domain::timestamp::{LogTime, Timestamp};
 
 use super::EventLog;
 use super::block::{self, BlockReader};
-use super::packing::unpack_bodies;
+use super::packing::{compact_count, unpack_bodies};
 use super::stored::BlockStore;
 use crate::persistence::failure::{HashChainError, HashChainErrorKind};
 
 /// Bytes of event bodies in one page: it ends early when they are large.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The least that a compact block counts towards a response's limit. It bounds the work of the receiver.
+const COMPACT_BYTES_MIN: usize = block::BLOCK_BYTES_MAX / 4;
 
 /// Some records of a tenant, in order.
 #[derive(Clone, Debug, Default)]
@@ -188,6 +190,27 @@ impl EventLog {
         sequence: u64,
         max_bytes: usize,
     ) -> Result<Vec<Bytes>, HashChainError> {
+        self.gather_blocks(tenant, sequence, max_bytes, false)
+    }
+
+    /// As [`EventLog::blocks_after`], but a block that is stored in the compact form stays in it.
+    #[doc(hidden)]
+    pub fn compact_blocks_after(
+        &self,
+        tenant: TenantId,
+        sequence: u64,
+        max_bytes: usize,
+    ) -> Result<Vec<Bytes>, HashChainError> {
+        self.gather_blocks(tenant, sequence, max_bytes, true)
+    }
+
+    fn gather_blocks(
+        &self,
+        tenant: TenantId,
+        sequence: u64,
+        max_bytes: usize,
+        keeps_compact: bool,
+    ) -> Result<Vec<Bytes>, HashChainError> {
         let mut blocks = Vec::new();
         if sequence >= self.head(tenant).sequence {
             return Ok(blocks);
@@ -195,12 +218,14 @@ impl EventLog {
         let mut next = sequence.max(self.begin(tenant).sequence) + 1;
         let mut taken = 0;
         while next <= self.head(tenant).sequence {
-            let (bytes, after) = match self.whole_block(tenant, next) {
+            let compact = keeps_compact.then(|| self.compact_block(tenant, next)).flatten();
+            let least = if compact.is_some() { COMPACT_BYTES_MIN } else { 0 };
+            let (bytes, after) = match compact.map_or_else(|| self.whole_block(tenant, next), Ok) {
                 Ok(found) => found,
                 Err(error) if blocks.is_empty() => return Err(error),
                 Err(_) => break,
             };
-            taken += bytes.len();
+            taken += bytes.len().max(least);
             if !blocks.is_empty() && taken > max_bytes {
                 break;
             }
@@ -216,6 +241,13 @@ impl EventLog {
         let block = self.block_at(tenant, sequence)?.ok_or_else(missing)?;
         let (after, _) = block.walk()?.end()?;
         if after > sequence { Ok((block.bytes, after)) } else { Err(missing()) }
+    }
+
+    /// As [`EventLog::whole_block`], if the block is stored in the compact form and can be read.
+    fn compact_block(&self, tenant: TenantId, sequence: u64) -> Option<(Arc<[u8]>, u64)> {
+        let (first, packed) = self.segments()?.block_with(tenant, sequence, |it| Ok(it.to_vec())).ok()??;
+        let after = first + compact_count(&packed)?;
+        (after > sequence).then(|| (packed.into(), after))
     }
 
     /// Returns raw flushed blocks with their first sequences, starting at or after `from`, until the byte

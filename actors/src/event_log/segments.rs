@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use bytes::Bytes;
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
 use parking_lot::{Mutex, RwLock};
@@ -71,6 +72,8 @@ pub(super) struct FullBlock {
     pub(super) first: u64,
     pub(super) last: u64,
     pub(super) bytes: Arc<[u8]>,
+    /// Its packed form, if a peer has sent that.
+    pub(super) packed: Option<Bytes>,
     /// Whether it was imported instead of built here.
     pub(super) found: bool,
     /// Whether the tenant was deleted with its last record.
@@ -425,7 +428,7 @@ impl Segments {
                     packing::pack
                 };
                 let numbers = (block.first, block.last);
-                let packed = pack(&block.bytes);
+                let packed = block.packed.clone().unwrap_or_else(|| pack(&block.bytes).into());
                 frames::put(encryption, first.first, numbers, &packed, &mut bytes)?;
                 if let (true, Some(cipher)) = (block.ends_tenant, self.files.cipher()) {
                     // A recreated tenant needs a key that will not be destroyed.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use escapement_actors::ports::History;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_raft::{Group, Transport};
+use escapement_raft::{Group, Transport, TransportError};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -23,7 +23,7 @@ pub(crate) struct PeerHistory {
     group: Group,
     transport: Arc<dyn Transport>,
     turn: AtomicUsize,
-    /// If set, the only member to query.
+    /// If set, the only member to query. Its blocks are for a repair, which needs them unpacked.
     only: Option<u64>,
     /// The member whose compaction snapshot is being fetched, and that snapshot's log index.
     base: Arc<Mutex<Option<(u64, u64)>>>,
@@ -56,11 +56,22 @@ impl PeerHistory {
 
 impl History for PeerHistory {
     fn fetch(&self, tenant: TenantId, after: u64) -> BoxFuture<'static, io::Result<Vec<Bytes>>> {
-        let request = Bytes::from(PeerRequest::Blocks { tenant, after }.encode());
-        let pending = self.next_peer().map(|peer| self.transport.request(peer, request, FETCH_TIMEOUT));
+        let transport = self.transport.clone();
+        let send = move |peer, request: &PeerRequest| {
+            transport.request(peer, request.encode().into(), FETCH_TIMEOUT)
+        };
+        let unpacked = PeerRequest::Blocks { tenant, after };
+        let compact =
+            self.only.is_none().then_some(PeerRequest::CompactBlocks { tenant, after, since: Since });
+        let pending = self.next_peer().map(|peer| (peer, send(peer, compact.as_ref().unwrap_or(&unpacked))));
         Box::pin(async move {
-            let reply = pending?.await.map_err(io::Error::other)?;
-            match Reply::decode(&reply).map_err(io::Error::other)? {
+            let (peer, reply) = pending?;
+            let reply = match reply.await {
+                // A peer with an older program cannot decode the request.
+                Err(TransportError::Remote { .. }) if compact.is_some() => send(peer, &unpacked).await,
+                reply => reply,
+            };
+            match Reply::decode(&reply.map_err(io::Error::other)?).map_err(io::Error::other)? {
                 Reply::Blocks(Ok(blocks)) => Ok(blocks),
                 Reply::Blocks(Err(detail)) => Err(io::Error::other(detail)),
                 _ => Err(io::Error::other("unexpected reply from the peer")),

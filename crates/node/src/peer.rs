@@ -83,6 +83,8 @@ pub(crate) enum PeerRequest {
     Fetch { copies: Vec<FileCopy>, since: Since<25> },
     /// To any node: the samples of hosts that it has received.
     Samples { query: SampleQuery, since: Since<25> },
+    /// As `Blocks`, and the blocks may be in the compact form in which they are stored.
+    CompactBlocks { tenant: TenantId, after: u64, since: Since<25> },
 }
 
 /// A reply from a peer.

@@ -123,6 +123,12 @@ impl PeerService for PeerRpcHandler {
                         .blocks_after(tenant, after, BLOCK_BYTES_PER_RESPONSE)
                         .map_err(|error| error.to_string()),
                 ),
+                PeerRequest::CompactBlocks { tenant, after, .. } => Reply::Blocks(
+                    projections
+                        .log()
+                        .compact_blocks_after(tenant, after, BLOCK_BYTES_PER_RESPONSE)
+                        .map_err(|error| error.to_string()),
+                ),
                 PeerRequest::Base { of, piece, since } => {
                     let piece = base_piece(&projections, of, piece).map_err(|error| error.to_string());
                     Reply::Base { piece, since }

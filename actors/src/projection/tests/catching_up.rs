@@ -30,7 +30,7 @@ impl Peer {
 
 impl History for Peer {
     fn fetch(&self, tenant: TenantId, after: u64) -> BoxFuture<'static, io::Result<Vec<Bytes>>> {
-        let blocks = self.log.blocks_after(tenant, after, 100_000).expect("intact");
+        let blocks = self.log.compact_blocks_after(tenant, after, 100_000).expect("intact");
         let response = match self.corrupt.lock().pop() {
             Some(corrupt) => corrupt(blocks),
             None => Ok(blocks),

@@ -67,6 +67,50 @@ fn finished_segments_are_named_by_their_range_and_the_rest_is_appended_to() {
     assert!(stored < 900 * 350, "{stored} bytes for 900 executions");
 }
 
+/// A log of some fires, and the blocks that it sends to a peer that accepts the compact form.
+fn sender() -> (EventLog, Vec<bytes::Bytes>) {
+    let files = Arc::new(FakeFiles::default());
+    write(&files, &records(900));
+    let log = EventLog::open(files).expect("opens");
+    let blocks = log.compact_blocks_after(ACME, 0, usize::MAX).expect("intact");
+    (log, blocks)
+}
+
+#[test]
+fn compact_blocks_are_sent_and_stored_as_they_are() {
+    let (sender, blocks) = sender();
+    let unpacked = sender.blocks_after(ACME, 0, usize::MAX).expect("intact");
+    assert!(3 * blocks.concat().len() < unpacked.concat().len());
+
+    // It knows no format, so it would pack them in another form.
+    let files = Arc::new(FakeFiles::default());
+    let receiver = EventLog::open(files.clone()).expect("opens");
+    for block in &blocks {
+        receiver.append_fetched(ACME, block).expect("it follows");
+        assert_eq!(crate::event_log::last_sequence(ACME, block), Some(receiver.head(ACME).sequence));
+    }
+    receiver.flush().1.expect("new records")().expect("memory");
+
+    let receiver = EventLog::open(files).expect("opens");
+    assert_eq!(receiver.compact_blocks_after(ACME, 0, usize::MAX).expect("intact"), blocks);
+    assert_eq!(receiver.blocks_after(ACME, 0, usize::MAX).expect("intact"), unpacked);
+}
+
+#[test]
+fn a_modified_compact_block_adds_no_other_record() {
+    let (sender, blocks) = sender();
+    let mut refused = 0;
+    for position in (0..blocks[0].len()).step_by(53) {
+        let mut modified = blocks[0].to_vec();
+        modified[position] ^= 1;
+        let receiver = EventLog::open(Arc::new(FakeFiles::default())).expect("opens");
+        refused += usize::from(receiver.append_fetched(ACME, &modified.into()).is_err());
+        // A changed offset of the compression may yield the same bytes.
+        sender.compare(ACME, receiver.head(ACME)).expect("the sender's chain");
+    }
+    assert!(refused > 20, "{refused}");
+}
+
 #[test]
 fn a_crash_after_any_step_leaves_all_that_was_synced() {
     check_crashes(FakeFiles::default());
