@@ -95,7 +95,8 @@ impl Proposer {
         let limit =
             if matches!(request, Request::Shard(..)) { shard::COMMAND_BYTES_MAX } else { COMMAND_BYTES_MAX };
         let mut request = self.machine.with_schedules(&origin, request);
-        let find = |task, rules: &_| self.machine.read(|replica| known(replica, &origin, task, rules));
+        let find =
+            |task, rules: &_| self.machine.read(|replica| known(replica, &origin, task, rules, stamp.at));
         first_instants::plan(&mut request, stamp.at, &find);
         let command = Command { stamp, origin, request }.encode();
         if command.len() > limit {

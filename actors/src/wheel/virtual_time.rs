@@ -92,7 +92,7 @@ impl VirtualLeader {
         self.index += 1;
         let mut request = with_schedules(&self.replica, &origin, request);
         first_instants::plan(&mut request, self.now, &|task, rules| {
-            known(&self.replica, &origin, task, rules)
+            known(&self.replica, &origin, task, rules, self.now)
         });
         let (command, mut records) = (Command { stamp: self.now.into(), origin, request }, Vec::new());
         let response = self.replica.apply(self.index, &command, &mut records);
