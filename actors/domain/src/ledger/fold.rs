@@ -246,6 +246,10 @@ impl Fold<'_> {
         row.define(rules, &definition, now);
         // A task that gets its first schedule later was not followed. Its next instant anchors an interval as well.
         row.created_at = created_at.or(row.created_at).or(next);
+        // A new one-time instant can lie within a pause that is over, but nobody chose to skip it.
+        if matches!(rules.timing, Timing::Once { .. }) && next != row.next {
+            row.pauses.retain(|pause| pause.through > now);
+        }
         row.next = next;
         for predecessor in rules.after.iter().flat_map(|after| &after.tasks) {
             self.task(*predecessor).successors.insert(task);

@@ -6,6 +6,7 @@ use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
+use crate::capability::Capability;
 use crate::command::{Change, Due, NewTask, Replanned};
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
@@ -144,13 +145,16 @@ impl ApplyContext<'_> {
         task_rules::nothing_overdue(current, self.at)?;
         task_rules::check_first_instant_unsettled(current, next, self.stamped)?;
         let version = current.version.saturating_add(1);
+        // The ledger does not count runs, so it would expect an instant that `max_runs` forbids.
+        let is_exhausted = Capability::Verdicts.is_in(self.replica.format())
+            && rules.max_runs.is_some_and(|most| current.runs >= most);
         let event = Event::TaskUpdated {
             slot: current.slot,
             task,
             version,
             rules: Box::new(rules.clone()),
             definition: definition.clone(),
-            next: next.filter(|next| *next > current.settled),
+            next: next.filter(|next| *next > current.settled && !is_exhausted),
         };
         self.record(self.tenant, event);
         self.release_all((self.tenant, task));

@@ -14,7 +14,7 @@ use crate::record::{Hash, Record};
 use crate::start::StartRequest;
 use crate::task::definition::MisfirePolicy;
 use crate::task::state::PauseTerms;
-use crate::task::trigger::AfterCondition;
+use crate::task::trigger::{AfterCondition, IfPast};
 
 const HOUR: i64 = 3_600_000;
 const DAY: i64 = 24 * HOUR;
@@ -118,6 +118,12 @@ impl World {
             .expect("accepted");
     }
 
+    fn redefine(&mut self, task: TaskId, definition: &Definition, next: i64) {
+        let NewTask { rules, definition, next, .. } = new_task(task.0, definition, Some(next));
+        self.client(Request::UpdateTask { task, expected_version: None, rules, definition, next })
+            .expect("saved");
+    }
+
     fn pause_for(&mut self, task: TaskId, reason: &str) {
         let terms = PauseTerms { until: None, reason: Some(reason.into()) };
         self.client(Request::PauseTask { task, terms }).expect("paused");
@@ -219,12 +225,39 @@ fn a_pause_also_excuses_a_schedule_that_is_added_during_it() {
     let mut world = World::with_worker(8);
     let task = world.create(1, &Definition { trigger: Trigger::Manual, ..daily() }, None);
     world.pause_for(task, "not ready");
-    let NewTask { rules, definition, next, .. } = new_task(1, &daily(), Some(DAY));
-    world
-        .client(Request::UpdateTask { task, expected_version: None, rules, definition, next })
-        .expect("saved");
+    world.redefine(task, &daily(), DAY);
     world.now = DAY + HOUR;
     assert_eq!(world.verdicts(task), "excused");
+}
+
+#[test]
+fn a_pause_that_is_over_does_not_excuse_a_time_that_is_set_afterwards() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &daily(), Some(DAY));
+    world.pause_for(task, "not ready");
+    world.now = DAY + 2 * HOUR;
+    world.client(Request::ResumeTask { task }).expect("resumed");
+    world.fire_due(task, &daily());
+
+    let trigger = Trigger::Once { at: Timestamp(DAY + HOUR), if_past: IfPast::Run };
+    let once = Definition { trigger, ..daily() };
+    world.now += HOUR;
+    world.redefine(task, &once, DAY + HOUR);
+    world.fire_due(task, &once);
+    assert_eq!(world.verdicts(task), "excused missing");
+}
+
+#[test]
+fn nothing_is_due_after_an_update_of_a_task_that_has_reached_max_runs() {
+    let mut world = World::with_worker(8);
+    let limited = Definition { max_runs: Some(1), ..daily() };
+    let task = world.create(1, &limited, Some(DAY));
+    world.reach_day(1, &[task]);
+    world.complete_open(task);
+
+    world.redefine(task, &limited, 2 * DAY);
+    world.now = 3 * DAY + HOUR;
+    assert_eq!(world.verdicts(task), "done");
 }
 
 #[test]
