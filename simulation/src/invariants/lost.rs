@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::jitter_of;
@@ -103,9 +104,10 @@ impl Walk<'_> {
     }
 
     /// A definition's first occurrence is its timetable's first after the record, unless that was already
-    /// settled.
+    /// settled. If the format has verdicts, an update of a task that has reached `max_runs` has none.
     fn begins(&self, place: usize, segment: &Segment, timetable: &Timetable) -> Result<(), String> {
-        let unsettled = |next: &Timestamp| place == 0 || *next > self.last;
+        let is_over = Capability::Verdicts.is_in(segment.format) && self.is_exhausted(segment);
+        let unsettled = |next: &Timestamp| place == 0 || (*next > self.last && !is_over);
         let timing = Rules::of(&segment.definition).timing;
         let first = timetable.first(timing, segment.stamp);
         // The first occurrence was computed from a clock reading before the record's timestamp, and a retried

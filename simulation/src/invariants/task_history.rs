@@ -82,6 +82,8 @@ pub(super) struct Segment {
     pub(super) next: Option<Timestamp>,
     /// The recorded time from which its occurrences are computed.
     pub(super) stamp: Timestamp,
+    /// The cluster's format when it was saved.
+    pub(super) format: u8,
 }
 
 /// A point at which all due occurrences must be settled: the task was updated, paused or deleted.
@@ -195,15 +197,19 @@ pub(super) type TaskHistories = BTreeMap<(TenantId, TaskId), TaskHistory>;
 #[must_use]
 pub(super) fn task_histories(evidence: &Evidence) -> TaskHistories {
     let mut task_histories = TaskHistories::new();
+    let mut format = 0;
     for record in &evidence.records {
+        if let Event::FormatAdopted(version, _) = record.event {
+            format = version;
+        }
         let Some(task) = record.event.task() else { continue };
         let history = task_histories.entry((record.header.tenant, task)).or_default();
-        apply_record(history, record, evidence.committed_at(record));
+        apply_record(history, record, evidence.committed_at(record), format);
     }
     task_histories
 }
 
-fn apply_record(history: &mut TaskHistory, record: &Record, at: u64) {
+fn apply_record(history: &mut TaskHistory, record: &Record, at: u64, format: u8) {
     let event = &record.event;
     match event {
         // A restored task is created and then updated. Its next definition begins with the update.
@@ -239,7 +245,7 @@ fn apply_record(history: &mut TaskHistory, record: &Record, at: u64) {
                 _ => (history.phases.last().is_some_and(|(_, paused)| *paused), record.header.at),
             };
             if let Ok(definition) = definition.open_definition() {
-                history.segments.push(Segment { from: at, definition, next: *next, stamp });
+                history.segments.push(Segment { from: at, definition, next: *next, stamp, format });
             }
             history.phases.push((at, paused));
             history.drop_moves_if_exhausted();
