@@ -232,6 +232,9 @@ capabilities! {
     /// A restore ends the drains of nodes, and the steps of a new run wait no longer than their task would.
     #[doc(hidden)]
     FreshRestores = 25,
+    /// An execution that waits for its turn also waits for a leased attempt that has timed out.
+    #[doc(hidden)]
+    AwaitedOverruns = 25,
 }
 
 impl Capability {

@@ -33,7 +33,7 @@ pub enum LeaseEvent {
     Declined(Arc<str>),
     /// A job that was handed back or set aside is queued early, for a worker that may be able to run it.
     Offered(Arc<str>),
-    /// A leased attempt has timed out. Its retry waits until it has stopped, or its lease has ended.
+    /// A leased attempt has timed out. Its retry, or the next execution, waits until it has stopped or its lease has ended.
     Overran(u64),
 }
 
@@ -112,7 +112,7 @@ impl HandBacks {
 }
 
 impl Execution {
-    /// Whether its running attempt has timed out, and is kept only so that the retry does not run beside it.
+    /// Whether its running attempt has timed out, and is kept only so that no other attempt runs beside it.
     #[must_use]
     pub fn has_overrun(&self) -> bool {
         self.grant().is_some_and(|grant| self.options().overrun_token == Some(grant.token))

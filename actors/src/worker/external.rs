@@ -114,5 +114,8 @@ fn held(open: &Execution) -> Option<(AttemptKey, Duration)> {
 fn begin(open: &Execution, lease: Duration, now: Duration, wall_clock: Timestamp) -> Lease {
     let since = open.grant().map_or(wall_clock, |grant| grant.since);
     let left = open.rules.timeout.0.saturating_sub(wall_clock.since(since).0);
-    Lease { until: now + lease, times_out: now + Duration::from_millis(left), ended: false }
+
+    // An earlier leader may have promised the worker a full lease, and this node's clock may be ahead of that leader's.
+    let promised = if open.has_overrun() { Duration::ZERO } else { lease.min(open.rules.timeout.into()) };
+    Lease { until: now + lease, times_out: now + Duration::from_millis(left).max(promised), ended: false }
 }

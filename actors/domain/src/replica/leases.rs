@@ -40,7 +40,7 @@ const RETURN_DELAY_MAX: Span = Span::minutes(1);
 const ISOLATION_DELAY: Span = Span::minutes(1);
 
 impl Replica {
-    /// Whether a leased attempt is kept after its timeout, because its retry would otherwise run beside it.
+    /// Whether a leased attempt is kept after its timeout, because its retry or the next execution would otherwise run beside it.
     #[must_use]
     pub fn outlasts_timeout(&self, open: &Execution) -> bool {
         let Some(grant) = open.grant().filter(|_| self.supports(Capability::LeaseRules)) else {
@@ -49,7 +49,8 @@ impl Replica {
         let timeout = result_of(open, grant, AttemptOutcome::TimedOut, self.logged);
         let is_retried =
             matches!(execution_rules::report(open, &timeout, self.logged), Event::TaskRetry { .. });
-        open.has_overrun() || is_retried && !Defect::HastyRetry.is_planted()
+        let is_awaited = || self.supports(Capability::AwaitedOverruns) && self.is_awaited(open);
+        open.has_overrun() || (is_retried || is_awaited()) && !Defect::HastyRetry.is_planted()
     }
 }
 

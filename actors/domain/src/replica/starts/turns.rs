@@ -273,6 +273,19 @@ impl Replica {
             || (task.rules.overlap != Overlap::Allow || self.is_serial_load(open)) && !open.is_backlog()
     }
 
+    /// Whether another execution is held because it must not run beside this one.
+    pub(in crate::replica) fn is_awaited(&self, open: &Execution) -> bool {
+        let Some(task) = self.task(open.tenant, open.task) else { return false };
+        let is_held = |other: &Execution| other.stage == Stage::Held;
+        let mut same_key = open.options().key.iter().flat_map(|key| self.with_key(task, key));
+        let has_line = || {
+            self.backlogs.first_in_line(task).is_some()
+                || overlapping(task, &self.executions).any(|it| is_held(it))
+        };
+
+        same_key.any(is_held) || self.waits_for_turn(open, task) && has_line()
+    }
+
     /// Whether an execution has a watermark, and so takes turns whatever its task has become.
     pub(super) fn is_serial_load(&self, open: &Execution) -> bool {
         open.is_load() && self.supports(Capability::RetryRules) && !Defect::OverlappingLoads.is_planted()

@@ -161,6 +161,31 @@ fn an_external_timeout_is_an_ordinary_failure() {
 }
 
 #[test]
+fn the_next_execution_waits_until_an_attempt_that_timed_out_has_stopped() {
+    for (format, overlap, is_kept) in [
+        (25, Overlap::QueueAll, true),
+        (25, Overlap::CancelRunning, true),
+        (25, Overlap::Skip, false),
+        (25, Overlap::Allow, false),
+        (24, Overlap::QueueAll, false),
+    ] {
+        let definition = Definition { overlap, retry: Retry::NONE, ..queued() };
+        let (mut world, task) = in_format(format, || world_with(&definition, 1));
+        let first = lease(&mut world, "suites", "w1", 1)[0];
+        // Under `skip`, nothing waits after this start.
+        drop(world.client(Request::RunTask { task }));
+
+        end(&mut world, first, true);
+        assert_eq!(world.replica.execution(first.0).is_some(), is_kept, "{overlap:?} in format {format}");
+        if is_kept {
+            assert_eq!(lease(&mut world, "suites", "w2", 1), []);
+            end(&mut world, first, false);
+            assert_eq!(lease(&mut world, "suites", "w2", 1).len(), 1);
+        }
+    }
+}
+
+#[test]
 fn only_the_holder_may_report_progress() {
     let (mut world, _) = world_with(&queued(), 1);
     let (execution, token) = lease(&mut world, "suites", "w", 1)[0];
