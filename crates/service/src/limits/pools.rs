@@ -136,7 +136,8 @@ impl<'a> LimitService<'a> {
         found.unwrap_or_default()
     }
 
-    /// Warns of scripts that read the member of a pool without members. Unlike a reference, a variable would just be empty.
+    /// Warns of scripts that read the member of a pool without members, or of two pools with one variable.
+    /// Unlike a reference, the variable would just be empty or wrong.
     pub(crate) fn member_warnings(self, caller: &Caller, definition: &Definition) -> Vec<Warning> {
         let of_steps = definition.action.steps().iter().flat_map(|step| step.resources.keys());
         let pools = BTreeSet::from_iter(definition.resources.keys().chain(of_steps));
@@ -144,17 +145,24 @@ impl<'a> LimitService<'a> {
             definition.action.leaves().filter_map(Action::script).any(|script| script.text.contains(variable))
         };
 
-        let warning = |pool: &String| {
-            let variable = member_variable(pool);
-            let lacks_members =
-                || self.members(caller, &ConcurrencyLimit::Pool(pool.as_str().into())).all.is_empty();
-            (is_read(&variable) && lacks_members()).then(|| {
-                let text = format!(
-                    "a script reads `{variable}`, which is empty while the pool `{pool}` has no `members`"
-                );
-                Warning { is_strict: false, ..Lint::NeverWorks.warning(text) }
-            })
+        let warning = |pool: &&String| {
+            let variable = Some(member_variable(pool)).filter(|variable| is_read(variable))?;
+            let twin = pools.iter().find(|other| *other != pool && member_variable(other) == variable);
+            let problem = match twin {
+                Some(twin) if twin < pool => return None,
+                Some(twin) => format!("stands for both `{pool}` and `{twin}`; rename one of these pools"),
+                None if self
+                    .members(caller, &ConcurrencyLimit::Pool(pool.as_str().into()))
+                    .all
+                    .is_empty() =>
+                {
+                    format!("is empty while the pool `{pool}` has no `members`")
+                }
+                None => return None,
+            };
+            let text = format!("a script reads `{variable}`, which {problem}");
+            Some(Warning { is_strict: false, ..Lint::NeverWorks.warning(text) })
         };
-        pools.into_iter().filter_map(warning).collect()
+        pools.iter().filter_map(warning).collect()
     }
 }

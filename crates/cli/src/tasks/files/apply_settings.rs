@@ -194,8 +194,17 @@ impl SettingsPlan {
         task
     }
 
-    /// Whether a warning about a task concerns a notification or a calendar that is about to be written.
+    /// Whether a warning about a task concerns a pool, a notification or a calendar that is about to be written.
     pub(crate) fn resolves(&self, task: &Value, warning: &str) -> bool {
+        let gets_members = |pool: &Setting| {
+            pool.id.kind == SettingKind::Pool
+                && !pool.body["members"][0].is_null()
+                && warning.contains(&format!("the pool `{}` has no `members`", pool.id.name))
+        };
+        if self.writes().any(gets_members) {
+            return true;
+        }
+
         let Some((pointer, _)) = warning.split_once(':') else { return false };
         let name = task.pointer(pointer).and_then(Value::as_str);
         self.writes().filter(|setting| name == Some(&*setting.id.name)).any(|setting| match setting.id.kind {
