@@ -289,6 +289,7 @@ fn condition(rule: &Rule) -> String {
     let bound = bound(rule);
     match &rule.extension.within {
         Some(within) => format!("{bound} within {within}"),
+        None if rule.extension.short == Some(true) && rule.alert.limit.is_none() => "short duration".into(),
         None if rule.extension.short == Some(true) => format!("{bound}, or short"),
         None => bound,
     }

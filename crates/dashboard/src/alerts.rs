@@ -192,7 +192,9 @@ fn about(rule: &AnyAlertRule) -> String {
             rule.within.map(|within| format!(", also by the trend of the next {within}")).unwrap_or_default();
         if rule.is_duration {
             let short = if rule.is_on_short_runs() { ", and not unusually short" } else { "" };
-            let limit = rule.longest().map_or(USUAL.into(), |longest| format!("at most {longest}{short}"));
+            let limit = rule
+                .longest()
+                .map_or("not unusually short".into(), |longest| format!("at most {longest}{short}"));
             return format!("Duration of each run{of}: {limit}{within}");
         }
         let step = rule.step.as_ref().map(|step| format!(" of step {step}")).unwrap_or_default();

@@ -3,7 +3,7 @@
 //! Free space is a saw-tooth: it falls steadily, and compaction and pruning return much of it. The slope of a
 //! tooth says nothing, so the rate is taken from the envelope. A period is split into thirds, and the rate is
 //! the slowest fall between their peaks and between their troughs. A single large file causes only one fall,
-//! and so no rate.
+//! and so no rate. For a result, only the values nearest to its limit count, so that small weekend runs hide no trend.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -70,13 +70,13 @@ impl DiskHistory {
         let recent = RECENT_PERIODS.into_iter().filter_map(|period| {
             let (earlier, recent) = samples.split_at(samples.partition_point(|(at, _)| *at + period < *last));
             // A short period can lie within one tooth. It counts only once it stays below every earlier trough.
-            trend(recent, earlier.iter().map(|(_, free)| *free).min()?)
+            disk_trend(recent, earlier.iter().map(|(_, free)| *free).min()?)
         });
-        recent.chain(trend(&samples, u64::MAX)).min().unwrap_or(Forecast::Steady)
+        recent.chain(disk_trend(&samples, u64::MAX)).min().unwrap_or(Forecast::Steady)
     }
 }
 
-/// When the distance of a value from its limit will reach zero, by the same trend. The distances are from the oldest.
+/// When the distance of a value from its limit will reach zero, by the trend of its troughs. The distances are from the oldest.
 pub(super) fn time_to_limit(distances: &[(Timestamp, f64)]) -> Option<Span> {
     let first = distances.first()?.0;
     let last = distances.last()?.0;
@@ -85,29 +85,35 @@ pub(super) fn time_to_limit(distances: &[(Timestamp, f64)]) -> Option<Span> {
         (at.since(first).into(), (distance / largest * DISTANCE_UNITS) as u64)
     };
 
-    let Forecast::Filling { full_in, .. } = trend(&Vec::from_iter(distances.iter().map(sample)), u64::MAX)?
-    else {
-        return None;
-    };
+    let samples = Vec::from_iter(distances.iter().map(sample));
+    let Forecast::Filling { full_in, .. } = trough_trend(thirds(&samples)?, u64::MAX)? else { return None };
     // Noise always has some slope, which would reach any limit in the end.
     (distances.len() >= TREND_POINTS_MIN && full_in.0 / REACH_FACTOR <= last.since(first).0)
         .then_some(full_in)
 }
 
-/// Forecasts from a period, if its peaks and troughs fall and the last peak is below `ceiling`.
-fn trend(samples: &[Sample], ceiling: u64) -> Option<Forecast> {
+fn thirds(samples: &[Sample]) -> Option<[&[Sample]; 3]> {
     let start = samples.first()?.0;
     let third = samples.last()?.0.saturating_sub(start) / 3;
     let place = |thirds: u32| samples.partition_point(|(at, _)| *at < start + third * thirds);
-    let thirds = [&samples[..place(1)], &samples[place(1)..place(2)], &samples[place(2)..]];
+    Some([&samples[..place(1)], &samples[place(1)..place(2)], &samples[place(2)..]])
+}
+
+/// Forecasts from a period, if its peaks and troughs fall and the last peak is below `ceiling`.
+fn disk_trend(samples: &[Sample], ceiling: u64) -> Option<Forecast> {
+    let thirds = thirds(samples)?;
     let peaks = thirds.map(|third| third.iter().copied().max_by_key(|(_, free)| *free));
-    let troughs = thirds.map(|third| third.iter().copied().min_by_key(|(_, free)| *free));
+    peaks[2].filter(|(_, last_peak)| *last_peak < ceiling)?;
+
     // The boundary of a third can cut a tooth, which distorts the peaks or the troughs but rarely both.
-    let rate = fall_per_hour(peaks)?.min(fall_per_hour(troughs)?);
-    let (_, last_peak) = peaks[2]?;
-    if rate == 0 || last_peak >= ceiling {
-        return None;
-    }
+    trough_trend(thirds, fall_per_hour(peaks)?)
+}
+
+/// Forecasts from the troughs of a period, if they fall.
+fn trough_trend(thirds: [&[Sample]; 3], rate_max: u64) -> Option<Forecast> {
+    let troughs = thirds.map(|third| third.iter().copied().min_by_key(|(_, free)| *free));
+    let rate = Some(fall_per_hour(troughs)?.min(rate_max)).filter(|rate| *rate > 0)?;
+
     // The disk is full when a trough reaches zero, not a peak.
     let (_, last_trough) = troughs[2]?;
     let full_in = Span(narrow(u128::from(last_trough) * HOUR_MS / u128::from(rate)));

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use escapement_actors::host_samples::HostSample;
 use escapement_domain::words::Words;
 use escapement_formats::json::{Field, Node, ValidationError, read_object};
+use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
 use super::input::READ_ONLY;
 use super::result_input::number;
 use super::thresholds::Reading;
-use super::{AlertRule, ResultRule};
+use super::{AlertRule, AlertService, AnyAlertRule, ResultRule};
 use crate::agents::samples::listed;
+use crate::caller::Caller;
 use crate::notifications::input::TaskScope;
 
 /// A metric that hosts report.
@@ -98,6 +100,26 @@ impl HostRule {
             listed(&Vec::from_iter(hosts.iter().map(|(name, it)| format!("{} on {name}", self.shown(*it)))))?;
         let text = format!("the {} is {worst}; it should be {}", self.subject(), self.bound());
         Some(Reading { is_violated: violations > 0, text })
+    }
+}
+
+impl AlertService<'_> {
+    /// The status warning for rules on hosts in a tenant that has none.
+    pub(crate) fn hostless_warning(self, caller: &Caller) -> Option<String> {
+        caller.may(Permission::Read).ok()?;
+        let rules = self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant())?;
+            if replica.agents().of(tenant).any(|(_, agent)| !agent.is_revoked) {
+                return None;
+            }
+            let on_hosts = replica.alerts().of(tenant).filter(|(_, stored)| {
+                matches!(AnyAlertRule::from_stored(&stored.rule), Ok(AnyAlertRule::Host(_)))
+            });
+            listed(&Vec::from_iter(on_hosts.map(|(name, _)| name.to_string())))
+        })?;
+        Some(format!(
+            "these alert rules watch nothing, because the tenant has no agents: {rules}. `disk_free` watches the disks of nodes"
+        ))
     }
 }
 

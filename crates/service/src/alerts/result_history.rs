@@ -62,8 +62,8 @@ pub struct ResultPoint {
 #[derive(Default)]
 struct Replay {
     baseline: Baseline,
-    /// The position of the finding that is not resolved.
-    open: Option<usize>,
+    /// The position of the finding that is not resolved, and whether it is severe.
+    open: Option<(usize, bool)>,
 }
 
 impl Replay {
@@ -204,18 +204,18 @@ impl<'a> AlertService<'a> {
                 rule.remember(&mut replay.baseline, &old, false);
             }
 
-            match (replay.violation(rule, sample), replay.open) {
-                (Some(reason), None) if found.len() < FINDINGS_MAX => {
-                    let finding =
-                        AlertFinding { about: Some((sample.task, sample.execution)), reason: reason.into() };
-                    replay.open = Some(found.len());
-                    found.push(BacktestFinding { from: sample.finished_at, to, finding });
-                }
-                (None, Some(open)) => {
-                    found[open].to = sample.finished_at;
-                    replay.open = None;
-                }
-                _ => {}
+            let is_severe = rule.is_severe(sample, &replay.baseline);
+            let violation = replay.violation(rule, sample);
+            if let Some((open, _)) =
+                replay.open.take_if(|(_, was_severe)| violation.is_none() || is_severe && !*was_severe)
+            {
+                found[open].to = sample.finished_at;
+            }
+            if let Some(reason) = violation.filter(|_| replay.open.is_none() && found.len() < FINDINGS_MAX) {
+                let finding =
+                    AlertFinding { about: Some((sample.task, sample.execution)), reason: reason.into() };
+                replay.open = Some((found.len(), is_severe));
+                found.push(BacktestFinding { from: sample.finished_at, to, finding });
             }
         }
         Ok(found)

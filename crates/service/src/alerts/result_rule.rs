@@ -237,10 +237,17 @@ impl ResultRule {
         baseline.is_last_accepted = is_accepted;
     }
 
-    /// Whether a sample violates a rule with limits, whatever the trend is.
-    pub(super) fn is_beyond_limits(&self, sample: &Sample) -> bool {
+    /// Whether a sample is a violation that an alert about a forecast or a long run must not hide.
+    pub(super) fn is_severe(&self, sample: &Sample, baseline: &Baseline) -> bool {
+        let Ok(value) = sample.value else { return self.within.is_some() };
         let [low, high] = self.limits();
-        !sample.value.is_ok_and(|it| low.is_none_or(|low| it >= low) && high.is_none_or(|high| it <= high))
+        if self.within.is_some() {
+            return low.is_some_and(|low| value < low) || high.is_some_and(|high| value > high);
+        }
+        self.is_duration
+            && self.can_compare(baseline)
+            && value < self.usual_range(baseline).low
+            && self.read(sample, baseline).is_violated
     }
 
     /// Whether a number can be judged.
@@ -264,7 +271,7 @@ impl ResultRule {
             }
             _ if self.needs_baseline() && self.can_compare(baseline) => {
                 let usual = self.usual_range(baseline);
-                let is_unusual = value < usual.low || value > usual.high && !self.has_limits();
+                let is_unusual = value < usual.low || value > usual.high && !self.is_duration;
                 let is_noise = self.is_duration && (value - usual.median).abs() < DURATION_MARGIN_MIN_SECONDS;
                 (is_unusual && !is_noise, format!("; the baseline is {}", self.text_of(usual.median)))
             }
@@ -302,7 +309,8 @@ impl ResultRule {
         let range = UsualRange::of(&mut values, self.spreads);
 
         // After a long alert, most stored results are the wrong ones. The value that resolved it tells them apart.
-        match baseline.values.back() {
+        // A rule on durations also accepts one slow run, which must not become the baseline.
+        match baseline.values.back().filter(|_| !self.is_duration) {
             Some((_, last)) if baseline.is_last_accepted && !range.contains(*last) => {
                 values.retain(|value| (value - last).abs() <= (value - range.median).abs());
                 UsualRange::of(&mut values, self.spreads)
@@ -387,7 +395,13 @@ mod tests {
         let short = r#"{"figure": "duration", "short": true}"#;
         let found = judge_nights(short, &[600.0, 640.0, 590.0, 4.0]).violation();
         assert_eq!(found.as_deref(), Some("the duration was 4s; the baseline is 10m"));
-        for usual in [&[600.0, 640.0, 590.0, 400.0][..], &[0.5, 0.5, 0.5, 0.01], &[600.0, 4.0]] {
+        for usual in [
+            &[600.0, 640.0, 590.0, 400.0][..],
+            &[600.0, 640.0, 590.0, 5_000.0],
+            &[600.0, 640.0, 590.0, 5_000.0, 600.0],
+            &[0.5, 0.5, 0.5, 0.01],
+            &[600.0, 4.0],
+        ] {
             assert!(!judge_nights(short, usual).is_violated, "{usual:?}");
         }
     }
@@ -411,6 +425,10 @@ mod tests {
         assert!(judge_nights(&rule(r#""below": 30"#, "7d"), &falling).is_violated);
         let one_step = [50.0, 50.0, 50.0, 50.0, 50.0, 50.0, 90.0, 90.0, 90.0];
         assert!(!judge_nights(&rule(r#""above": 100"#, "7d"), &one_step).is_violated);
+
+        let size = |night: u32| if night % 7 < 5 { f64::from(600 + 15 * night) } else { 100.0 };
+        let with_weekends = Vec::from_iter((0..23).map(size));
+        assert!(judge_nights(&rule(r#""above": 1000"#, "7d"), &with_weekends).is_violated);
     }
 
     fn rule(fields: &str) -> ResultRule {

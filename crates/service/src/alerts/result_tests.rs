@@ -179,3 +179,23 @@ async fn each_item_of_a_step_has_its_own_baseline_and_a_missing_step_alerts() {
     let expected = "raised: `/bytes` of step `dupm` is missing: the run succeeded without that step";
     assert_eq!(scene.check().await, ["settled: the rule was replaced", expected]);
 }
+
+#[actix_web::test]
+async fn an_alert_about_a_long_run_hides_no_short_one() {
+    let mut scene = Scene::start(noop(), json!({})).await;
+    let short =
+        any_alert(json::parse(br#"{"figure": "duration", "short": true, "limit": "3m"}"#).expect("JSON"))
+            .expect("valid");
+    scene.node.service.alert_service().put_any_alert(&scene.ada, "size", short).await.expect("saved");
+
+    for seconds in [60, 60, 60, 200, 2, 2] {
+        let execution = scene.begin().await;
+        scene.node.advance(seconds * 1_000);
+        scene.succeed(execution, &json!({}));
+    }
+    let mut events = scene.check().await;
+    events.retain(|event| event.starts_with("raised"));
+    let raised = ["3m20s; the maximum is 3m", "2s; the baseline is 1m"];
+    assert_eq!(events, raised.map(|it| format!("raised: the duration was {it}")));
+    assert_eq!(scene.check_as_new_leader().await, [""; 0]);
+}

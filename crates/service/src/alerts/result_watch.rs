@@ -239,20 +239,13 @@ impl RuleCheck<'_> {
         let mut earlier = EarlierSamples::new();
         for (item, samples) in self.new_samples(task).await? {
             let Some(last) = samples.last() else { continue };
-            let alert = match open.remove(&item) {
-                // A forecast must not hide the event of which it warned.
-                Some((execution, Some(raised)))
-                    if rule.within.is_some()
-                        && !rule.is_beyond_limits(&raised)
-                        && let Some(breach) = samples.iter().position(|it| rule.is_beyond_limits(it)) =>
-                {
-                    let reason = "the forecast is replaced by a new alert, because the limit is violated now";
-                    self.submit(execution, self.settlement(execution, reason)).await?;
-                    self.raise_first_violation(&samples[breach..], &mut earlier).await?
-                }
-                Some(alert) => Some(alert),
+            let mut alert = match open.remove(&item) {
                 None => self.raise_first_violation(&samples, &mut earlier).await?,
+                raised => raised,
             };
+            if let Some(raised) = alert {
+                alert = self.replace_if_severe(raised, &samples, &mut earlier).await?;
+            }
             // Only the last result resolves, so a task that alternates quickly causes few events.
             if let Some(alert) = alert
                 && !self.resolve(&alert, last, &mut earlier).await?
@@ -326,6 +319,29 @@ impl RuleCheck<'_> {
             return Ok(Some((sample.execution, Some(sample.clone()))));
         }
         Ok(None)
+    }
+
+    /// A forecast must not hide the event of which it warned, nor a long run a short one. Returns the alert that is raised now.
+    async fn replace_if_severe(
+        &self,
+        alert: OpenAlert,
+        samples: &[Sample],
+        earlier: &mut EarlierSamples,
+    ) -> Result<Option<OpenAlert>, ServiceError> {
+        let rule = &self.watched.rule;
+        let (execution, Some(raised)) = &alert else { return Ok(Some(alert)) };
+        let baseline = self.baseline_before(raised, &raised.item, earlier).await?;
+        let severe = samples.iter().position(|it| rule.is_severe(it, &baseline));
+        let Some(severe) = severe.filter(|_| !rule.is_severe(raised, &baseline)) else {
+            return Ok(Some(alert));
+        };
+
+        let reason = match rule.within {
+            Some(_) => "the forecast is replaced by a new alert, because the limit is violated now",
+            None => "the alert is replaced by a new one, because a later run was too short",
+        };
+        self.submit(*execution, self.settlement(*execution, reason)).await?;
+        self.raise_first_violation(&samples[severe..], earlier).await
     }
 
     /// Resolves an alert if a result is in order again, and returns whether it did.

@@ -159,6 +159,7 @@ impl<'a> SecretService<'a> {
         let (mut status, keys) =
             futures::join!(self.cluster_service().group_status(), self.master_key_status(STATUS_TIMEOUT));
         status.own_warnings.extend(self.alert_service().disk_warning(caller, &status));
+        status.own_warnings.extend(self.alert_service().hostless_warning(caller));
         if caller.may(Permission::ManageCluster).is_ok() {
             status.own_warnings.extend(self.alert_service().held_disk_warning(&status));
         }
