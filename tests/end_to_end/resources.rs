@@ -115,6 +115,41 @@ fn each_run_keeps_one_member_of_a_pool_through_its_steps() {
 }
 
 #[test]
+fn a_call_that_needs_more_shares_keeps_the_member_of_its_caller() {
+    let development = Development::start();
+    let api = development.api();
+    cli(&api, "pool put staging --members a,b,c");
+    let script = "test \"$ESCAPEMENT_RUN_MEMBER_STAGING\" = a";
+    api.create(&json!({ "name": "load", "resources": { "staging": 2 }, "script": script }));
+    let steps = json!([{ "name": "deploy", "script": script }, { "name": "test", "call": "load" }]);
+    api.create(&json!({ "name": "release", "resources": { "staging": 1 }, "steps": steps }));
+
+    cli(&api, "task run release --wait");
+    assert!(cli(&api, "run show release").contains("staging=a"));
+}
+
+#[test]
+fn new_members_do_not_end_a_drain() {
+    let development = Development::start();
+    let api = development.api();
+    for (options, capacity) in
+        [("--members a,b", 2), ("--members a,b,c", 3), ("--capacity 0", 0), ("--members a,c", 0)]
+    {
+        cli(&api, &format!("pool put staging {options}"));
+        assert_eq!(api.get("/api/pools/staging")["capacity"], capacity, "{options}");
+    }
+}
+
+#[test]
+fn status_warns_of_a_rule_on_hosts_without_any_host() {
+    let development = Development::start();
+    let api = development.api();
+    cli(&api, "alert put memory --metric host_memory_free --threshold 1");
+    let status = run_cli(&api, &["status"], None);
+    assert!(format!("{status:?}").contains("has no agents: memory"), "{status:?}");
+}
+
+#[test]
 fn a_retry_that_keeps_a_step_is_refused_while_its_member_is_taken() {
     let development = Development::start();
     let api = development.api();

@@ -110,8 +110,15 @@ impl ApplyContext<'_> {
         let Some(claims) = &open.rules.claims else { return };
         let earlier = open.options().members.as_deref();
 
+        // A call that needs more shares than its callers hold still works on their member.
+        let is_inherited = |name: &str| {
+            let mut of_callers =
+                self.replica.callers_from(open.caller()).filter_map(|run| run.options().members.as_ref());
+            of_callers.any(|members| members.contains_key(name))
+        };
+
         let mut members = Members::new();
-        for name in claims.resources.keys() {
+        for name in claims.resources.keys().filter(|name| !is_inherited(name)) {
             let pool = self.replica.queue.limit(open.tenant, &ConcurrencyLimit::Pool(name.clone()));
             let Some(pool) = pool.filter(|pool| !pool.members().is_empty()) else { continue };
             self.charge(VISIT_COST * pool.holders.len());

@@ -43,7 +43,7 @@ pub(crate) enum PoolCommand {
     Put {
         #[command(flatten)]
         pool: PoolName,
-        /// The number of shares in the pool [default: the number of --members]
+        /// The number of shares in the pool [default: the number of --members, unless the capacity was lowered]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
         #[arg(required_unless_present = "members")]
         capacity: Option<u32>,
@@ -121,8 +121,13 @@ impl PoolCommand {
             Self::Put { pool, capacity, members } => {
                 // Nodes of earlier releases do not know `members`.
                 let mut body = json!({ "capacity": capacity });
-                if let Some(members) = members {
-                    body["members"] = members.into_iter().filter(|name| !name.is_empty()).collect();
+                if let Some(mut members) = members {
+                    members.retain(|name| !name.is_empty());
+                    if capacity.is_none() && !members.is_empty() {
+                        let lowered = lowered_capacity(&pool, client).await?;
+                        body["capacity"] = json!(lowered.map(|lowered| members.len().min(lowered)));
+                    }
+                    body["members"] = json!(members);
                 }
                 let request = Request::put(pool.path()).with_fresh_key()?.json(&body)?;
                 screen.response(&client.execute(&request).await?, |pool: &Pool, _| {
@@ -237,6 +242,17 @@ fn pool_sheet(pool: &Pool, zone: Zone) -> String {
     sheet.line("version", pool.version.to_string());
     sheet.line("changed", exact_time(&pool.updated_at, zone));
     format!("{sheet}{}{}", holders("HELD BY", &pool.held_by), holders("QUEUED", &pool.waiting_by))
+}
+
+/// The capacity of a pool that is drained, or that does not use all of its members.
+async fn lowered_capacity(pool: &PoolName, client: &Client) -> Result<Option<usize>, Failure> {
+    let response = match client.execute(&Request::get(pool.path())).await {
+        Err(Failure::Refused(problem)) if problem.status == 404 => return Ok(None),
+        response => response?,
+    };
+    let capacity = response.parse::<Pool>()?.capacity.capacity as usize;
+    let members = response.parse::<PoolExtension>()?.members.len();
+    Ok((capacity < members.max(1)).then_some(capacity))
 }
 
 /// A table of a pool's members after an empty line, or nothing if it has none.

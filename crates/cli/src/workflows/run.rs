@@ -296,6 +296,12 @@ fn sheet(
     sheet.line("id", &run.id);
     sheet.line("task", &run.task_id);
     sheet.line("status", with_summary(run.status.as_str(), step_summary(run)));
+    // No step explains the failure of a run that could not start.
+    if !run.steps.iter().any(|step| step.error.is_some()) {
+        sheet.line("error", or_empty(&first.and_then(|first| first.error.as_deref())));
+    }
+    let members = options.members.iter().map(|(pool, member)| format!("{pool}={member}"));
+    sheet.line("members", Vec::from_iter(members).join(", "));
     sheet.line("narrowed to", host_names(&options.narrowed_to, NAMES_IN_LINE_MAX));
     sheet.line("started", exact_time(&run.started_at, zone));
     sheet.line("finished", exact_time(&run.finished_at, zone));

@@ -30,7 +30,7 @@ impl WorkflowService<'_> {
             };
             let reason = format!(
                 "the steps that this retry keeps have worked on `{member}` of the pool `{pool}`, and {obstacle}; \
-                 {advice}repeat all steps with `--from`, or start a new run"
+                 {advice}start a new run, or repeat all steps with `--from` if they all follow one step"
             );
             return Err(ServiceError::Unprepared { reason });
         }
