@@ -200,6 +200,12 @@ impl RestoreCommand {
                     Capability::TokenOffset.since()
                 ));
             }
+            if state.supports(Capability::TokenOffset) && state.agents().iter().len() > 0 {
+                note(
+                    "note: work that several hosts could run is held for its `lost_after` (10 minutes by default), \
+                     because a host that this backup does not know may still run an earlier attempt",
+                );
+            }
             rewound = Rewound { credentials: credentials_of(state), watermarks: watermarks_of(state) };
             relocations(peers, &config.cluster, state)
         };

@@ -127,6 +127,34 @@ fn a_restore_names_the_watermarks_that_it_rewinds_and_new_work_starts_at_once() 
     }
 }
 
+#[test]
+fn a_restored_cluster_says_why_work_on_hosts_is_held_or_lacks_its_artifact() {
+    let mut cluster = Cluster::start(1);
+    let api = cluster.any();
+    let _agent = Agent::join(&cluster, "web-1", &join_token(&api));
+    api.create(&json!({ "name": "job", "hosts": { "match": { "role": "web" } }, "action": { "type": "process", "shell": "true" } }));
+    let steps = json!([
+        { "name": "build", "action": { "type": "process", "shell": "echo 1 > file", "artifacts": ["file"] } },
+        { "name": "gate", "approval": {} },
+        { "name": "deploy", "action": { "type": "process", "shell": "true" } },
+    ]);
+    let release =
+        api.create_id(&json!({ "name": "release", "hosts": { "names": ["web-1"] }, "steps": steps }));
+    let release = run(&api, &release);
+    until("the approval waits", || !items(&api.get("/api/approvals")).is_empty());
+    let file = cluster.scratch_dir().join("one.backup").display().to_string();
+    backup(&api, &file).expect(0);
+
+    cluster.kill(1);
+    restore(&mut cluster, &file, &[]);
+    run_cli(&api, &["approve", "release", "--yes"], None).expect(0);
+    let error = text(&await_status(&api, &release, "failed"), "error");
+    assert!(error.contains("restored from a backup without files"), "{error}");
+
+    let started = run_cli(&api, &["task", "run", "job"], None).expect(0);
+    assert!(started.err.contains("from before the restore"), "{started:?}");
+}
+
 /// Changes the first letter of a text in a backup's events, and corrects the checksums of the file.
 fn with_changed_event(mut file: Vec<u8>, text: &[u8]) -> Vec<u8> {
     const EVENTS: u8 = 3;

@@ -4,6 +4,8 @@
 //! then stops for good.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::time::Duration;
 
 use actix_web::http::header::ContentType;
 use actix_web::web::Data;
@@ -19,7 +21,7 @@ use escapement_security::TokenError;
 use escapement_security::agent_credentials::AgentKey;
 use escapement_service::ServiceError;
 use escapement_service::agents::gateway::{AuthenticatedAgent, JoinRequest, is_unknown_agent};
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -27,6 +29,9 @@ use crate::middleware::entry::Shared;
 use crate::openapi::parameters::ExecutionInPath;
 use crate::problem::Problem;
 use crate::request::{Content, Report};
+
+/// How long the response to a download waits for the file. An agent gives a node 30 seconds.
+const FIRST_CHUNK_WAIT: Duration = Duration::from_secs(25);
 
 type HandlerResult = Result<HttpResponse, Problem>;
 
@@ -227,6 +232,13 @@ pub(crate) async fn download_input(report: Report, request: HttpRequest) -> Hand
     let input = report.call.segment("number").parse().ok().and_then(|number| inputs.into_iter().nth(number));
     let InputArtifact { path, content, .. } =
         input.ok_or_else(|| Problem::not_found("there is no such input"))?;
+
+    // Only a response that has not begun can say why a file is lost.
+    let mut content = content.peekable();
+    if let Ok(Some(Err(error))) = tokio::time::timeout(FIRST_CHUNK_WAIT, Pin::new(&mut content).peek()).await
+    {
+        return Err(Problem::not_found(error.clone()));
+    }
     let content = content.map_err(move |error| {
         tracing::warn!(path, error, "aborted an agent's download of an artifact");
         std::io::Error::other(error)

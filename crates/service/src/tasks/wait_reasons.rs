@@ -300,6 +300,14 @@ fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, St
             let (reason, detail) = parked(replica.execution(callee)?, replica)?;
             Some((reason, format!("waiting for the execution that it called, {callee}, which is {detail}")))
         }
+        Stage::Retrying { until }
+            if replica
+                .restored_at(open.tenant)
+                .is_some_and(|at| at.plus(open.rules.silence_timeout()) == until) =>
+        {
+            let cause = "a host may still run an attempt from before the restore or import";
+            Some(("retry", format!("held until {until}, because {cause} (lost_after)")))
+        }
         Stage::Retrying { .. } if let Some((host, until)) = replica.awaited_host(open) => {
             Some(("retry", format!("waiting until {until} at most for `{host}`, which is unavailable")))
         }
