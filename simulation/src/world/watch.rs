@@ -79,9 +79,9 @@ pub(super) async fn settle(world: &Rc<World>) {
     if world.shard.is_none() {
         world.check_host_output().await;
     }
-    world.erase_deleted().await;
+    let unerased = world.erase_deleted().await;
     world.compare_states();
-    world.compare_histories().await;
+    world.compare_histories(&unerased).await;
 }
 
 fn deadline_of(task: &Task) -> Option<Timestamp> {
@@ -262,9 +262,11 @@ impl World {
     }
 
     /// Erases the copies of refused tenants, as the binary does in the background. Until then, each node has the rows
-    /// that it happened to write before the deletion.
-    async fn erase_deleted(&self) {
+    /// that it happened to write before the deletion. Returns the nodes on which that failed: a real node would first
+    /// salvage a damaged file, but simulated files have no quarantine.
+    async fn erase_deleted(&self) -> Vec<NodeId> {
         let deletions = self.ledger.borrow().state().deletions().clone();
+        let mut unerased = Vec::new();
         for (id, ready) in self.members() {
             let Some(NodeHandles { projections, .. }) = ready else { continue };
             for (tenant, deletion) in &deletions {
@@ -279,13 +281,15 @@ impl World {
                     id,
                     &format!("node {id} cannot erase tenant {}: {problem}", tenant.0),
                 );
+                unerased.push(id);
             }
         }
+        unerased
     }
 
     /// Compares the members' histories with each other and with the records, and each member's read models
     /// with a rebuild from its event log.
-    async fn compare_histories(self: &Rc<Self>) {
+    async fn compare_histories(self: &Rc<Self>, unerased: &[NodeId]) {
         self.over.set(true);
         let mut first: Option<(NodeId, BTreeMap<String, String>)> = None;
         for (id, ready) in self.members() {
@@ -297,7 +301,7 @@ impl World {
                 self.pause(1).await;
             }
             let is_intact = self.check_event_log(id, &projections);
-            if !is_intact {
+            if !is_intact || unerased.contains(&id) {
                 continue;
             }
             let mut query_results = match self.results_with_rollups(&projections).await {
