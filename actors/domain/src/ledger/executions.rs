@@ -36,7 +36,17 @@ impl Fold<'_> {
                 self.fail(task, execution, Status::TimedOut, is_absence(cause).then_some(Cause::NoHost));
             }
             Event::TaskLost { execution, .. } => self.fail(task, execution, Status::Lost, None),
-            Event::TaskCancelled { execution, cause, .. } => self.cancel(task, execution, cause),
+            Event::TaskCancelled { execution, cause, ref ended, .. } => {
+                // A workflow is started and ended by the cluster, although none of its steps has found a host.
+                if matches!(cause, CancelCause::HostUnavailable { .. }) && ended.is_some() {
+                    self.task(task)
+                        .open
+                        .get_mut(&execution)
+                        .into_iter()
+                        .for_each(|run| run.has_started = false);
+                }
+                self.cancel(task, execution, cause);
+            }
             _ => {}
         }
     }
@@ -203,11 +213,7 @@ impl Fold<'_> {
         let cause = match cause {
             CancelCause::Superseded => Some(Cause::Overlap.under(self.task(task).misfire)),
             CancelCause::OwnerDisabled { .. } => Some(Cause::OwnerDisabled),
-            CancelCause::HostUnavailable { .. } => {
-                // A workflow is started by the cluster, although none of its steps has found a host.
-                self.task(task).open.get_mut(&execution).into_iter().for_each(|run| run.has_started = false);
-                Some(Cause::NoHost)
-            }
+            CancelCause::HostUnavailable { .. } => Some(Cause::NoHost),
             CancelCause::MonitorReset { .. } if let Some(outcome) = self.task(task).current_pause() => {
                 return self.end(task, execution, |_| outcome);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::agent::{Hosts, IfOffline};
 use crate::codec::{CodecError, Since};
 use crate::deadline::Deadline;
 use crate::execution::failure::Failure;
@@ -488,4 +489,22 @@ fn a_year_of_successes_takes_less_than_16_bytes_each() {
     let bytes: usize =
         rows.map(|(key, value)| key.to_bytes().len() + value.map_or(0, |value| value.len())).sum();
     assert!(bytes < 365 * 16, "{bytes}");
+}
+
+#[test]
+fn an_occurrence_whose_host_was_lost_during_its_attempt_has_failed_and_is_not_missing() {
+    let hosts = Hosts { if_offline: IfOffline::Skip, ..agents::one() };
+    let definition = Definition { trigger: daily().trigger, ..agents::on(hosts) };
+    let mut world = World::with_agents("a", &definition);
+    let task = TaskId(1);
+    world.redefine(task, &definition, DAY);
+
+    world.reach_day(1, &[task]);
+    let attempt = world.attempt_on("a");
+    world.connect("a", false);
+    world.silence(attempt);
+    assert_eq!(status_of_last(&world, task), Some(Status::Cancelled));
+
+    world.reach_day(2, &[task]);
+    assert_eq!(world.verdicts(task), "failed missing");
 }
