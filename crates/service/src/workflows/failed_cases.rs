@@ -55,7 +55,7 @@ impl<'a> WorkflowService<'a> {
         let prepared = self.narrowed_reopening(caller, &run, from, as_of).await;
         self.reopen(caller, &run, self.execution_service().refuse_made_up(caller, &run).and(prepared), as_of)
             .await?;
-        self.whole_run(caller, id).await
+        self.changed_run(caller, id).await
     }
 
     #[boxed('a)]

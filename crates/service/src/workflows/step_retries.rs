@@ -73,7 +73,7 @@ impl<'a> WorkflowService<'a> {
         let is_workflow = self.is_workflow(&row);
         if from.is_none() && (!is_workflow || self.chain_started_by(caller, &row).await?.is_some()) {
             self.retry_run(caller, id).await?;
-            return self.whole_run(caller, id).await;
+            return self.changed_run(caller, id).await;
         }
         self.execution_service().may_control(caller, &row)?;
         let from = match from {
@@ -85,7 +85,7 @@ impl<'a> WorkflowService<'a> {
         };
         let from = self.execution_service().refuse_made_up(caller, &row).and(from);
         self.reopen_workflow(caller, &row, from, as_of).await?;
-        self.whole_run(caller, id).await
+        self.changed_run(caller, id).await
     }
 
     /// Retries the run of a step, and returns the run's execution. The step gets a new execution there.

@@ -21,7 +21,7 @@ use escapement_security::Permission;
 
 use super::WorkflowService;
 use super::runs::{RunStatus, RunView};
-use crate::caller::Caller;
+use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::{EventQuery, ExecutionQuery, ExecutionRow};
 
@@ -201,7 +201,17 @@ impl<'a> WorkflowService<'a> {
         self.may_control_run(caller, &row).await?;
         let committed = self.execute(caller, Intent::Shared(Request::CancelRun { run: id })).await?;
         self.await_folded(committed.index).await?;
-        self.whole_run(caller, id).await
+        self.changed_run(caller, id).await
+    }
+
+    /// Reads a run whose change this node has folded. It asks no leader, because the error for a missing leader
+    /// tells the client that nothing was done, and that it should repeat the change.
+    pub(super) async fn changed_run(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<WholeRun, ServiceError> {
+        self.whole_run(&Caller { consistency: Consistency::Local, ..caller.clone() }, id).await
     }
 
     /// The executions that count for the steps and matrix items of a run, across its rounds, in the order of
