@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use escapement_domain::agent::AgentReport;
 use escapement_domain::agent::protocol::{
-    AttemptReport, Chunk, MESSAGE_BYTES_MAX, Stream, SyncRequest, SyncResponse,
+    AttemptReport, Chunk, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Stream, SyncRequest, SyncResponse,
 };
 use escapement_domain::codec;
 use escapement_domain::command::{Programs, WorkerCapabilities};
@@ -251,26 +251,65 @@ fn a_flipped_bit_in_the_journal_neither_repeats_an_attempt_nor_goes_unnoticed() 
     );
 }
 
-#[test]
-fn output_gets_no_time_that_the_cluster_knows_to_be_wrong() {
-    let (_cluster, api, _) = fleet(0);
+/// Joins as `web-1`, and returns a function that sends one heartbeat with the host's time, attempts and loans.
+fn scripted_agent(api: &Api) -> impl Fn(Timestamp, Vec<AttemptReport>, Vec<LoanReport>) -> SyncResponse {
     let key = AgentKey { tenant: "acme".into(), name: "web-1".into(), secret: "k".repeat(43) };
-    let join = json!({ "token": join_token(&api), "name": "web-1", "key_digest": key.digest().to_string() });
+    let join = json!({ "token": join_token(api), "name": "web-1", "key_digest": key.digest().to_string() });
     api.anonymous().post("/api/agent/join", &join).expect(200);
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
-    let sync = |attempts| -> SyncResponse {
+    move |sent_at, attempts, loans| {
         let offers =
             WorkerCapabilities { http: false, builtin: false, programs: Programs::Any, images: Vec::new() };
         let report = AgentReport { slots: 1, offers, facts: Default::default() };
-        let request =
-            SyncRequest { report, attempts, wait: Span::ZERO, loans: Vec::new(), sent_at: Timestamp(0) };
+        let request = SyncRequest { report, attempts, wait: Span::ZERO, loans, sent_at };
         let post = client.post(format!("http://{}/api/agent/sync", api.address)).bearer_auth(key.expose());
         let post = post.header("Content-Type", "application/octet-stream").body(codec::encode(&request));
         let body = runtime.block_on(async { post.send().await?.bytes().await }).expect("a response");
         codec::decode::<_, MESSAGE_BYTES_MAX>("a response", &body).expect("valid")
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_loan_is_extended_only_after_its_host_has_confirmed_its_end() {
+    let (_cluster, api, _) = fleet(0);
+    let agent = scripted_agent(&api);
+    let sync = |loans| agent(Timestamp(now_ms()), Vec::new(), loans).loans;
+    for name in ["first", "second"] {
+        let task = script(name, &json!({ "type": "interval", "every": "1s" }), "true");
+        api.create_id(&with(task, json!({ "hosts": { "names": ["web-1"] }, "offline": "1m" })));
+    }
+    let lent = eventually("both tasks are lent", || Some(sync(Vec::new())).filter(|it| it.len() == 2));
+    let report = |loan: &LoanAssignment| LoanReport {
+        task: loan.task,
+        loan: loan.loan,
+        until: loan.until,
+        is_recalled: false,
+        outcomes: Vec::new(),
+        returned: None,
     };
+
+    // The host confirms only the first loan. After two extensions, the other one is due for an extension too.
+    let mut loans = lent.clone();
+    for _ in 0..2 {
+        loans = eventually("the confirmed loan is extended", || {
+            Some(sync(vec![report(&loans[0])])).filter(|it| it[0].until > loans[0].until)
+        });
+    }
+    assert_eq!(loans[1].until, lent[1].until);
+
+    until("the other loan is extended once it is confirmed", || {
+        sync(loans.iter().map(report).collect())[1].until > lent[1].until
+    });
+}
+
+#[test]
+fn output_gets_no_time_that_the_cluster_knows_to_be_wrong() {
+    let (_cluster, api, _) = fleet(0);
+    let agent = scripted_agent(&api);
+    let sync = |attempts| agent(Timestamp(0), attempts, Vec::new());
     sync(Vec::new());
     let began = now_ms();
     let task = with(script("job", &manual(), "true"), json!({ "hosts": { "names": ["web-1"] } }));

@@ -109,7 +109,15 @@ impl<'a> LoanExchange<'a> {
 
     fn wanted<'r>(&self, replica: &'r Replica, now: Timestamp) -> impl Iterator<Item = &'r Task> {
         let untried = replica.offline_tasks_of(self.agent).filter(|task| !self.tried.contains(&task.id));
-        untried.filter(move |task| replica.wants_loan(task, now))
+        untried.filter(move |task| self.has_terms(replica, task) && replica.wants_loan(task, now))
+    }
+
+    /// Whether the agent has all the terms of a task's loan. Until then, the loan is not extended: only its terms name the
+    /// occurrence after its end, which the host must know of if the loan runs out and the cluster handles that one.
+    fn has_terms(&self, replica: &Replica, task: &Task) -> bool {
+        replica
+            .loan_of(task)
+            .is_none_or(|(_, loan)| self.report_of(task.id, loan).is_some_and(|it| it.until >= loan.until))
     }
 
     /// The tasks whose records may bring news.
