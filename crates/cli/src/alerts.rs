@@ -163,7 +163,7 @@ pub(crate) struct RuleOptions {
     /// For `duration` and `result`: also alert if the trend will cross the limit within this time
     #[arg(long, value_name = "DURATION", requires = "metric")]
     within: Option<String>,
-    /// For `duration`: also alert on a run that is unusually short for its task
+    /// For `duration`: judge each run instead of the median, and alert on one that is unusually short for its task
     #[arg(long, requires = "metric")]
     short: bool,
 }

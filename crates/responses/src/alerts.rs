@@ -68,7 +68,7 @@ pub struct AlertExtension {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub within: Option<String>,
-    /// For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too.
+    /// For `duration`: judges each run instead of the median. A run that is unusually short for its task raises the alert.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub short: Option<bool>,

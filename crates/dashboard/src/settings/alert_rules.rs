@@ -97,7 +97,7 @@ fn within() -> Field {
 }
 
 fn each_run_fields() -> [Field; 2] {
-    [within(), Field::new(Flag, "short", "Also alert on a run that is unusually short")]
+    [within(), Field::new(Flag, "short", "Judge each run, and alert on one that is unusually short")]
 }
 
 fn result_fields() -> [Field; 6] {

@@ -91,7 +91,7 @@ request_body! {
         /// How long the task's agent keeps to the schedule without the cluster, from `1m` to `31d`. `hosts.names`
         /// must name exactly that agent. Default: it starts nothing without the cluster.
         offline: Option<Span> as Option<String> = optional(read::span(OFFLINE_RANGE)),
-        /// How long one attempt may take. Default: `5m`.
+        /// How long one attempt may take, at most `7d`. Default: `5m`.
         timeout: Span as String = optional(read::span(Span(1)..=TIMEOUT_MAX)) or Definition::TIMEOUT,
         /// How long an execution may take in total, from its fire to its end. Default: unlimited.
         execution_timeout: Option<Span> as Option<String> = optional(read::span(Span(1)..=SPAN_MAX)),

@@ -21,7 +21,7 @@ request_body! {
     /// A program's resource limits; null means the node's default.
     #[derive(Debug, ToSchema)]
     pub(crate) struct Limits("limits", output_bytes_max: usize) {
-        /// Memory in bytes, for all its processes together.
+        /// Memory in bytes, for all its processes together. A request may have a size such as `512MiB`.
         memory: Option<u64> = optional(memory_size),
         /// CPU time.
         cpu_time: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=SPAN_MAX)),

@@ -4046,7 +4046,7 @@ export interface components {
             queue: string | null;
             /** @description The active alerts. */
             raised: components["schemas"]["RaisedAlert"][];
-            /** @description For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too. */
+            /** @description For `duration`: judges each run instead of the median. A run that is unusually short for its task raises the alert. */
             short?: boolean | null;
             /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
             since?: string | null;
@@ -4112,7 +4112,7 @@ export interface components {
             pointer?: string | null;
             /** @description For `queue_length` and `queue_age`: only consider this queue of external workers. */
             queue?: string | null;
-            /** @description For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too. */
+            /** @description For `duration`: judges each run instead of the median. A run that is unusually short for its task raises the alert. */
             short?: boolean | null;
             /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
             since?: string | null;
@@ -6533,7 +6533,7 @@ export interface components {
             cpus?: number | null;
             /**
              * Format: int64
-             * @description Memory in bytes, for all its processes together.
+             * @description Memory in bytes, for all its processes together. A request may have a size such as `512MiB`.
              */
             memory?: number | null;
             /**
@@ -6673,7 +6673,7 @@ export interface components {
                 queue: string | null;
                 /** @description The active alerts. */
                 raised: components["schemas"]["RaisedAlert"][];
-                /** @description For `duration`: judges each run by its own task's earlier runs, and one that is unusually short raises the alert too. */
+                /** @description For `duration`: judges each run instead of the median. A run that is unusually short for its task raises the alert. */
                 short?: boolean | null;
                 /** @description For `result`: results from before this time are not compared with, which accepts a new level. */
                 since?: string | null;
@@ -9880,7 +9880,7 @@ export interface components {
             state?: components["schemas"]["State"];
             /** @description The tenant. */
             tenant: string;
-            /** @description How long one attempt may take. Default: `5m`. */
+            /** @description How long one attempt may take, at most `7d`. Default: `5m`. */
             timeout?: string;
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run. */
             title?: string | null;
@@ -10052,7 +10052,7 @@ export interface components {
             start_at?: string | null;
             /** @description Whether it fires. `active` or `paused` can be requested. Default for a new task: `active`. */
             state?: components["schemas"]["State"];
-            /** @description How long one attempt may take. Default: `5m`. */
+            /** @description How long one attempt may take, at most `7d`. Default: `5m`. */
             timeout?: string;
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run. */
             title?: string | null;
