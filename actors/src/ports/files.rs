@@ -124,6 +124,11 @@ pub trait Files: Send + Sync + 'static {
     /// # Errors
     /// A failed sync is fatal and never retried.
     fn sync(&self) -> io::Result<()>;
+    /// The first fatal error of any caller, if there was one.
+    #[doc(hidden)]
+    fn fatal_error(&self) -> Option<io::Error> {
+        None
+    }
     /// Runs a job where blocking on the disk does not stall other tasks. The caller waits for it before
     /// submitting the next.
     ///

@@ -248,5 +248,10 @@ pub(super) async fn copies_synced(core: &Core) -> Result<(), Failure> {
         }
         tokio::time::sleep(WRITE_POLL_INTERVAL).await;
     }
-    Ok(core.storage.sync().await?)
+
+    // The callers would only retry, but a failed sync must stop the node.
+    core.storage.sync().await.map_err(|error| {
+        core.fail(Failure::Storage(error));
+        Failure::Stopped
+    })
 }

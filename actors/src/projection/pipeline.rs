@@ -31,9 +31,12 @@ use super::writing::write;
 use crate::event_log::{Appended, IncomingBase, LogFlush};
 use crate::machine::Applied;
 use crate::persistence::failure::Failure;
+use crate::ports::Files;
 
 /// How often the pipeline checks for data to write.
 const TICK: Duration = Duration::from_millis(250);
+/// How often the pipeline checks whether the files have failed for another caller.
+const FILES_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of records that triggers a write at the next tick. Fewer wait for [`TICKS_TO_FLUSH`], because each
 /// write syncs.
 const FLUSH_SOON: usize = 4_096;
@@ -143,7 +146,13 @@ impl Runner {
     }
 
     async fn run(mut self) {
-        if let Err(failure) = self.run_loop().await {
+        let files = self.core.files.clone();
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.run_loop() => outcome,
+            error = fatal_error(&*files) => Err(Failure::Files(error)),
+        };
+        if let Err(failure) = outcome {
             tracing::error!(%failure, "the projections failed");
             self.core.fail(failure);
         }
@@ -372,6 +381,16 @@ impl Runner {
         self.core.storage.sync().await?;
         self.note_synced(self.written);
         Ok(())
+    }
+}
+
+/// Resolves when the files have failed. Pruning and repairs only retry, and the pipeline may have nothing to write.
+async fn fatal_error(files: &dyn Files) -> io::Error {
+    loop {
+        tokio::time::sleep(FILES_CHECK_INTERVAL).await;
+        if let Some(error) = files.fatal_error() {
+            return error;
+        }
     }
 }
 

@@ -30,6 +30,11 @@ impl Poison {
         }
     }
 
+    /// Why the storage has failed, if it has.
+    pub(crate) fn reason(&self) -> Option<&str> {
+        self.0.get().map(String::as_str)
+    }
+
     /// Remembers a failure, unless there was one before, and returns it.
     pub(crate) fn set(&self, during: &str, error: impl std::fmt::Display) -> io::Error {
         let reason = self.0.get_or_init(|| format!("{during} failed: {error}"));

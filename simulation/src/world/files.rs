@@ -246,6 +246,10 @@ impl Files for OpenFiles {
         Ok(())
     }
 
+    fn fatal_error(&self) -> Option<io::Error> {
+        self.state().ok()?.failed.then(|| io::Error::other("the disk reported an error"))
+    }
+
     fn behind(&self, job: FileJob) -> BoxFuture<'static, io::Result<()>> {
         let this = self.clone();
         Box::pin(async move {

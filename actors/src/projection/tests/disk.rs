@@ -48,6 +48,7 @@ impl Cipher for Masking {
 #[derive(Clone, Default)]
 struct State {
     free_bytes: Option<u64>,
+    has_failed: bool,
     after_next_step: Option<Arc<dyn Fn() + Send + Sync>>,
     contents: Contents,
     steps: Vec<FileOperation>,
@@ -141,6 +142,11 @@ impl FakeFiles {
     pub(super) fn set_free_bytes(&self, bytes: u64) {
         self.0.lock().free_bytes = Some(bytes);
     }
+
+    /// Makes the files report that a sync has failed.
+    pub(super) fn fail(&self) {
+        self.0.lock().has_failed = true;
+    }
 }
 
 impl Files for FakeFiles {
@@ -180,6 +186,10 @@ impl Files for FakeFiles {
 
     fn sync(&self) -> io::Result<()> {
         self.step(FileOperation::Sync)
+    }
+
+    fn fatal_error(&self) -> Option<io::Error> {
+        self.0.lock().has_failed.then(|| io::Error::other("sync failed"))
     }
 
     fn cipher(&self) -> Option<&dyn Cipher> {

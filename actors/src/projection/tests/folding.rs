@@ -211,6 +211,18 @@ fn a_failed_write_is_reported_to_waiters() {
 }
 
 #[test]
+fn files_that_failed_for_another_caller_stop_an_idle_pipeline() {
+    let storage = Arc::new(FakeStorage::default());
+    local(async {
+        let files = storage.files();
+        let projections = Projections::start(Arc::default(), storage, files.clone()).expect("empty");
+        files.fail();
+        let failure = tokio::time::timeout(std::time::Duration::from_secs(5), projections.failed()).await;
+        assert!(matches!(failure.as_deref(), Ok(Failure::Files(_))), "{failure:?}");
+    });
+}
+
+#[test]
 fn synced_data_survives_a_crash() {
     let storage = Arc::new(FakeStorage::default());
     let head = local(async {

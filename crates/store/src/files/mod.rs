@@ -306,6 +306,10 @@ impl Files for DiskFiles {
         synced.map_err(|error| self.poison.set("sync", error))
     }
 
+    fn fatal_error(&self) -> Option<io::Error> {
+        self.poison.reason().map(io::Error::other)
+    }
+
     fn cipher(&self) -> Option<&dyn Cipher> {
         self.keys.as_ref().map(|keys| keys as &dyn Cipher)
     }
