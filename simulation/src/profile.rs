@@ -315,5 +315,5 @@ pub const RECOVERY_MS: u64 = 9_000;
 /// How soon after healing all due occurrences must be settled, in ms.
 pub const SETTLED_WITHIN_MS: u64 = 30_000;
 /// How soon after the final pause all executions must have ended, in ms. The time of executions that must run
-/// in sequence is added.
+/// in sequence is added, and so is the time in which all slots are busy with queued work.
 pub const DRAINED_WITHIN_MS: u64 = 120_000;

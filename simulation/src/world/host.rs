@@ -64,7 +64,7 @@ pub(super) struct Host {
     pub(super) files: FileDisk,
     pub(super) clock: Arc<MachineClock>,
     formation: Formation,
-    slots: u32,
+    pub(super) slots: u32,
     /// Whether it lacks a program that others run.
     lacks_program: bool,
     options: Options,

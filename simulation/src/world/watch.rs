@@ -30,6 +30,8 @@ use crate::profile::{DRAINED_WITHIN_MS, SETTLED_WITHIN_MS};
 const COMPARE_INTERVAL_MS: u64 = 2_000;
 /// How long an occurrence may stay unsettled in a healed cluster, in ms.
 const SETTLED_BEHIND_MS: i64 = 3_000;
+/// How often a draining cluster is checked, in ms.
+const DRAIN_POLL_MS: u64 = 500;
 /// How long a drained cluster must stay idle, in ms.
 const IDLE_MS: u64 = 5_000;
 /// How long a healthy node may take to erase a tenant.
@@ -56,7 +58,8 @@ pub(super) async fn settle(world: &Rc<World>) {
     world.context.note(&[32], || "the tasks are paused".into());
     world.quiesced.set(Some(world.context.now()));
     let begun = world.context.now();
-    let drained_within = DRAINED_WITHIN_MS + world.serial_backlog_ms();
+    let mut drained_within = DRAINED_WITHIN_MS + world.serial_backlog_ms();
+    let drained_within_max = drained_within + world.queued_work_ms();
     let mut idle_since = None;
     while !world.has_too_many_violations() {
         world.pause_tasks().await;
@@ -73,7 +76,12 @@ pub(super) async fn settle(world: &Rc<World>) {
             world.violate("convergence", format!("{} ms after the tasks were paused: {what}", now - begun));
             break;
         }
-        world.pause(500).await;
+
+        // Clients may have queued more than the nodes can run by then. No scheduler could be faster while all slots are busy.
+        if world.are_all_slots_busy() {
+            drained_within = drained_within_max.min(drained_within + DRAIN_POLL_MS);
+        }
+        world.pause(DRAIN_POLL_MS).await;
     }
     // The check knows where output is stored only for a tenant that never moved.
     if world.shard.is_none() {
@@ -192,6 +200,25 @@ impl World {
         let sharing = ledger.state().executions().values().filter(shares);
         let shared: u64 = sharing.map(|one| blocking_ms(&one.rules.retry)).sum();
         lines.into_values().max().unwrap_or(0) + shared + backfills
+    }
+
+    /// An upper bound on the time to run the queued executions on all slots.
+    fn queued_work_ms(&self) -> u64 {
+        let ledger = self.ledger.borrow();
+        let queued = ledger.state().executions().values().filter(|one| one.stage == Stage::Queued);
+        let definitions = queued.filter_map(|one| one.definition.open_definition().ok());
+        definitions.map(|definition| longest_ms(&definition)).sum::<u64>() / self.slots().max(1)
+    }
+
+    fn slots(&self) -> u64 {
+        self.hosts.borrow().values().filter(|host| !host.retired).map(|host| u64::from(host.slots)).sum()
+    }
+
+    fn are_all_slots_busy(&self) -> bool {
+        let ledger = self.ledger.borrow();
+        let is_on_node = |stage: &Stage| matches!(stage, Stage::Running(grant) if grant.of_node().is_some());
+        let running = ledger.state().executions().values().filter(|one| is_on_node(&one.stage));
+        running.count() as u64 >= self.slots()
     }
 
     /// Describes the unfinished work, if any.
