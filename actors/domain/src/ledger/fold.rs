@@ -9,6 +9,7 @@ use super::view::Reader;
 use crate::agent::AgentEvent;
 use crate::agent::loan::LoanFact;
 use crate::by_date::DateEvent;
+use crate::change::ChangeEvent;
 use crate::codec;
 use crate::command::Change;
 use crate::event::{CorrectionEvent, Event, PauseCause, RunEvent};
@@ -135,6 +136,16 @@ impl Fold<'_> {
             Event::TaskUpdated { task, ref rules, ref definition, next, .. } => {
                 self.define(task, rules, definition, None, next);
             }
+            // The update that follows takes it.
+            Event::Change(ref change, _) if let ChangeEvent::Restored(task, lineage) = &**change => {
+                self.rows.put_created(*task, lineage.created_at);
+            }
+            Event::TaskDeleted { task, .. } => {
+                self.rows.take_created(self.source, task);
+                if self.has_task(task) {
+                    self.delete(task);
+                }
+            }
             Event::CalendarPut { ref name, ref calendar, .. } => {
                 let saved = (self.actor.clone(), Arc::new(calendar.clone()));
                 self.rows.calendars_mut(self.source).insert(name.clone(), saved);
@@ -182,7 +193,6 @@ impl Fold<'_> {
         let actor = self.actor;
         match *event {
             Event::TaskResumed { .. } => self.task(task).resume(now),
-            Event::TaskDeleted { .. } => self.delete(task),
             Event::TaskOccurrenceChanged { at, change, .. } => self.change_occurrence(task, at, change),
             Event::TaskMoved { at, next, .. } => {
                 let row = self.task(task);
@@ -236,15 +246,17 @@ impl Fold<'_> {
     ) -> bool {
         let can_be_due = rules.timing != Timing::Unscheduled || rules.after.is_some();
         if !can_be_due && (created_at.is_some() || !self.has_task(task)) {
+            created_at.into_iter().for_each(|at| self.rows.put_created(task, at));
             return false;
         }
         let Ok(definition) = definition.open_definition() else { return false };
 
         self.unlink(task);
         let now = self.at;
+        let created_at = created_at.or_else(|| self.rows.take_created(self.source, task));
         let row = self.task(task);
         row.define(rules, &definition, now);
-        // A task that gets its first schedule later was not followed. Its next instant anchors an interval as well.
+        // If the creation is not in this log, the next instant anchors an interval as well.
         row.created_at = created_at.or(row.created_at).or(next);
         // A new one-time instant can lie within a pause that is over, but nobody chose to skip it.
         if matches!(rules.timing, Timing::Once { .. }) && next != row.next {

@@ -34,6 +34,8 @@ pub enum Key {
     Block(u32, TaskId),
     /// Marks a task that was deleted in a period.
     Deleted(u32, TaskId),
+    /// The creation time of a task that is not in the ledger. It anchors an interval that the task may get later.
+    Created(TaskId),
 }
 
 impl Key {
@@ -58,6 +60,7 @@ impl Key {
             Self::Attention(task) => (3, None, Some(task)),
             Self::Block(number, task) => (4, Some(number), Some(task)),
             Self::Deleted(number, task) => (5, Some(number), Some(task)),
+            Self::Created(task) => (6, None, Some(task)),
         };
         let mut bytes = Vec::with_capacity(1 + size_of::<u32>() + size_of::<u128>());
         bytes.push(kind);
@@ -120,11 +123,13 @@ pub(super) struct Rows {
     absent: BTreeSet<TaskId>,
     blocks: BTreeMap<(TaskId, u32), Block>,
     calendars: Option<Calendars>,
+    /// The rows of [`Key::Created`]; `None` for a removed one.
+    created: BTreeMap<TaskId, Option<Timestamp>>,
 }
 
 impl Rows {
     pub(super) fn len(&self) -> usize {
-        self.tasks.len() + self.absent.len() + self.blocks.len()
+        self.tasks.len() + self.absent.len() + self.blocks.len() + self.created.len()
     }
 
     pub(super) fn cached_tasks(&self) -> impl Iterator<Item = (TaskId, &TaskRow)> {
@@ -186,6 +191,17 @@ impl Rows {
         self.calendars.get_or_insert_with(|| load(source, Key::Calendars).unwrap_or_default())
     }
 
+    pub(super) fn put_created(&mut self, task: TaskId, at: Timestamp) {
+        self.created.insert(task, Some(at));
+    }
+
+    /// Removes and returns a task's row of [`Key::Created`].
+    pub(super) fn take_created(&mut self, source: &dyn Source, task: TaskId) -> Option<Timestamp> {
+        let at = self.created.get(&task).copied().unwrap_or_else(|| load(source, Key::Created(task)))?;
+        self.created.insert(task, None);
+        Some(at)
+    }
+
     pub(super) fn into_changes(self) -> Changes {
         let mut changes = Changes::with_capacity(self.len());
         for (task, CachedTask { row, is_marked, deleted_at }) in self.tasks {
@@ -199,6 +215,9 @@ impl Rows {
         }
         for ((task, number), block) in self.blocks {
             changes.push((Key::Block(number, task), block.encode(number)));
+        }
+        for (task, at) in self.created {
+            changes.push((Key::Created(task), at.as_ref().map(codec::encode)));
         }
         if let Some(calendars) = self.calendars {
             changes.push((Key::Calendars, (!calendars.is_empty()).then(|| codec::encode(&calendars))));

@@ -232,6 +232,20 @@ fn a_pause_also_excuses_a_schedule_that_is_added_during_it() {
 }
 
 #[test]
+fn an_interval_that_is_added_later_is_counted_from_the_creation_of_its_task() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &Definition { trigger: Trigger::Manual, ..daily() }, None);
+    let created_at = world.task(task).created_at.0;
+    let unanchored = |every| Definition { trigger: Trigger::Interval { every, anchor: None }, ..daily() };
+    world.redefine(task, &unanchored(Span::hours(7)), created_at + 7 * HOUR);
+    world.redefine(task, &unanchored(Span::hours(24)), created_at + DAY);
+
+    world.now = created_at + DAY + HOUR;
+    let due = world.ledger_of(task).0.entries.into_iter().map(|entry| entry.at.0 - created_at);
+    assert_eq!(due.take(1).collect::<Vec<_>>(), [DAY]);
+}
+
+#[test]
 fn a_pause_that_is_over_does_not_excuse_a_time_that_is_set_afterwards() {
     let mut world = World::with_worker(8);
     let task = world.create(1, &daily(), Some(DAY));
