@@ -66,7 +66,12 @@ impl SteadyTime {
         if wall.since(cluster).max(cluster.since(wall)) <= CLOCK_ERROR_MAX {
             *self = Self::new(wall, monotonic);
         } else if wall < earliest || wall.since(latest) > CLOCK_ERROR_MAX {
-            self.offset = self.now(wall, monotonic).clamp(earliest, latest).0 - millis(monotonic);
+            // The node's clock may be slightly off, so it replaces only a time that is wrong too.
+            let own = self.now(wall, monotonic);
+            let nearest = own.clamp(earliest, latest);
+            if own.since(nearest).max(nearest.since(own)) > CLOCK_ERROR_MAX {
+                self.offset = nearest.0 - millis(monotonic);
+            }
             self.jump = Some(Jump { offset: wall.0 - millis(monotonic), followed_at: None });
         }
     }
@@ -99,6 +104,13 @@ mod tests {
         let mut time = SteadyTime::new(wall, Duration::ZERO);
         time.compare(Timestamp(0), Duration::ZERO, wall, Duration::ZERO);
         assert_eq!([1, 5_000].map(|second| read(&mut time, second, HOUR)), [1, 5_000]);
+    }
+
+    #[test]
+    fn after_a_jump_the_time_does_not_follow_a_node_that_is_slightly_ahead() {
+        let mut time = SteadyTime::new(Timestamp(0), Duration::ZERO);
+        time.compare(Timestamp(2_000), Duration::ZERO, Timestamp(HOUR * 1_000), Duration::ZERO);
+        assert_eq!(read(&mut time, 1, HOUR), 1);
     }
 
     #[test]
