@@ -36,6 +36,8 @@ struct State {
     failing: bool,
     failed: bool,
     full: bool,
+    /// For each flipped bit, the contents of its file just after the flip, and its position.
+    flips: Vec<(Vec<u8>, usize)>,
 }
 
 #[derive(Clone)]
@@ -156,15 +158,27 @@ impl FileDisk {
         let Some(file) = files.get(usize::try_from(which).unwrap_or(0) % files.len().max(1)) else {
             return false;
         };
-        let State { durable, live, .. } = &mut *state;
+        let State { durable, live, flips, .. } = &mut *state;
         let bits = durable.get(file).map_or(0, Vec::len) * 8;
         let bit = usize::try_from(bit).unwrap_or(0) % bits;
-        for side in [durable, live] {
+        for side in [&mut *durable, live] {
             if let Some(byte) = side.get_mut(file).and_then(|bytes| bytes.get_mut(bit / 8)) {
                 *byte ^= 1 << (bit % 8);
             }
         }
+        flips.extend(durable.get(file).map(|damaged| (damaged.clone(), bit)));
         true
+    }
+
+    /// Undoes the flips, also in files that have grown or been renamed. A real node would fetch such a file from a peer.
+    pub(super) fn repair(&self) {
+        let State { durable, live, flips, .. } = &mut *self.0.lock();
+        for (damaged, bit) in flips.drain(..).rev() {
+            let files = durable.values_mut().chain(live.values_mut());
+            for bytes in files.filter(|bytes| bytes.starts_with(&damaged)) {
+                bytes[bit / 8] ^= 1 << (bit % 8);
+            }
+        }
     }
 
     /// A copy of the disk, for inspection.
@@ -304,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_stays() {
+    fn a_flipped_bit_stays_until_it_is_repaired() {
         let disk = FileDisk::default();
         assert!(!disk.flip_bit(0, 0), "there is no file");
         disk.open().append("folder/file", 0, &[0]).unwrap();
@@ -313,5 +327,9 @@ mod tests {
         assert_eq!(disk.open().read("folder/file", 0, 1).unwrap(), [8]);
         disk.crash(&mut SimRng::new(1));
         assert_eq!(disk.open().read("folder/file", 0, 1).unwrap(), [8]);
+
+        disk.open().rename("folder/file", "folder/other").unwrap();
+        disk.repair();
+        assert_eq!(disk.open().read("folder/other", 0, 1).unwrap(), [0]);
     }
 }

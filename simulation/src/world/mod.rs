@@ -300,6 +300,7 @@ impl World {
                 host.clock.synchronize();
                 host.set_full(false);
                 host.log.restore_snapshot_syncs();
+                host.files.repair();
                 host.set_sync(QUICK_SYNC);
                 if host.restart_at.is_some() {
                     host.restart_at = Some(0);

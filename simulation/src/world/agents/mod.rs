@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use escapement_actors::agent::{self, AgentDependencies, Ledger as _, Supervisors as _};
 use escapement_domain::agent::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
-use escapement_domain::command::{Programs, WorkerCapabilities};
+use escapement_domain::command::{Idempotency, Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::Span;
@@ -447,8 +447,11 @@ impl AgentHost {
 
     async fn drain(&self, is_drained: bool) {
         let name = host_name(self.number);
+        // Without a key, a try that has timed out could drain the host again after the drain has ended.
+        let key = format!("{name} {is_drained} {}", self.world.context.now()).into();
+        let caller = Caller { idempotency: Some(Idempotency { key, digest: [0; 32] }), ..administrator() };
         insist(&self.world, move |service| async move {
-            service.agent_service().drain_agent(&administrator(), &name, is_drained).await
+            service.agent_service().drain_agent(&caller, &name, is_drained).await
         })
         .await;
     }
