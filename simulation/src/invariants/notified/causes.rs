@@ -28,7 +28,8 @@ pub(super) fn reported(model: &Model<'_>, destination: &Destination) -> Vec<Stri
         let mut later_reports = 0;
         for problem in model.problems.get(&task.id).into_iter().flatten().rev() {
             let subjects = receipts.iter().flat_map(|receipt| receipt.subjects());
-            let reports: Vec<&str> = subjects.filter(|it| problem.is(it)).map(|it| &*it.reason).collect();
+            let own = subjects.filter(|it| model.problem_of(it).is_some_and(|of| std::ptr::eq(of, problem)));
+            let reports: Vec<&str> = own.map(|it| &*it.reason).collect();
             later_reports += reports.len();
             for (position, cause) in problem.causes.iter().enumerate().filter(|(_, cause)| !cause.is_empty())
             {

@@ -36,6 +36,8 @@ pub(super) struct Problem {
     pub(super) failed_cases: Vec<(Option<ExecutionId>, usize)>,
     /// Whether it has outlasted the success of a job.
     pub(super) is_partial: bool,
+    /// The execution of each failure.
+    executions: Vec<Option<ExecutionId>>,
     /// The timestamp with which the task's next problem began. One log entry can end a problem and begin another.
     next_since: Option<Timestamp>,
 }
@@ -130,6 +132,7 @@ impl<'a> Model<'a> {
         match problems.last_mut().filter(|last| last.ended.is_none()) {
             Some(open) => {
                 open.failures.push((stamp, at));
+                open.executions.push(event.execution());
                 open.failed_cases.extend(failed_cases);
                 open.causes.extend(Some(cause).filter(|cause| !open.causes.contains(cause)));
             }
@@ -143,6 +146,7 @@ impl<'a> Model<'a> {
                     causes: vec![cause],
                     failed_cases: Vec::from_iter(failed_cases),
                     is_partial: false,
+                    executions: vec![event.execution()],
                     next_since: None,
                 });
             }
@@ -189,9 +193,12 @@ impl<'a> Model<'a> {
         self.problems.values().flatten()
     }
 
-    /// The problem that a subject is about. Of two that began in the same millisecond, it is the first.
+    /// The problem that a subject is about. Of two that began in the same millisecond, it is the one in which the
+    /// subject's execution failed, or else the first.
     pub(super) fn problem_of(&self, subject: &Subject) -> Option<&Problem> {
-        self.problems.get(&subject.task?)?.iter().find(|problem| problem.is(subject))
+        let mut candidates = self.problems.get(&subject.task?)?.iter().filter(|problem| problem.is(subject));
+        let exact = candidates.clone().find(|problem| problem.executions.contains(&subject.execution));
+        exact.or_else(|| candidates.next())
     }
 
     pub(super) fn acknowledgement(&self, problem: &Problem, to: &Destination) -> Option<&Acknowledgement> {
