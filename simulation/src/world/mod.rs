@@ -45,10 +45,12 @@ use std::time::Duration;
 
 use escapement_actors::machine::Machine;
 use escapement_domain::codec::VERSION;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::record::Hash;
+use escapement_domain::event::Event;
+use escapement_domain::identifier::{ExecutionId, NodeId};
+use escapement_domain::record::{Hash, Record};
 use escapement_raft::MemoryNetwork;
 use tokio::runtime::{Builder, RngSeed};
+use tokio::sync::Notify;
 use tokio::task::LocalSet;
 
 use self::context::SimContext;
@@ -104,6 +106,8 @@ pub struct World {
     quiesced: Cell<Option<u64>>,
     /// Whether the run has ended, and only the nodes' final state is being inspected.
     over: Cell<bool>,
+    /// Ends the run early, because a corrupt state would write records until the memory is full.
+    runaway: Notify,
 }
 
 /// Runs a seed to its end, and returns the evidence and the trace. This is always one cluster: only
@@ -132,7 +136,11 @@ pub(crate) fn run_with_receivers(
 ) -> std::io::Result<(Evidence, NotificationEvidence, TraceDigest)> {
     in_runtime(seed, profile, planted, async |rng| {
         let world = World::new(rng, profile.settings_for(active_ms), planted, verbose);
-        world.clone().simulate().await;
+        tokio::select! {
+            biased;
+            () = world.clone().simulate() => {}
+            () = world.runaway.notified() => {}
+        }
         let trace = world.context.trace();
         (world.close(), world.receivers.take(), trace)
     })
@@ -203,6 +211,7 @@ impl World {
             healed: Cell::new(None),
             quiesced: Cell::new(None),
             over: Cell::new(false),
+            runaway: Notify::new(),
         });
         for id in (1..=count).map(NodeId) {
             let mut host = Host::new(&world, id, Host::together(count));
@@ -378,6 +387,10 @@ impl World {
                 if let Some(wrong) = wrong {
                     world.violate("agreement", wrong);
                 }
+                if let Some(execution) = granted_twice_in_a_row(&applied.records) {
+                    world.violate("duplicate", format!("execution {execution} is granted without end"));
+                    world.runaway.notify_one();
+                }
             }
         });
     }
@@ -425,6 +438,16 @@ impl World {
             counts,
         }
     }
+}
+
+/// An execution that stayed in its queue although it was granted.
+fn granted_twice_in_a_row(records: &[Record]) -> Option<ExecutionId> {
+    records.windows(2).find_map(|pair| match (&pair[0].event, &pair[1].event) {
+        (Event::TaskStarted { execution: first, .. }, Event::TaskStarted { execution: second, .. }) => {
+            (first == second).then_some(*first)
+        }
+        _ => None,
+    })
 }
 
 /// The first eight bytes of a hash.

@@ -81,6 +81,8 @@ pub(crate) fn run(options: RunOptions) -> std::io::Result<(ShardEvidence, TraceD
             biased;
             uncovered = simulate(&clusters) => uncovered,
             () = await_stray_fire(&clusters[0]), if planted != Planted::NOTHING => LeaderLoss::all(),
+            () = clusters[0].runaway.notified() => LeaderLoss::all(),
+            () = clusters[1].runaway.notified() => LeaderLoss::all(),
         };
         let received = clusters.each_ref().map(|cluster| cluster.receivers.take());
         let clusters = clusters.map(|cluster| cluster.close());
