@@ -275,8 +275,16 @@ fn scripted_agent(api: &Api) -> impl Fn(Timestamp, Vec<AttemptReport>, Vec<LoanR
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn a_loan_is_extended_only_after_its_host_has_confirmed_its_end() {
     let (_cluster, api, _) = fleet(0);
+    // The adoption recalls every loan, and this agent returns none.
+    until("the new cluster has adopted its zone data", || {
+        api.all("/api/audit/events?tenant=$cluster").iter().any(|it| it["type"] == "ZoneDataAdopted")
+    });
     let agent = scripted_agent(&api);
-    let sync = |loans| agent(Timestamp(now_ms()), Vec::new(), loans).loans;
+    let sync = |loans| {
+        let loans = agent(Timestamp(now_ms()), Vec::new(), loans).loans;
+        assert!(loans.iter().all(|it| it.recalled_at.is_none()), "a loan was recalled");
+        loans
+    };
     for name in ["first", "second"] {
         let task = script(name, &json!({ "type": "interval", "every": "1s" }), "true");
         api.create_id(&with(task, json!({ "hosts": { "names": ["web-1"] }, "offline": "1m" })));
