@@ -10,8 +10,5 @@ pub mod config;
 mod cost;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod released;
 mod runtime;
 pub mod zone_data;
-
-pub use released::*;

@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::{Clock, DiskMonitor, Space};
 
-pub use crate::released::in_disk_space::*;
-
 /// How long a disk space reading is cached.
 const CACHE_TTL: Duration = Duration::from_millis(250);
 /// The default reserve for running work: this many bytes, but at most this fraction of the disk.

@@ -15,8 +15,6 @@ use escapement_domain::timer::TimerRequest;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-pub use crate::released::in_intent::*;
-
 /// A client request. Repeating it with the same command id returns the original response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Submission {

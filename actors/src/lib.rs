@@ -38,10 +38,7 @@ pub mod pieces;
 pub mod ports;
 pub mod projection;
 pub mod queue_watch;
-mod released;
 mod supervisor;
 pub mod task;
 pub mod wheel;
 pub mod worker;
-
-pub use crate::released::in_root::*;

@@ -22,8 +22,6 @@ use escapement_domain::task::trigger_values::with_schedules;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 
-pub use crate::released::in_machine::*;
-
 /// The records of one applied entry.
 #[derive(Clone, Debug)]
 pub struct Applied {

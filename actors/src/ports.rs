@@ -33,8 +33,6 @@ pub use artifacts::{
 pub use files::{Cipher, FileJob, Files};
 pub use storage::{Storage, Tree, Write};
 
-pub use crate::released::in_ports::*;
-
 /// Wall time for timestamps and monotonic time for durations.
 pub trait Clock: Send + Sync + 'static {
     /// The wall clock of this node.

@@ -82,7 +82,6 @@ mod network;
 mod options;
 mod proposer;
 mod recovery;
-mod released;
 mod replicated;
 mod rewriting;
 pub mod runtime;
@@ -117,5 +116,3 @@ pub use transport::{
     ConnectionSecurity, Duplex, GroupService, Lane, Local, MemoryNetwork, MemoryTransport, Message,
     MessageFate, NetworkFaults, Peer, PeerService, TcpTransport, Transport, TransportError,
 };
-
-pub use crate::released::in_root::*;

@@ -17,8 +17,6 @@ use escapement_domain::timestamp::{Span, Timestamp};
 
 use crate::rng::SimRng;
 
-pub use crate::released::in_definitions::*;
-
 /// The calendar that some tasks refer to. It may not exist.
 pub const CALENDAR: &str = "quiet";
 /// The pool that some tasks claim resources from. It may not exist.

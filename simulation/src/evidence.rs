@@ -19,8 +19,6 @@ use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS, Settings};
 use crate::starts::StartCall;
 use crate::timers::{TimerCall, TimerKey, TimerReply};
 
-pub use crate::released::in_evidence::*;
-
 /// The page size with which a client reads a task's records.
 pub const EVENTS_READ: usize = 50;
 

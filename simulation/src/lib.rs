@@ -19,7 +19,6 @@ mod offline;
 pub mod plants;
 pub mod profile;
 pub mod progress;
-mod released;
 pub mod rng;
 pub mod run;
 mod shards;
@@ -29,5 +28,3 @@ pub mod trace;
 pub mod watchdog;
 mod workflows;
 pub mod world;
-
-pub use crate::released::in_root::*;

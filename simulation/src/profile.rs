@@ -3,8 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-pub use crate::released::in_profile::*;
-
 /// The mix of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {

@@ -6,8 +6,6 @@
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
 
-pub use crate::released::in_rng::*;
-
 /// A seeded generator.
 #[derive(Clone, Debug)]
 pub struct SimRng(Xoshiro256PlusPlus);

@@ -10,8 +10,6 @@ use crate::profile::Profile;
 use crate::trace::TraceDigest;
 use crate::world;
 
-pub use crate::released::in_run::*;
-
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {

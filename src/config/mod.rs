@@ -46,7 +46,6 @@ pub use tls::{NodeTls, PeerTlsConfig, TlsConfig};
 use self::error::ConfigFieldErrors;
 pub use self::error::{ConfigError, ConfigFieldError, Place};
 pub(crate) use self::tls::expiry_warnings;
-pub use crate::released::in_config::*;
 
 /// The prefix of variables that override a key: `ESCAPEMENT__SECTION__KEY`, or `ESCAPEMENT__NODE__ID__KEY`
 /// for a node's key.

@@ -28,7 +28,6 @@ use crate::test_exemption::{Exemption, Exemptions, Target};
 use crate::test_history::TestHistoryHead;
 use crate::timestamp::Timestamp;
 
-crate::released::format_constant!(FORMAT = ChangeHistory);
 /// A user's requests are one change if they have the same correlation id, and it begins with this.
 pub const GROUP_PREFIX: &str = "change-";
 

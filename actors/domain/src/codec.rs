@@ -10,10 +10,6 @@
 //! Since<N>`. `N` is the new [`VERSION`], which is raised once per release. Nothing else about an encoded
 //! type may ever change.
 //!
-//! **Released types.** A new field or variant breaks programs that construct or match a released type, so put
-//! new data into the [`extension`](crate::extension) of the enclosing definition, step, action, calendar,
-//! request or event.
-//!
 //! **Evolving the rules.** Commands are decided again whenever a node starts, and concurrently by nodes of
 //! other releases, and all must produce the same records. A rule that decides differently from the previous
 //! release must therefore check a new [`Capability`](crate::capability::Capability), and keep the old
@@ -36,8 +32,6 @@ use serde::{Deserialize, Serialize};
 use self::decoder::{Decoder, Input};
 pub use self::since::Since;
 pub(crate) use self::since::require_version;
-
-pub use crate::released::in_codec::*;
 
 /// The newest version that this program reads and writes.
 pub const VERSION: u8 = 25;

@@ -39,8 +39,6 @@ use crate::task::sealed::Sealed;
 use crate::task::state::PauseTerms;
 use crate::timestamp::{Span, Stamp, Timestamp};
 
-pub use crate::released::in_command::*;
-
 /// One proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {

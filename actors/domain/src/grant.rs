@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::footprint::footprint;
 use crate::timestamp::Timestamp;
 
-crate::released::format_constant!(FORMAT = Grants);
 /// The prefix of a subject that is a group of the identity provider.
 pub const GROUP_SUBJECT: &str = "group:";
 /// Grants of one tenant. Every request of the tenant searches them.

@@ -13,7 +13,6 @@ use crate::record::Hash;
 use crate::task::sealed::Sealed;
 use crate::words::words;
 
-crate::released::format_constant!(FORMAT = Hooks);
 /// Hooks of one tenant.
 pub const HOOKS_MAX: usize = 100;
 /// The latest delivery ids that a hook remembers.

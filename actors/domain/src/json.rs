@@ -14,8 +14,6 @@ use serde_json::value::RawValue;
 pub(crate) use self::number::Number;
 pub use self::tokens::Tokens;
 
-pub use crate::released::in_json::*;
-
 /// How deep lists and objects may be nested.
 const DEPTH_MAX: usize = 128;
 

@@ -71,7 +71,6 @@ pub mod planted;
 pub mod quota;
 pub mod rate;
 pub mod record;
-mod released;
 pub mod replica;
 pub mod response;
 pub mod run_values;
@@ -91,5 +90,3 @@ pub mod timestamp;
 pub mod wheel;
 pub mod words;
 pub mod workflow;
-
-pub use crate::released::in_root::*;

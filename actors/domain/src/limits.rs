@@ -2,8 +2,6 @@
 
 use crate::timestamp::Span;
 
-pub use crate::released::in_limits::*;
-
 /// Bytes of one encoded command.
 pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
 /// Bytes that an encoded event body is designed to stay below. A longer one can still be read.

@@ -16,8 +16,6 @@ use crate::incident::{IncidentEvent, IncidentRequest};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
-pub use crate::released::in_notification::*;
-
 /// A request that changes a notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NotificationRequest {

@@ -10,8 +10,6 @@ use crate::execution::state::Status;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::timestamp::Timestamp;
 
-pub use crate::released::in_response::*;
-
 /// The response to one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandResponse {

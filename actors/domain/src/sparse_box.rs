@@ -10,8 +10,6 @@ use std::ops::Deref;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use crate::released::in_sparse_box::*;
-
 /// A value that is boxed only when it is not empty. It dereferences and is encoded like the plain value.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SparseBox<T>(Option<Box<T>>);

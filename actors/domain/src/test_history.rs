@@ -12,7 +12,6 @@ use crate::execution::artifact::Artifact;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
 
-crate::released::format_constant!(FORMAT = TestHistory);
 /// The path of the artifact that holds the parsed results of an attempt.
 pub const RESULTS_PATH: &str = ".escapement/test-results.json";
 /// The error of a worker's or target's success that does not show that the failed cases have passed.

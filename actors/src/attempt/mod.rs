@@ -16,8 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::ports::{AttemptEnd, AttemptOrder, Executor, Finished, OutputSink};
 
-pub use crate::released::in_attempt::*;
-
 /// Time an executor has to exit after its timeout.
 pub const TIMEOUT_GRACE: Duration = Duration::from_secs(15);
 /// Time an executor has to exit after cancellation.

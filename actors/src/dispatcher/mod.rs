@@ -36,8 +36,6 @@ use crate::machine::Machine;
 use crate::ports::{Clock, Entropy, Executors, Leader, Observer, OutputStore};
 use crate::supervisor::Supervised;
 
-pub use crate::released::in_dispatcher::*;
-
 /// Dependencies of a dispatcher.
 #[derive(Clone)]
 pub struct DispatcherDependencies {

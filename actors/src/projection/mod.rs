@@ -88,8 +88,6 @@ pub use streams::StreamPage;
 pub use summaries::affects_range;
 pub use workflow::{StepRounds, WorkflowRow};
 
-pub use crate::released::in_projection::*;
-
 /// Every pair of a tree, in order, read `step` at a time.
 pub(crate) fn scan_all(
     storage: &dyn Storage,

@@ -46,8 +46,6 @@ use crate::queue_watch::QueueWatch;
 use crate::supervisor::Supervised;
 use crate::worker::clocks::ClockWatch;
 
-pub use crate::released::in_task::*;
-
 /// How long a task's actor outlives its last command.
 pub const IDLE: Duration = Duration::from_secs(30);
 

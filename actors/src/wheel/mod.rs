@@ -47,8 +47,6 @@ use crate::ports::{Clock, Log, Observer};
 use crate::supervisor::Supervised;
 use crate::worker::clocks::ClockWatch;
 
-pub use crate::released::in_wheel::*;
-
 /// Dependencies of the wheel.
 #[derive(Clone)]
 pub struct WheelDependencies {

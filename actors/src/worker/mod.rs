@@ -36,8 +36,6 @@ use crate::machine::Machine;
 use crate::ports::{Clock, Log};
 use crate::supervisor::Supervised;
 
-pub use crate::released::in_worker::*;
-
 /// The shortest lease, and the one that goes with the default election timeouts.
 pub const LEASE: Duration = Duration::from_secs(3);
 

@@ -36,7 +36,6 @@ mod notification;
 mod occurrence;
 mod placement;
 mod proof;
-mod released;
 mod replay;
 mod run;
 mod security;

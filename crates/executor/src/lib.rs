@@ -36,7 +36,6 @@ mod output;
 mod parameters;
 mod process;
 pub mod procfs;
-mod released;
 mod reloading;
 mod remote;
 mod removal;

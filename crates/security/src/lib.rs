@@ -23,7 +23,6 @@ mod keys;
 mod open_id;
 mod permission;
 mod reference;
-mod released;
 pub mod reloadable;
 mod secret_file;
 #[cfg(any(test, feature = "testing"))]

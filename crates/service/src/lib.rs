@@ -62,8 +62,6 @@ pub mod notifications;
 mod offloading;
 pub mod read_models;
 mod rejection_wording;
-mod released;
-mod released_bodies;
 pub mod reports;
 pub mod schedules;
 pub mod secrets;

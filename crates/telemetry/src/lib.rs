@@ -15,7 +15,6 @@ mod monitors;
 mod notifications;
 mod orderly_stop;
 mod queues;
-mod released;
 mod trace;
 
 pub use correlation::CorrelationId;

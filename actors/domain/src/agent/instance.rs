@@ -20,7 +20,6 @@ use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::{self, Bug};
 use crate::timestamp::{Span, Timestamp};
 
-crate::released::format_constant!(FORMAT = AgentInstances);
 /// How long an instance has to accept an attempt or to repeat a probe.
 pub const RESPONSE_TIMEOUT: Span = Span::seconds(10);
 /// How much longer than `timeout` and `kill_grace` a supervisor gets to end its attempt by itself.

@@ -27,8 +27,6 @@ use crate::record::Hash;
 use crate::task::rules::Requirement;
 use crate::timestamp::{Span, Timestamp};
 
-crate::released::format_constant!(FORMAT = Agents);
-crate::released::format_constant!(TOKEN_NAMES_SINCE = JoinTokenNames);
 /// The fact with which an agent says that it runs Kubernetes Jobs. Its value lists the namespaces.
 pub const KUBERNETES_FACT: &str = "kubernetes";
 /// The fact with which an agent says that it knows scripts, the [values of runs](crate::run_values) and [reboots](reboot),
@@ -61,8 +59,6 @@ pub fn is_node_host(name: &str) -> bool {
 pub fn agent_id(tenant: TenantId, name: &Arc<str>) -> AgentId {
     (if is_node_host(name) { TenantId::CLUSTER } else { tenant }, name.clone())
 }
-
-crate::released::format_constant!(WORKER_OUTPUT_SINCE = WorkerOutput);
 
 /// A registered agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

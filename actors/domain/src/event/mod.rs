@@ -19,8 +19,6 @@ use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
-pub use crate::released::in_event::*;
-
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {

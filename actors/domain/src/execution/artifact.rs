@@ -13,7 +13,6 @@ use crate::record::Hash;
 
 /// Upper bound on the encoded size of an artifact, without the text of its path.
 const FIXED_BYTES: usize = 48;
-crate::released::format_constant!(LINKS_SINCE = ArtifactLinks);
 
 /// One file of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

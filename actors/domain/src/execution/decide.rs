@@ -13,8 +13,6 @@ use crate::task::definition::{Definition, Delivery};
 use crate::task::rules::Requirement;
 use crate::timestamp::Timestamp;
 
-pub use crate::released::in_execution_decide::*;
-
 /// Decides the outcome of a finished attempt.
 ///
 /// A result under a fencing token that is not the running attempt's is refused, and the refusal is recorded.

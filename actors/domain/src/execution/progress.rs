@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::identifier::ExecutionId;
 use crate::template::first_line;
 
-crate::released::format_constant!(OUTPUT_PROGRESS_FORMAT = OutputProgress);
 /// Bytes of a report's message. A longer one is shortened.
 const MESSAGE_BYTES_MAX: usize = 200;
 

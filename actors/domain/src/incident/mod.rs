@@ -34,9 +34,6 @@ pub use nodes::NodeWatch;
 pub use outbox::{Envelope, Item, Outbox, Undelivered};
 pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
 
-crate::released::format_constant!(FORMAT = Incidents);
-crate::released::format_constant!(CATCH_UP_FORMAT = MessageCatchUp);
-
 /// The kind of problem that an incident is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {

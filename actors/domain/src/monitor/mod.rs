@@ -20,7 +20,6 @@ pub use self::state::{Expectation, Monitor, MonitorRun, MonitorSettings, Monitor
 use crate::task::rules::{Requirement, Rules};
 use crate::timestamp::Span;
 
-crate::released::format_constant!(FORMAT = Monitors);
 /// The queue that marks a task as a monitor. No worker serves it.
 pub const QUEUE: &str = "pings";
 /// The worker name recorded for pings.

@@ -20,8 +20,6 @@ use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
-crate::released::format_constant!(SETTLEMENT_FORMAT = AlertSettlement);
-
 /// A rule and its raised alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredAlert {

@@ -12,8 +12,6 @@ use crate::task::definition::Kind;
 use crate::task::state::{Phase, Task};
 use crate::words::Words as _;
 
-pub use crate::released::in_replica_bloom_index::*;
-
 /// A task search. The default matches every task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BloomQuery {

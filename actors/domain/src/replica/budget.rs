@@ -20,7 +20,6 @@ use crate::response::Rejection;
 use crate::task::rules::Rules;
 use crate::task::state::Task;
 
-crate::released::format_constant!(METERED_SINCE = Metering);
 /// The cost of hashing and applying a record, besides its bytes.
 pub(super) const RECORD_COST: usize = 256;
 /// The cost of parsing or printing one byte of JSON.

@@ -23,7 +23,6 @@ use crate::record::Record;
 use crate::response::Accepted;
 use crate::timestamp::Timestamp;
 
-crate::released::format_constant!(TOKEN_OFFSET_SINCE = TokenOffset);
 /// The time reaches this in the year 2246. It leaves room for 2^48 records.
 const OFFSET_MAX: u64 = (1 << 53) - (1 << 48);
 

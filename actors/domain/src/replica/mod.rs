@@ -141,7 +141,6 @@ use crate::execution::state::Execution;
 use crate::footprint::{Counted, Recounted};
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::record::ChainHead;
-pub use crate::released::in_replica::*;
 use crate::task::state::Task;
 use crate::timestamp::{Span, Timestamp};
 

@@ -25,8 +25,6 @@ use crate::security::{API_KEY_SUBJECT, ApiKey, SecretScope, SecurityEvent, Secur
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
-crate::released::format_constant!(KEY_CREATORS_SINCE = KeyCreators);
-
 /// A stored secret and who last set it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSecret {

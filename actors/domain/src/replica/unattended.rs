@@ -14,8 +14,6 @@ use crate::identifier::TenantId;
 use crate::limits::ATTENDANCES_PER_COMMAND_MAX;
 use crate::response::{Accepted, Rejection};
 
-crate::released::format_constant!(UNATTENDED_SINCE = UnattendedQueues);
-
 impl ApplyContext<'_> {
     /// Records the queues that became unattended, and those that no longer are.
     pub(super) fn report_queues(

@@ -14,7 +14,6 @@ use crate::identifier::{ExecutionId, TenantId};
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
-crate::released::format_constant!(WAIT_NOTES_SINCE = WaitNotes);
 /// The notes of one command.
 pub const WAIT_NOTES_PER_COMMAND_MAX: usize = 256;
 /// The holders and the hosts that a note names.

@@ -32,8 +32,6 @@ use crate::replica::shards::Transfer;
 use crate::response::{Accepted, CommandResponse, Rejection};
 use crate::timestamp::{Span, Timestamp};
 
-pub use crate::released::in_replica_window::*;
-
 /// Ticks that are remembered.
 const TICKS: usize = ticks_in(IDEMPOTENCY_WINDOW);
 

@@ -74,8 +74,6 @@ use crate::identifier::TaskId;
 use crate::task::trigger::{Dst, Syntax, Trigger};
 use crate::timestamp::{Span, Timestamp};
 
-pub use crate::released::in_schedule::*;
-
 /// The maximum number of cron instants that one call of [`Schedule::overdue`] counts.
 pub const OVERDUE_STEPS_MAX: u64 = 10_000;
 

@@ -24,7 +24,6 @@ pub use self::residency::{
 };
 use crate::identifier::TenantId;
 
-crate::released::format_constant!(FORMAT = Shards);
 /// The size of one part of a tenant's state, and of one batch of records unless a single record is larger.
 pub const PART_BYTES: usize = 384 * 1024;
 /// A command of a move, which must hold the largest record.

@@ -12,8 +12,6 @@ use super::state::Task;
 use crate::footprint::footprint;
 use crate::timestamp::Timestamp;
 
-pub use crate::released::in_task_clock_skew::*;
-
 /// How many ranges of skipped instants are kept. The oldest is evicted first.
 const RANGES_MAX: usize = 8;
 

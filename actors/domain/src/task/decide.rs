@@ -23,8 +23,6 @@ use crate::planted::{self, Bug};
 use crate::response::Rejection;
 use crate::timestamp::Timestamp;
 
-pub use crate::released::in_task_decide::*;
-
 /// The open executions that a decision may read.
 pub type OpenExecutions = BTreeMap<ExecutionId, Arc<Execution>>;
 

@@ -23,8 +23,6 @@ use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 use crate::workflow::{HostOrder, Step, StepWork, Workspace, add_set_up};
 
-pub use crate::released::in_task_definition::*;
-
 /// A task's definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {

@@ -25,8 +25,6 @@ use crate::timestamp::{Span, Timestamp};
 
 pub use super::misfire::is_catch_up;
 
-pub use crate::released::in_task_plan::*;
-
 /// The maximum number of instants checked in a search for one that the calendars allow.
 const SEARCH_STEPS_MAX: usize = 100_000;
 /// How far past the present a plan looks for an allowed instant. The decision only asks whether one is

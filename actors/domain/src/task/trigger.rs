@@ -9,8 +9,6 @@ use crate::identifier::TaskId;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
-crate::released::format_constant!(RRULE_FORMAT = RecurrenceRules);
-
 /// The condition under which a task is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {

@@ -13,7 +13,6 @@ pub use self::messages::{
 };
 pub use self::pending::{PendingTimers, Timer};
 
-crate::released::format_constant!(FORMAT = Timers);
 /// Bytes of a key.
 pub const KEY_BYTES_MAX: usize = 255;
 /// Timers that one command sets.

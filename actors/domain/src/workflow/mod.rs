@@ -29,6 +29,3 @@ pub use waiting::{AwaitedEvent, Poll, Wait};
 pub use workspace::CheckoutOptions;
 pub(crate) use workspace::add_set_up;
 pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};
-
-crate::released::format_constant!(FORMAT = Workflows);
-crate::released::format_constant!(NUMBERS_FORMAT = RunNumbers);

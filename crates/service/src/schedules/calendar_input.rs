@@ -15,7 +15,6 @@ use escapement_formats::json::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
-pub use crate::released_bodies::CalendarDefinition;
 use escapement_domain::extension::CalendarExtension;
 
 /// The wire names of calendar modes.

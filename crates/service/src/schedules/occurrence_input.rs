@@ -10,8 +10,6 @@ use escapement_formats::json::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
-pub use crate::released_bodies::{Pause, pause_terms};
-
 /// Maximum length of a pause reason, in bytes.
 pub(crate) const REASON_BYTES_MAX: usize = 1_024;
 

@@ -35,8 +35,6 @@ use crate::executions::corrections::CORRECTION_FIELDS;
 use crate::executions::service::reopening;
 use crate::read_models::ExecutionRow;
 
-pub use crate::released_bodies::RunRetry;
-
 /// Bytes of a command that a retry may take. The rest is for the client's identity and idempotency key.
 const RETRY_BYTES_MAX: usize = COMMAND_BYTES_MAX - 4 * 1024;
 

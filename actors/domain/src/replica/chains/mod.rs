@@ -42,10 +42,6 @@ use crate::task::state::Task;
 use due::DueSteps;
 use runs::{DueStep, EndRecord};
 
-pub use crate::released::in_replica_chains::*;
-
-crate::released::format_constant!(RUN_ORIGINS_SINCE = RunOrigins);
-
 /// All chains and their open runs.
 #[derive(Clone, Debug, Default)]
 pub struct Chains {

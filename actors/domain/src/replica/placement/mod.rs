@@ -48,8 +48,6 @@ pub use self::worker::{Condition, Worker, Workers};
 use crate::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::task::rules::Requirement;
 
-pub use crate::released::in_replica_placement::*;
-
 /// The next execution to grant and its worker; `None` if nothing can be granted.
 #[must_use]
 pub fn next_grant(queue: &Queue, workers: &Workers) -> Option<(ExecutionId, NodeId, Incarnation)> {
