@@ -34,9 +34,9 @@ pub use self::since::Since;
 pub(crate) use self::since::require_version;
 
 /// The newest version that this program reads and writes.
-pub const VERSION: u8 = 25;
+pub const VERSION: u8 = 26;
 /// The newest version of the last release. Clusters upgrade from it, so tests also cover its rules.
-pub const LAST_RELEASED: u8 = 24;
+pub const LAST_RELEASED: u8 = 25;
 /// The oldest version that this program reads: that of the first release.
 pub const OLDEST: u8 = 9;
 
