@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use escapement_actors::projection::EventLog;
+use escapement_actors::event_log::EventLog;
 use escapement_cli::secrets::master_key::MasterKeyOptions;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -20,7 +20,7 @@ use escapement_domain::command::Command;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
 use escapement_executor::keep_files_private;
-use escapement_raft::Remains;
+use escapement_raft::SurvivingDisk;
 use escapement_security::DataKeys;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde_json::json;
@@ -51,7 +51,7 @@ impl RecoverCommand {
         keep_files_private();
         let runtime = runtime()?;
         let keys = self.master_key.data_keys(&self.data)?.map(|keys| keys.encrypting(&RandomBits));
-        let examined = runtime.block_on(Remains::examine(&self.data, DataKeys::of_log(keys.as_ref())));
+        let examined = runtime.block_on(SurvivingDisk::examine(&self.data, DataKeys::of_log(keys.as_ref())));
         let remains = examined.map_err(|error| Failure::caused_by(&error))?;
         let node = remains.node();
         let others: Vec<String> =
@@ -93,7 +93,7 @@ impl RecoverCommand {
 }
 
 /// The number of events covered by the newest snapshot that this copy lacks.
-fn missing_events(data: &Path, keys: Option<DataKeys>, remains: &Remains) -> Result<u64, Failure> {
+fn missing_events(data: &Path, keys: Option<DataKeys>, remains: &SurvivingDisk) -> Result<u64, Failure> {
     let unreadable = |error: &dyn std::error::Error| Failure::caused_by(error);
     let Some(mut snapshot) = remains.state().map_err(|error| unreadable(&error))? else { return Ok(0) };
     // Skip the leading index.

@@ -16,7 +16,7 @@ use escapement_raft::IdentityError;
 use escapement_security::WrappedKeysError;
 use escapement_store::EncryptionError;
 
-use crate::runtime::{Demo, DevOptions, RunError, ServerOptions, run_dev_with_config, run_server};
+use crate::runtime::{Demo, DevOptions, RunError, ServerOptions, run_dev, run_server};
 
 const DEV_EXAMPLES: &str = "Examples:
   escapement dev
@@ -88,7 +88,7 @@ impl DevArguments {
         node.check()?;
         let demo = self.demo.then(|| demo::local_address(node.listen)).transpose()?.map(Demo::new);
         let options = DevOptions { listen: node.listen, data: node.data };
-        run_dev_with_config(&options, node.config.as_deref(), demo).map_err(restart_or_fail)
+        run_dev(&options, node.config.as_deref(), demo).map_err(restart_or_fail)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use escapement_actors::projection::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
+use escapement_actors::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_actors::worker::{default_lease, shortest_lease};
 use escapement_domain::codec::{OLDEST, VERSION};
 use escapement_domain::limits::{SLOTS_MAX, SPAN_MAX};

@@ -10,8 +10,9 @@ mod world;
 use std::io::Write as _;
 use std::sync::Arc;
 
+use escapement_actors::event_log::{EventLog, pack, unpack};
+use escapement_actors::output::{CapturedOutput, LineStream, OutputLine};
 use escapement_actors::ports::Files;
-use escapement_actors::projection::{CapturedOutput, EventLog, LineStream, OutputLine, pack, unpack};
 use escapement_audit::backup::{Backup, Manifest};
 use escapement_domain::codec;
 use escapement_domain::command::Command;

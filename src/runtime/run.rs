@@ -74,7 +74,7 @@ const HTTP_WORKERS: usize = 2;
 
 /// A node for development.
 #[derive(Clone, Debug)]
-pub struct DevOptions {
+pub(crate) struct DevOptions {
     /// Where its HTTP API listens.
     pub listen: SocketAddr,
     /// Its data directory.
@@ -83,7 +83,7 @@ pub struct DevOptions {
 
 /// A node of a cluster.
 #[derive(Clone, Debug)]
-pub struct ServerOptions {
+pub(crate) struct ServerOptions {
     /// The cluster's configuration.
     pub config: PathBuf,
     /// Which node this is.
@@ -98,24 +98,12 @@ pub(crate) fn unused_by_dev(listen: SocketAddr) -> SocketAddr {
     SocketAddr::new(if listen.ip().is_unspecified() { [127, 0, 0, 1].into() } else { listen.ip() }, 1)
 }
 
-/// Runs a development node until it is signalled to stop.
+/// Runs a development node until it is signalled to stop, with the settings of a configuration file if one is given.
+/// A demo suggests the next steps in place of the greeting.
 ///
 /// # Errors
 /// [`RunError`].
-pub fn run_dev(options: &DevOptions) -> Result<(), RunError> {
-    run_dev_with_config(options, None, None)
-}
-
-/// As [`run_dev`], with the settings of a configuration file if one is given. A demo suggests the next
-/// steps in place of the greeting.
-///
-/// # Errors
-/// [`RunError`].
-pub(crate) fn run_dev_with_config(
-    options: &DevOptions,
-    file: Option<&Path>,
-    demo: Option<Demo>,
-) -> Result<(), RunError> {
+pub(crate) fn run_dev(options: &DevOptions, file: Option<&Path>, demo: Option<Demo>) -> Result<(), RunError> {
     let unused = unused_by_dev(options.listen);
     let mut config = match file {
         Some(file) => {
@@ -160,7 +148,7 @@ pub(crate) fn run_dev_with_config(
 ///
 /// # Errors
 /// [`RunError`].
-pub fn run_server(options: &ServerOptions) -> Result<(), RunError> {
+pub(crate) fn run_server(options: &ServerOptions) -> Result<(), RunError> {
     let mut config = Config::load(&options.config)?;
     let node = config.node(options.node)?.clone();
     if config.master_key.is_none()

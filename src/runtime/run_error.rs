@@ -15,7 +15,7 @@ use crate::config::{ConfigError, EmailError, MasterKeyError, OidcError};
 
 /// Why a node failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
+pub(crate) enum RunError {
     /// The configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -9,10 +9,10 @@ use std::time::Duration;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::words::Words as _;
 use escapement_service::TaskState;
-use escapement_simulation::chance::SimRng;
 use escapement_simulation::evidence::{
     ClientRequest, ClientResponse, Missing, ObservedTask, OperationOutcome,
 };
+use escapement_simulation::rng::SimRng;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Reply, text};

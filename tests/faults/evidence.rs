@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use escapement_actors::projection::merged;
+use escapement_actors::event_log::merged;
 use escapement_audit::{Archive, ReplayOptions, ReplayUntil, replay};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Holder;

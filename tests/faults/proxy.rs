@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use escapement_simulation::chance::SimRng;
+use escapement_simulation::rng::SimRng;
 
 /// One-way latency.
 const DELAY: Duration = Duration::from_millis(200);

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use escapement_simulation::chance::SimRng;
+use escapement_simulation::rng::SimRng;
 
 use crate::campaign::{await_drained, pause};
 use crate::evidence::Case;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use escapement_actors::agent::USERS_FACT;
-use escapement_actors::projection::OUTPUT_BYTES_MAX;
+use escapement_actors::output::OUTPUT_BYTES_MAX;
 use escapement_client::connection::{ConnectionOptions, parse_address};
 use escapement_client::failure::Failure;
 use escapement_domain::agent::{AgentReport, KUBERNETES_FACT};

@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
+use escapement_actors::event_log::{EventLog, StoredBase};
+use escapement_actors::persistence::{Failure, HashChainError};
 use escapement_actors::ports::{Files, Storage};
-use escapement_actors::projection::{EventLog, Failure, HashChainError, StoredBase, checkpoints};
+use escapement_actors::projection::checkpoints;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};

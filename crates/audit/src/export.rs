@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use escapement_actors::projection::merged_from;
+use escapement_actors::event_log::merged_from;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 

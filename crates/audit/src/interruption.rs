@@ -7,7 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_actors::projection::{Checkpoint, EventLog, HashChainError, merged_from};
+use escapement_actors::event_log::{EventLog, merged_from};
+use escapement_actors::persistence::HashChainError;
+use escapement_actors::projection::Checkpoint;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 

@@ -5,7 +5,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_actors::projection::{pack, unpack};
+use escapement_actors::event_log::{pack, unpack};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::shard::original_of;

@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-use escapement_actors::projection::{Until, merged, replay_with};
+use escapement_actors::event_log::merged;
+use escapement_actors::projection::{Until, replay_with};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};

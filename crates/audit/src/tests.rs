@@ -7,9 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use escapement_actors::event_log::{EventLog, put_block};
 use escapement_actors::machine::Machine;
+use escapement_actors::persistence::HashChainErrorKind;
 use escapement_actors::ports::{Files, Storage, Tree, Write};
-use escapement_actors::projection::{EventLog, HashChainErrorKind, Projections, dump, put_block};
+use escapement_actors::projection::{Projections, dump};
 use escapement_domain::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,

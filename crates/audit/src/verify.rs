@@ -9,7 +9,8 @@
 //! events, so a hash chain that reaches its checkpoint has lost nothing that the node had.
 
 use escapement_actors::event_log::arrival_begin;
-use escapement_actors::projection::{HashChainError, HashChainErrorKind, merged};
+use escapement_actors::event_log::merged;
+use escapement_actors::persistence::{HashChainError, HashChainErrorKind};
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};

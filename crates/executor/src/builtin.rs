@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use escapement_actors::output::OUTPUT_BYTES;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
-use escapement_actors::projection::OUTPUT_BYTES;
 use escapement_domain::task::action::{Action, Operation};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

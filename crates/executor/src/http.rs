@@ -22,10 +22,10 @@ use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use escapement_actors::output::OUTPUT_BYTES;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputSink,
 };
-use escapement_actors::projection::OUTPUT_BYTES;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::RETRY_AFTER_MAX;
 use escapement_domain::task::action::{Action, Completion, HttpAction};

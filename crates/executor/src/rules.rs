@@ -1,6 +1,6 @@
 //! A node's rules for programs: which may run, as which user, and how much output is stored.
 
-use escapement_actors::projection::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
+use escapement_actors::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_domain::command::Programs;
 use escapement_domain::task::action::ProcessLimits;
 use escapement_formats::json::shown;

@@ -9,10 +9,11 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::machine::Machine;
+use escapement_actors::output::OutputCapture;
 use escapement_actors::ports::{
     ArtifactStore, Clock, Entropy, Executors, Files, Leader, Leadership, Observer, Storage,
 };
-use escapement_actors::projection::{OutputCapture, Projections};
+use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
@@ -133,7 +134,7 @@ pub enum AssemblyError {
     Log(#[from] StartError),
     /// The read models failed to start.
     #[error(transparent)]
-    Projections(#[from] escapement_actors::projection::Failure),
+    Projections(#[from] escapement_actors::persistence::Failure),
     /// The event log is damaged, and there is no peer to repair it from.
     #[error("cannot start: {0}")]
     DamagedEvents(String),

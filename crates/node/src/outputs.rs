@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::output::OutputPage;
 use escapement_actors::output::{OUTPUT_BYTES, OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
-use escapement_actors::projection::{OutputPage, Projections};
+use escapement_actors::projection::Projections;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_raft::{Group, Transport};

@@ -10,9 +10,9 @@ use escapement_actors::host_samples::{AgedSamples, SampleQuery};
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
+use escapement_actors::output::OutputCursor;
 use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, DiskUseExtension};
-use escapement_actors::projection::OutputCursor;
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::command::Report;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::machine::Machine;
+use escapement_actors::persistence::{DamagedFile, DamagedPart};
 use escapement_actors::ports::{History, Log as _};
-use escapement_actors::projection::{DamagedFile, DamagedPart, Projections, Repaired};
+use escapement_actors::projection::{Projections, Repaired};
 use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;

@@ -7,12 +7,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_actors::event_log::PruneGuard;
 use escapement_actors::output::{OutputBatch, OutputPosition};
+use escapement_actors::persistence::{DamagedPart, Failure, HashChainError, HashChainErrorKind};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-use escapement_actors::projection::{
-    CauseCounts, DamagedPart, Failure, HashChainError, HashChainErrorKind, Match, Matches, Projections,
-    PruneGuard, SearchStep,
-};
+use escapement_actors::projection::{CauseCounts, Match, Matches, Projections, SearchStep};
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::ledger::Reader;
@@ -25,12 +24,13 @@ use futures::stream::BoxStream;
 
 use crate::shards::{FileCopy, StoredFile};
 
+pub use escapement_actors::event_log::EventPage;
+pub use escapement_actors::output::{LineStream, OutputCursor, OutputLine, OutputPage};
 pub use escapement_actors::projection::{
-    AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, EventPage, ExecutionAggregates, ExecutionMetrics,
-    ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, LineStream, Mark, MarkedPage,
-    MillisHistogram, Outcome, OutputCursor, OutputLine, OutputPage, Percentiles, QUARTER, ROLLUP_TASKS_MAX,
-    Rollup, RollupCollector, Statistics, StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX,
-    WorkflowRow,
+    AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates, ExecutionMetrics,
+    ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage, MillisHistogram,
+    Outcome, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds,
+    StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
 };
 
 /// Why this node cannot read history. Use another node.

@@ -186,13 +186,14 @@ impl Leader for TestLeader {
     ) -> BoxFuture<'static, Result<intent::HeartbeatResponse, SubmitError>> {
         let result = self.machine.read(|replica| {
             let Some(open) = replica.execution(heartbeat.execution) else {
-                return intent::Heard::NoSuchExecution;
+                return intent::HeartbeatResponse::NoSuchExecution;
             };
             match open.grant() {
-                Some(grant) if grant.token == heartbeat.token => {
-                    intent::Heard::Until { lease_millis: 30_000, cancel: open.cancelling.is_some() }
-                }
-                _ => intent::Heard::Stale,
+                Some(grant) if grant.token == heartbeat.token => intent::HeartbeatResponse::Until {
+                    lease_millis: 30_000,
+                    cancel: open.cancelling.is_some(),
+                },
+                _ => intent::HeartbeatResponse::Stale,
             }
         });
         async move { Ok(result) }.boxed()

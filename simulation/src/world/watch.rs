@@ -6,8 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::persistence::Failure;
 use escapement_actors::ports::{Storage, Tree};
-use escapement_actors::projection::{ExecutionQuery, Failure, Projections, RollupCollector, dump};
+use escapement_actors::projection::{ExecutionQuery, Projections, RollupCollector, dump};
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{LoanEvent, LoanFact};
 use escapement_domain::event::Event;

@@ -105,7 +105,7 @@ mod workers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use self::wait_notes::{WAIT_NOTES_PER_COMMAND_MAX, WAIT_NOTES_SINCE};
+pub use self::wait_notes::WAIT_NOTES_PER_COMMAND_MAX;
 pub(crate) use accounts::bytes_of_rules;
 use alerts::Alerts;
 use backfills::{Backfill, CatchUps};

@@ -9,10 +9,11 @@
 use std::io::{self, Read, Write};
 use std::sync::mpsc;
 
+use escapement_actors::event_log::{PruneGuard, pack};
 use escapement_actors::machine::Machine;
 use escapement_actors::pieces::{PieceReader, PieceWriter};
 use escapement_actors::ports::Entropy;
-use escapement_actors::projection::{PruneGuard, pack, read_base};
+use escapement_actors::projection::read_base;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;

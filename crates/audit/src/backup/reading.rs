@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::event_log::arrival_begin;
+use escapement_actors::event_log::{BaseHeader, NewBase, pack, unpack};
+use escapement_actors::persistence::{HashChainError, HashChainErrorKind};
 use escapement_actors::pieces::PieceReader;
 use escapement_actors::ports::{Cipher, Files};
-use escapement_actors::projection::{
-    BaseHeader, HashChainError, HashChainErrorKind, NewBase, pack, read_base, unpack,
-};
+use escapement_actors::projection::read_base;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};

@@ -14,9 +14,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::event_log::Merged;
 use escapement_actors::machine::Machine;
+use escapement_actors::persistence::Failure;
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, Files, History, Storage};
-use escapement_actors::projection::{Failure, Merged, Projections, Replayed, Until, fold};
+use escapement_actors::projection::{Projections, Replayed, Until, fold};
 use escapement_boxed::boxed;
 use escapement_domain::activity::{Activity, ActivityKind};
 use escapement_domain::codec;

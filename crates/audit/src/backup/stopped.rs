@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 
+use escapement_actors::event_log::EventLog;
 use escapement_actors::machine::Machine;
-use escapement_actors::projection::{EventLog, Failure, Until, replay_with};
+use escapement_actors::persistence::Failure;
+use escapement_actors::projection::{Until, replay_with};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;

@@ -6,7 +6,9 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_actors::projection::{Failure, StoredBase, read_base};
+use escapement_actors::event_log::StoredBase;
+use escapement_actors::persistence::Failure;
+use escapement_actors::projection::read_base;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;

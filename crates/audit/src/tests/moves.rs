@@ -1,6 +1,6 @@
 //! Audits and backups of the source and the target of a move.
 
-use escapement_actors::projection::pack;
+use escapement_actors::event_log::pack;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::record::Record;
 use escapement_domain::shard::{ShardRequest, ShardStep};

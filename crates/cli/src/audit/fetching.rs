@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::event_log::{NewBase, StoredBase, put_block};
 use escapement_actors::ports::{Files, Storage as _};
-use escapement_actors::projection::{NewBase, StoredBase, put_block};
 use escapement_audit::{Archive, AuditError, FetchedLogInfo, KnownChain, unframe_blocks};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;

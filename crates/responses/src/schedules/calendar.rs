@@ -2,14 +2,14 @@
 
 use escapement_domain::schedule::calendar as domain;
 use escapement_service::CalendarView;
-use escapement_service::schedules::calendar_input::{CalendarBody, CalendarDefinition};
+use escapement_service::schedules::calendar_input::CalendarBody;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A named set of days and windows that restricts the schedules of the tasks that reference it.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
-pub struct Calendar<Definition = CalendarDefinition> {
+pub struct Calendar<Definition = CalendarBody> {
     /// The name, from the path.
     #[schema(example = "de-holidays")]
     pub name: String,

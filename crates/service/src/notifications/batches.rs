@@ -13,7 +13,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::Detail;
 use escapement_domain::limits::PROBLEMS_MAX;
-use escapement_domain::notification::{Delivery, NotificationRequest, Problem, Settlement};
+use escapement_domain::notification::{Delivery, FailureStreak, NotificationRequest, Settlement};
 use escapement_domain::record::Record;
 use escapement_domain::replica::notifications::StoredNotification;
 use escapement_domain::timestamp::Timestamp;
@@ -65,7 +65,7 @@ fn next_escalation(
     routing: &Routing,
     now: Timestamp,
 ) -> Option<(Timestamp, TaskId)> {
-    let due = |(task, problem): (&TaskId, &Problem)| {
+    let due = |(task, problem): (&TaskId, &FailureStreak)| {
         let step = routing.escalate.get(usize::from(problem.escalated))?;
         let is_over = |(until, _): &(Option<Timestamp>, Arc<str>)| until.is_some_and(|until| until <= now);
         let is_unacknowledged = stored.acknowledged.get(task).is_none_or(is_over);

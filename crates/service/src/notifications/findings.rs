@@ -14,7 +14,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::Detail;
 use escapement_domain::limits::PROBLEMS_MAX;
-use escapement_domain::notification::Problem;
+use escapement_domain::notification::FailureStreak;
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -111,7 +111,7 @@ pub struct Finding {
     /// The event.
     pub seen: ObservedEvent,
     /// The task's failure streak, if it has one.
-    pub problem: Option<Problem>,
+    pub problem: Option<FailureStreak>,
 }
 
 /// Findings with the same cause, which are sent as one message.
@@ -129,7 +129,7 @@ pub struct FindingGroup {
 #[derive(Debug)]
 pub struct Findings {
     rule: Rule,
-    problems: BTreeMap<TaskId, Problem>,
+    problems: BTreeMap<TaskId, FailureStreak>,
     changed: BTreeSet<TaskId>,
     groups: Vec<(String, FindingGroup)>,
 }
@@ -137,7 +137,7 @@ pub struct Findings {
 impl Findings {
     /// Starts from the known problems.
     #[must_use]
-    pub fn new(rule: Rule, problems: BTreeMap<TaskId, Problem>) -> Self {
+    pub fn new(rule: Rule, problems: BTreeMap<TaskId, FailureStreak>) -> Self {
         Self { rule, problems, changed: BTreeSet::new(), groups: Vec::new() }
     }
 
@@ -181,7 +181,7 @@ impl Findings {
     fn fail(&mut self, observed: ObservedEvent, is_acknowledged: impl Fn(TaskId, Timestamp) -> bool) {
         let Some(task) = observed.task else { return };
         let at = observed.at;
-        let first = Problem { failures: 0, since: at, told_at: None, escalated: 0 };
+        let first = FailureStreak { failures: 0, since: at, told_at: None, escalated: 0 };
         let mut problem = self.problems.get(&task).copied().unwrap_or(first);
         problem.failures = problem.failures.saturating_add(1);
         let is_due = problem.told_at.is_none_or(|notified| at.since(notified) >= self.rule.remind_every);
@@ -202,7 +202,7 @@ impl Findings {
         }
     }
 
-    fn add_finding(&mut self, observed: ObservedEvent, problem: Option<Problem>) {
+    fn add_finding(&mut self, observed: ObservedEvent, problem: Option<FailureStreak>) {
         let cause = cause_of(&observed);
         let is_full = self.groups.len() >= GROUPS_MAX;
         let place = self.groups.iter().position(|(known, _)| *known == cause);
@@ -236,7 +236,7 @@ impl Findings {
 
     /// Returns the groups to send and the changes to the problems.
     #[must_use]
-    pub fn close(self) -> (Vec<FindingGroup>, Vec<(TaskId, Option<Problem>)>) {
+    pub fn close(self) -> (Vec<FindingGroup>, Vec<(TaskId, Option<FailureStreak>)>) {
         let problem = |task: TaskId| (task, self.problems.get(&task).copied());
         let problems = self.changed.iter().copied().map(problem).collect();
         (self.groups.into_iter().map(|(_, group)| group).collect(), problems)

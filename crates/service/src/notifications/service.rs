@@ -9,7 +9,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Kind, Log};
-use escapement_domain::notification::{Delivery, NotificationRequest, Problem};
+use escapement_domain::notification::{Delivery, FailureStreak, NotificationRequest};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::notifications::StoredNotification;
 use escapement_domain::response::{Accepted, Rejection};
@@ -74,7 +74,7 @@ pub struct ProblemView {
     /// The task's name, if it still exists.
     pub name: Option<String>,
     /// Its failure streak.
-    pub problem: Problem,
+    pub problem: FailureStreak,
     /// Until when it is acknowledged, and by whom.
     pub acknowledged: Option<(Option<Timestamp>, Arc<str>)>,
 }
@@ -453,7 +453,7 @@ impl<'a> NotificationService<'a> {
             }
         };
         let holds = |(until, _): &(Option<Timestamp>, Arc<str>)| until.is_none_or(|until| until > now);
-        let problem = |(task, problem): (&TaskId, &Problem)| ProblemView {
+        let problem = |(task, problem): (&TaskId, &FailureStreak)| ProblemView {
             task: *task,
             name: self.workflow_service().task_name(caller.tenant(), *task),
             problem: *problem,

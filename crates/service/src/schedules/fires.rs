@@ -15,7 +15,8 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_actors::projection::{Failure, PruneGuard};
+use escapement_actors::event_log::PruneGuard;
+use escapement_actors::persistence::Failure;
 use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Seed, Totals};
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};

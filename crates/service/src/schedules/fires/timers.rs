@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_actors::projection::PruneGuard;
+use escapement_actors::event_log::PruneGuard;
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{TaskId, TenantId};
