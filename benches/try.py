@@ -29,7 +29,7 @@ def run(binary: str, runs: int) -> dict[str, float]:
     with tempfile.TemporaryDirectory() as scratch:
         Path(scratch, "hello.sh").write_text(SCRIPT)
         Path(scratch, "hello.json").write_text(json.dumps({"name": "greeting", "script": SCRIPT}))
-        commands = (["bash", "-eo", "pipefail", "hello.sh"], [binary, "try", "hello.json"])
+        commands = (["bash", "-euo", "pipefail", "hello.sh"], [binary, "try", "hello.json"])
         # The first round loads the programs into the page cache.
         rounds = [[milliseconds(command, scratch) for command in commands] for _ in range(runs + 1)][1:]
 

@@ -16,6 +16,7 @@ steps:
       env: {VERSION: "{{parameters.version}}", PASSWORD: "{{secrets.registry}}"}
       artifacts: [package.txt]
       shell: |
+        set -e
         seq -f "compiling module %g." 20000
         case $PASSWORD in expired*) echo "error: $PASSWORD was refused"; exit 1;; esac
         echo "package $VERSION" > package.txt

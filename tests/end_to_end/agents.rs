@@ -382,10 +382,10 @@ fn a_job_with_lost_after_outlives_restarts_of_its_node() {
 #[test]
 fn a_link_between_artifacts_reaches_a_later_step_and_a_download() {
     let (cluster, api, _agents) = fleet(1);
-    let build = "mkdir lib; echo code > lib/a.so.1; ln -s a.so.1 lib/a.so; ln -s /etc lib/outside";
+    let build = "set -e; mkdir lib; echo code > lib/a.so.1; ln -s a.so.1 lib/a.so; ln -s /etc lib/outside";
     let steps = json!({
         "build": { "action": { "type": "process", "shell": build, "artifacts": ["lib"] } },
-        "use": { "needs": ["build"], "action": { "type": "process", "shell": "cd $ESCAPEMENT_ARTIFACTS/build/lib; [ -L a.so ] && grep code a.so" } },
+        "use": { "needs": ["build"], "action": { "type": "process", "shell": "cd $ESCAPEMENT_ARTIFACTS/build/lib && [ -L a.so ] && grep code a.so" } },
     });
     let task =
         json!({ "name": "link", "trigger": manual(), "steps": steps, "hosts": { "names": ["web-1"] } });

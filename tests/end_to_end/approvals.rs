@@ -151,7 +151,7 @@ fn a_proof_shows_offline_what_was_approved_and_fails_if_a_part_is_altered() {
         r#"printf $N > app; [ $N = a ] || [ -e "$MARK" ] || { printf broken > app; touch "$MARK"; exit 1; }"#;
     let env = json!({ "N": "{{matrix.n}}", "MARK": directory.join("failed") });
     let action = json!({
-        "type": "process", "program": "/bin/sh", "args": ["-c", script], "env": env, "artifacts": ["app"],
+        "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"], "env": env, "artifacts": ["app"],
     });
     let steps = json!({
         "build": { "matrix": { "n": ["a", "b"] }, "retry": { "max_attempts": 1 }, "action": action },

@@ -14,7 +14,7 @@ use crate::harness::program::run_cli;
 use crate::harness::wait::{eventually, until};
 
 fn keeping(patterns: &[&str], script: &str) -> Value {
-    json!({ "type": "process", "shell": script, "artifacts": patterns })
+    json!({ "type": "process", "shell": format!("set +e; {script}"), "artifacts": patterns })
 }
 
 /// Runs a task that keeps `file`, and returns the ids of the task and of its execution.

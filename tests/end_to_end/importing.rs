@@ -61,7 +61,7 @@ fn a_cron_job_of_the_first_release_is_updated_and_not_duplicated() {
     api.create(&json!({
         "name": "test",
         "trigger": { "type": "cron", "expression": "0 1 1 1 *" },
-        "action": { "type": "process", "shell": "cd; test -x /bin/true && /bin/true" },
+        "action": { "type": "process", "program": "/bin/sh", "args": ["-c", "cd; test -x /bin/true && /bin/true", "sh"] },
     }));
     let crontab = "MAILTO=ops@example.com\n0 1 1 1 * test -x /bin/true && /bin/true\n";
     for _ in 0..2 {
@@ -75,6 +75,20 @@ fn a_cron_job_of_the_first_release_is_updated_and_not_duplicated() {
     );
     let notification = api.get("/api/notifications/mailto-ops-example.com");
     assert_eq!(notification["channel"]["to"], json!(["ops@example.com"]));
+}
+
+#[test]
+fn a_printed_import_keeps_the_meaning_of_its_commands_and_passes_the_check() {
+    let development = Development::start();
+    let api = development.api();
+    let crontab = "PATH=$HOME/bin:/bin\n0 1 1 1 * cd /srv; ls $UNSET | wc\n";
+    let printed = run_cli(&api, &["import", "crontab", "-"], Some(crontab)).expect(0).out;
+    assert!(printed.contains("cd /srv; ls $UNSET | wc") && printed.contains("import-job"), "{printed}");
+    assert!(!run_cli(&api, &["check", "-"], Some(&printed)).expect(0).err.contains("warning"));
+
+    run_cli(&api, &["apply", "-f", "-"], Some(&printed)).expect(0);
+    run_cli(&api, &["import", "crontab", "-", "--apply"], Some(crontab)).expect(0);
+    assert_eq!(api.all("/api/scheduled-tasks/?limit=9").len(), 1);
 }
 
 #[test]

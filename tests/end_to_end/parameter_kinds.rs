@@ -21,7 +21,7 @@ fn printing(name: &str) -> Value {
     json!({
         "name": name,
         "parameters": { "orders": { "type": "file" }, "password": { "type": "string", "secret": true } },
-        "interpreter": "/bin/sh",
+        "interpreter": "/bin/sh -e",
         "script": r#"echo "$(cat "$PARAM_ORDERS") $PARAM_PASSWORD ${#PARAM_PASSWORD}"; exit 1"#,
     })
 }
@@ -155,7 +155,7 @@ fn both_values_move_with_their_tenant() {
 fn a_caller_passes_an_artifact_or_its_own_file() {
     let cluster = Cluster::start(1);
     let api = cluster.any();
-    let shell = |script: &str| json!({ "interpreter": "/bin/sh", "script": script });
+    let shell = |script: &str| json!({ "interpreter": "/bin/sh -e", "script": script });
     let file = json!({ "orders": { "type": "file" } });
     let callee = with(shell(r#"cat "$PARAM_ORDERS""#), json!({ "name": "print", "parameters": file }));
     let callee = api.create_id(&callee);
@@ -185,9 +185,10 @@ fn a_task_gets_an_artifact_of_its_predecessor_and_of_no_other_task() {
     let cluster = Cluster::start(1);
     let api = cluster.any();
     let shell = |name: &str, script: &str, more: Value| {
-        with(json!({ "name": name, "interpreter": "/bin/sh", "script": script }), more)
+        with(json!({ "name": name, "interpreter": "/bin/sh -e", "script": script }), more)
     };
-    let keeping = json!({ "interpreter": "/bin/sh", "script": "echo step > b.csv", "artifacts": ["b.csv"] });
+    let keeping =
+        json!({ "interpreter": "/bin/sh -e", "script": "echo step > b.csv", "artifacts": ["b.csv"] });
     let plain =
         api.create_id(&shell("plain", "mkdir d; echo plain > d/a.csv", json!({ "artifacts": ["d"] })));
     let workflow = api.create_id(&json!({ "name": "flow", "steps": { "make": keeping } }));

@@ -13,10 +13,7 @@ use crate::harness::wait::eventually;
 /// Prints its values, and fails for the database `crm`.
 fn dump(name: &str) -> Value {
     let mut task = script(name, &manual(), r#"echo "dumping $1 for $DAYS days"; test "$1" != crm"#);
-    task["action"]["args"]
-        .as_array_mut()
-        .expect("a list")
-        .extend([json!("sh"), json!("{{parameters.database}}")]);
+    task["action"]["args"].as_array_mut().expect("a list").push(json!("{{parameters.database}}"));
     task["action"]["env"] = json!({ "DAYS": "{{parameters.days}}" });
     let parameters = json!({
         "database": { "type": "string", "default": "shop" },

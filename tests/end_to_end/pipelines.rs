@@ -153,7 +153,7 @@ fn a_matrix_of_calls_names_its_failed_items() {
     let api = development.api();
     let tasks = "tasks:\n\
         - {name: get, trigger: {type: manual}, parameters: {code: {type: integer}}, \
-           action: {type: process, env: {C: '{{parameters.code}}'}, shell: 'echo HTTP $C; exit 1'}}\n\
+           action: {type: process, env: {C: '{{parameters.code}}'}, shell: 'echo HTTP $C && exit 1'}}\n\
         - {name: all, trigger: {type: manual}, steps: {it: {matrix: {c: [404, 503]}, call: {task: get, parameters: {code: '{{matrix.c}}'}}}}}\n";
     apply(&api, tasks, &[], 0);
     let report = cli(&api, &["task", "run", "all", "--wait"], 1);

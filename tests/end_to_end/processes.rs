@@ -45,7 +45,7 @@ fn program_output_is_stored_by_stream() {
         json!({ "name": "writer", "trigger": manual() }),
         json!({ "action": { "type": "process", "program": "/bin/sh", "stdin": "from stdin",
                 "env": { "COLOUR": "blue" },
-                "args": ["-c", "cat; echo $COLOUR; echo $ESCAPEMENT_ATTEMPT $ESCAPEMENT_TASK_ID; echo bad >&2; exit 3"] } }),
+                "args": ["-c", "set -e; cat; echo $COLOUR; echo $ESCAPEMENT_ATTEMPT $ESCAPEMENT_TASK_ID; echo bad >&2; exit 3"] } }),
     ));
     let id = run(&api, &task);
     let ended = await_status(&api, &id, "failed");

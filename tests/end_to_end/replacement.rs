@@ -31,7 +31,7 @@ fn await_files(api: &Api, id: &str) {
 }
 
 fn keeping_file() -> Value {
-    json!({ "action": { "type": "process", "shell": PRINT, "artifacts": ["file"] } })
+    json!({ "action": { "type": "process", "shell": format!("set +e; {PRINT}"), "artifacts": ["file"] } })
 }
 
 #[test]

@@ -105,13 +105,9 @@ fn each_run_keeps_one_member_of_a_pool_through_its_steps() {
     let applied = run_cli(&api, &["apply", "-f", "-"], Some(file)).expect(0);
     assert!(format!("{applied:?}").contains("has no `members`"), "{applied:?}");
 
-    let file = "pools: [{name: a-b, members: [x]}, {name: a_b, members: [y]}]\n\
-                tasks:\n\
-                - {name: one, resources: {a-b: 1}, script: 'ls $ESCAPEMENT_RUN_MEMBER_A_B'}\n\
-                - {name: both, resources: {a-b: 1, a_b: 1}, script: 'ls $ESCAPEMENT_RUN_MEMBER_A_B'}";
-    let applied = run_cli(&api, &["apply", "-f", "-"], Some(file)).expect(0);
-    assert!(!applied.err.contains("has no `members`"), "{applied:?}");
-    assert_eq!(applied.err.matches("both `a-b` and `a_b`").count(), 1, "{applied:?}");
+    cli(&api, "pool put a-b --members x");
+    let refused = run_cli(&api, &["pool", "put", "a_b", "--members", "y"], None).expect(1);
+    assert!(refused.err.contains("share the variable `ESCAPEMENT_RUN_MEMBER_A_B`"), "{refused:?}");
 }
 
 #[test]

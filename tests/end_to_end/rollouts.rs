@@ -15,7 +15,7 @@ fn retries_continue_a_failed_host_with_its_own_results_before_they_take_the_next
     let (cluster, api, _agents) = fleet(3);
     let trace = cluster.scratch_dir().join("trace");
     let from = instant_in(-1_000);
-    let script = |line: &str| format!("#!/bin/sh\nexec >>{}\n{line}", trace.display());
+    let script = |line: &str| format!("#!/bin/sh -e\nexec >>{}\n{line}", trace.display());
     let upgrade =
         format!("echo upgrade $OLD; [ $OLD != web-2 ] || [ $(grep -c upgrade {}) = 4 ]", trace.display());
     let task = api.create_id(&json!({

@@ -42,7 +42,7 @@ fn a_backfill_has_the_dates_of_its_zone_in_steps_and_calls() {
 fn a_retry_keeps_the_number_of_its_run_and_an_older_form_gets_only_variables() {
     let development = Development::start();
     let api = development.api();
-    let line = r#"echo "[$ESCAPEMENT_RUN_NUMBER, \"$ESCAPEMENT_RUN_URL\", \"{{run.id}}\"]" > "$ESCAPEMENT_RESULT_FILE"; test $ESCAPEMENT_ATTEMPT = 2"#;
+    let line = r#"set -e; echo "[$ESCAPEMENT_RUN_NUMBER, \"$ESCAPEMENT_RUN_URL\", \"{{run.id}}\"]" > "$ESCAPEMENT_RESULT_FILE"; test $ESCAPEMENT_ATTEMPT = 2"#;
     let task = api.create_id(&json!({ "name": "old", "action": { "type": "process", "shell": line } }));
     let first = run(&api, &task);
     await_status(&api, &first, "failed");

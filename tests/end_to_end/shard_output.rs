@@ -21,7 +21,7 @@ fn tenant_api(cluster: &Cluster) -> Api {
 }
 
 fn keeping_file(script: &str) -> Value {
-    json!({ "type": "process", "shell": script, "artifacts": ["file"] })
+    json!({ "type": "process", "shell": format!("set +e; {script}"), "artifacts": ["file"] })
 }
 
 #[track_caller]

@@ -88,17 +88,23 @@ fn logs_and_exec_keep_empty_lines() {
 }
 
 #[test]
-fn exec_runs_a_script_and_warns_of_other_input() {
+fn exec_runs_a_script_and_refuses_other_input() {
     let (_cluster, api, _agents) = fleet(1);
-    let warns = |input: Stdio| {
-        let mut exec = command_to(&api, &["exec", "--on", "web-1", "--", "/bin/sh", "-s"]);
-        String::from_utf8_lossy(&exec.stdin(input).output().expect("it runs").stderr).contains("--script")
+    let refuses = |input: Stdio| {
+        let mut exec =
+            command_to(&api, &["exec", "--on", "web-1", "--", "/bin/sh", "-c", "uname | wc; true"]);
+        let output = exec.stdin(input).output().expect("it runs");
+        let is_refused = String::from_utf8_lossy(&output.stderr).contains("nothing was run");
+        assert_eq!(output.status.success(), !is_refused, "{output:?}");
+        is_refused
     };
     // This pipe stays open, so a command that read it would never end.
-    let (reader, _writer) = std::io::pipe().expect("a pipe");
-    assert!(warns(reader.into()));
-    assert!(warns(File::open("/etc/passwd").expect("a file").into()));
-    assert!(!warns(Stdio::null()));
+    let (reader, mut writer) = std::io::pipe().expect("a pipe");
+    assert!(!refuses(reader.try_clone().expect("a copy").into()));
+    std::io::Write::write_all(&mut writer, b"uptime\n").expect("written");
+    assert!(refuses(reader.into()));
+    assert!(refuses(File::open("/etc/passwd").expect("a file").into()));
+    assert!(!refuses(Stdio::null()));
 
     let exec = |words: &[&str], input| run_cli(&api, &[&["exec", "--on", "web-1"], words].concat(), input);
     let ran = exec(&["--script", "-"], Some("#!/bin/sh\r\necho $((6 * 7)) '{{.Id}}'\r\n")).expect(0);

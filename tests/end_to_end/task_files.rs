@@ -92,23 +92,27 @@ fn each_command_fills_in_a_file_and_locates_the_nodes_messages() {
 }
 
 #[test]
-fn a_new_warning_fails_only_the_strictest_check_and_a_comment_silences_it() {
+fn a_warning_fails_a_strict_check_and_a_comment_silences_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let check = |text: &str, strictness: &str| {
         std::fs::write(directory.path().join("job.yaml"), text).expect("written");
         escapement_in(directory.path(), &["check", strictness, "job.yaml"])
     };
-    let job = "name: job\nsteps:\n- name: a\n  script: |\n    ls\n    ls $A\n- name: b\n  script: ls $B\n";
-    let warned = check(job, "--strict").expect(0).err;
-    assert!(warned.contains("job.yaml:6:5: ") && warned.matches("[unset-variable]").count() == 2, "{warned}");
+    let job =
+        "name: job\nsteps:\n- name: a\n  script: |\n    ls\n    ls $(a)\n- name: b\n  script: ls $(b)\n";
+    let warned = check(job, "--strict=all").expect(1).err;
+    assert!(
+        warned.contains("job.yaml:6:5: ") && warned.matches("[ignored-failure]").count() == 2,
+        "{warned}"
+    );
 
-    let comment = "# escapement: ignore unset-variable\n";
+    let comment = "# escapement: ignore ignored-failure\n";
     let of_step =
         check(&job.replace("- name: a", &format!("{comment}- name: a")), "--strict=all").expect(1).err;
-    assert!(of_step.contains("`$B`") && !of_step.contains("`$A`"), "{of_step}");
+    assert!(of_step.contains("if `b`") && !of_step.contains("if `a`"), "{of_step}");
     check(&format!("{comment}{job}"), "--strict=all").expect(0);
 
     let misspelt =
-        check(&format!("# escapement: ignore unset-varaible\n{job}"), "--strict=all").expect(1).err;
-    assert!(misspelt.contains("did you mean `unset-variable`? [unknown-warning]"), "{misspelt}");
+        check(&format!("# escapement: ignore ignored-faliure\n{job}"), "--strict=all").expect(1).err;
+    assert!(misspelt.contains("did you mean `ignored-failure`? [unknown-warning]"), "{misspelt}");
 }

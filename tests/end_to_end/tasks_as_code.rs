@@ -48,8 +48,8 @@ fn apply_makes_the_tasks_match_the_files() {
     assert_eq!(apply(&api, &changed, &[]).expect(0).json()["changed"], json!(["nightly"]));
     // One invalid task prevents all changes.
     let invalid = format!("{}---\nname: bad\ntrigger: {{type: cron, expression: '61 * * * *'}}\n", TASKS);
-    let warned = apply(&api, &format!("{invalid}script: echo $UNSET\n"), &[]).expect(1);
-    assert!(warned.err.contains("[unset-variable]"), "an error hides no warning: {}", warned.err);
+    let warned = apply(&api, &format!("{invalid}script: echo $(fetch)\n"), &[]).expect(1);
+    assert!(warned.err.contains("[ignored-failure]"), "an error hides no warning: {}", warned.err);
     let refused = apply(&api, &invalid, &[]).expect(1);
     let message = ["nothing was changed", "standard input:12:23: `bad`", "/trigger/expression", "/action"];
     assert!(message.iter().all(|part| refused.err.contains(part)), "{}", refused.err);

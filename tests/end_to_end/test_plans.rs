@@ -48,7 +48,7 @@ fn shards_on_an_agent_are_balanced_and_excused_only_if_they_ran_their_whole_part
     // The binary hands over to the script on the `PATH`.
     let script =
         format!("part=$(printf '%s\\n' a b c d | {} tests split){RUNNER}", env!("CARGO_BIN_EXE_escapement"));
-    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script], "env": { "STOP": stop }, "junit": "report.xml" });
+    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"], "env": { "STOP": stop }, "junit": "report.xml" });
     let step = with(once(), json!({ "split": 2, "action": action }));
     let task = api.create_id(&json!({ "name": "nightly", "trigger": manual(), "hosts": { "match": { "role": "web" } }, "steps": { "test": step } }));
     quarantine_after(&api, &task, &run(&api, &task), "a::t");
@@ -66,7 +66,7 @@ fn shards_on_an_agent_are_balanced_and_excused_only_if_they_ran_their_whole_part
 fn a_quarantine_applies_to_programs_calls_and_workers() {
     let (_cluster, api, _agents) = fleet(1);
     let target = Target::start();
-    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", format!("part='a b'{RUNNER}")], "junit": "report.xml" });
+    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", format!("part='a b'{RUNNER}"), "sh"], "junit": "report.xml" });
     let program = json!({ "name": "program", "trigger": manual(), "hosts": { "match": { "role": "web" } }, "action": action });
     let mut direct = call("direct", &manual(), &target.url("/report"));
     direct["action"]["junit"] = json!(true);

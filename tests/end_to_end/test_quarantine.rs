@@ -29,8 +29,7 @@ fn undo_latest(api: &Api) {
 }
 
 fn nightly(description: &str) -> Value {
-    let action =
-        json!({ "type": "process", "program": "/bin/sh", "args": ["-c", RUNNER], "junit": "report.xml" });
+    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", RUNNER, "sh"], "junit": "report.xml" });
     json!({ "name": "nightly", "description": description, "trigger": manual(), "action": action, "retry": { "max_attempts": 1 } })
 }
 

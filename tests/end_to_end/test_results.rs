@@ -30,7 +30,7 @@ const RUNNER: &str = r#"
   echo '</testsuite>'; } > report.xml"#;
 
 fn action(script: &str, env: &Value) -> Value {
-    json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script], "env": env, "junit": "report.xml" })
+    json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"], "env": env, "junit": "report.xml" })
 }
 
 fn task(name: &str, attempts: u32, fields: Value) -> Value {

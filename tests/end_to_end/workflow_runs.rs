@@ -19,7 +19,7 @@ fn workflow(steps: Value) -> Value {
 }
 
 fn shell(script: &str) -> Value {
-    json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script] })
+    json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"] })
 }
 
 fn post(url: &str) -> Value {

@@ -206,7 +206,7 @@ def fill_workflows(api: Api) -> None:
     api.ask("PUT", "/api/hooks/git", {"verify": "none", "event": "push"})
     reminder = api.ask("POST", "/api/scheduled-tasks/", {"name": "reminder", "trigger": {"type": "timer"}, "action": NOOP})["id"]
     api.ask("PUT", f"/api/scheduled-tasks/{reminder}/timers/order-7", {"in": "3000d"})
-    script = "echo ü > notes.txt; echo \"<testsuite><testcase name='pays'/></testsuite>\" > report.xml"
+    script = "set -e; echo ü > notes.txt; echo \"<testsuite><testcase name='pays'/></testsuite>\" > report.xml"
     test = {"type": "process", "shell": script, "junit": "report.xml", "artifacts": ["notes.txt"]}
     release = api.ask("POST", "/api/scheduled-tasks/", {
         "name": "release", "trigger": {"type": "manual"}, "parameters": {"version": {"type": "string", "default": "1"}},

@@ -163,7 +163,7 @@ class Cluster:
 
 def append(name: str, after: str = "sleep 0.3") -> Json:
     """An action that writes to the ledger first, so that an interrupted attempt shows as a repetition."""
-    script = f'echo "$NAME" >> "{LEDGER.resolve()}"; {after}'
+    script = f'set -e; echo "$NAME" >> "{LEDGER.resolve()}"; {after}'
     return {"type": "process", "shell": script, "env": {"NAME": name}}
 
 

@@ -35,7 +35,7 @@ TENANT = "müller"
 NOTIFICATION = "on.call"
 SOURCE = "/tenants/m%C3%BCller/notifications/on.call"
 SECRET = "whsec_" + base64.b64encode(b"a fake signing secret, for tests").decode()
-WORDY = "head -c 40000 /dev/zero | tr '\\0' x; echo; echo no such table; exit 1"
+WORDY = "set +e; head -c 40000 /dev/zero | tr '\\0' x; echo; echo no such table; exit 1"
 DELIVERY_TIMEOUT_SECONDS = 60
 
 received: queue.Queue[HTTPMessage] = queue.Queue()

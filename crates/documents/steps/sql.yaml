@@ -49,7 +49,8 @@ script: |
     [ -z "$INPUT_DATABASE" ] || database=$(hex "$INPUT_DATABASE" | sed 's/../%&/g')
     decode password "${parts[5]}"
     IFS='&' read -ra parts <<<"${parts[10]}"
-    for option in "${parts[@]}"; do
+    # Before Bash 4.4, `-u` takes an empty array for an unset variable.
+    for option in ${parts[@]+"${parts[@]}"}; do
       if [[ $option == password=* ]]; then decode password "${option#*=}"; else options+=("$option"); fi
     done
   }
@@ -68,7 +69,7 @@ script: |
     read_url
     [ -z "$password" ] || export PGPASSWORD=$password
     local query
-    query=$(IFS='&'; echo "${options[*]}")
+    query=$(IFS='&'; echo "${options[*]-}")
     export PGCLIENTENCODING=${PGCLIENTENCODING-UTF8}
     client=(psql --no-psqlrc --no-password --quiet --no-align --set ON_ERROR_STOP=1 --set "$mark=$statements"
       --pset "title=$mark:title" --pset "null=$mark:null" --field-separator "$mark," --record-separator "$mark;"$'\n'
@@ -97,7 +98,7 @@ script: |
     # Without a protocol, `localhost` would mean a socket, whatever the port.
     [[ ! $server =~ :([0-9]+)$ ]] || client+=(--protocol=tcp "--port=${BASH_REMATCH[1]}") server=${server%:*}
     client+=(${server:+"--host=${server//[][]/}"} ${user:+"--user=$user"} ${database:+"--database=$database"})
-    for option in "${options[@]}"; do
+    for option in ${options[@]+"${options[@]}"}; do
       decode option "$option"
       client+=("--$option")
     done

@@ -8,7 +8,7 @@ inputs:
   known_hosts: {type: string, default: "", description: "The accepted host keys, as `ssh-keyscan HOST` prints them. Without it, those of the job's user"}
   env: {type: object, default: {}, description: Variables of the script. They are on no command line}
   files: {type: array, default: [], description: "Files or directories to copy, which keep their names"}
-  script: {type: string, minLength: 1, literal: true, description: "It stops at its first failure, unless it begins with `#!`"}
+  script: {type: string, minLength: 1, literal: true, description: "It stops at its first failure, and at a variable that nothing sets, unless it begins with `#!`"}
 script: |
   fail() { printf 'ssh: %s\n' "$1" >&2; exit "${2-1}"; }
   command -v ssh >/dev/null || fail 'ssh is not on the PATH of this host'
@@ -57,8 +57,9 @@ script: |
   (trap "" TERM; while read -r _; do :; done; kill -s TERM 0; sleep 5; rm -rf "$top"; kill -s KILL 0) <&3 >/dev/null 2>&1 &
   watcher=$!
   if [ "$(head -c 2 ../script)" = "#!" ]; then chmod u+x ../script; set -- "$top/script"
-  elif command -v bash >/dev/null; then set -- bash -eo pipefail "$top/script"
-  else set -- sh -e "$top/script"; fi
+  elif bash -O inherit_errexit -c : 2>/dev/null; then set -- bash -euo pipefail -O inherit_errexit "$top/script"
+  elif command -v bash >/dev/null; then set -- bash -euo pipefail "$top/script"
+  else set -- sh -eu "$top/script"; fi
   ('$variables'exec "$@" 3<&-)
   status=$?
   kill -s KILL $watcher

@@ -18,8 +18,11 @@ use crate::launcher::{GuardianMessage, Launch};
 
 /// The options of the default interpreter. With `-E`, a failure inside a function is reported too.
 pub(crate) const BASH_OPTIONS: [&str; 2] = ["-eEo", "pipefail"];
-/// Chooses the default interpreter inside an image.
-const BASH_OR_SH: &str = r#"command -v bash >/dev/null && exec bash -eEo pipefail "$0"; exec sh -e "$0""#;
+/// Chooses the default interpreter inside an image. Its arguments are the file, and the options in the definition.
+const BASH_OR_SH: &str =
+    r#"command -v bash >/dev/null && exec bash "$@" -eEo pipefail "$0"; exec sh "$@" -e "$0""#;
+/// A definition with `-u` also stops at a failure inside `$(…)`. As an argument, the option would keep Bash before 4.4 from starting.
+const INHERIT_ERREXIT: &str = "case $- in *u*) shopt -s inherit_errexit 2>/dev/null || :;; esac";
 /// Below an attempt's directory: see [`link_modules`].
 pub(crate) const MODULES_DIRECTORY: &str = "modules";
 const MODULES_SCRIPT: &str = "escapement-script";
@@ -52,7 +55,7 @@ fn file_text(script: &Script, report: &Path, runs_tests: bool) -> String {
     };
     // It shares the first line, so that the numbers of lines stay.
     format!(
-        r#"if [ -n "${{BASH_VERSION-}}" ]; then {function}; {trap}; elif (set -o pipefail) 2>/dev/null; then set -o pipefail; fi; {}"#,
+        r#"if [ -n "${{BASH_VERSION-}}" ]; then {INHERIT_ERREXIT}; {function}; {trap}; elif (set -o pipefail) 2>/dev/null; then set -o pipefail; fi; {}"#,
         script.text
     )
 }
@@ -60,12 +63,14 @@ fn file_text(script: &Script, report: &Path, runs_tests: bool) -> String {
 /// The command of a container that runs the script at `path`. `interpreter` is the action's entry point.
 #[must_use]
 pub fn script_command(script: &Script, interpreter: &[String], path: &Path) -> Vec<String> {
-    let mut words = match script.interpreter {
-        InterpreterSource::Default => ["sh", "-c", BASH_OR_SH].map(String::from).into(),
-        _ => interpreter.to_vec(),
-    };
-    words.push(path.to_string_lossy().into_owned());
-    words
+    let file = [path.to_string_lossy().into_owned()];
+    match script.interpreter {
+        InterpreterSource::Default => {
+            let options = interpreter.get(1..).unwrap_or_default();
+            [&["sh", "-c", BASH_OR_SH].map(String::from)[..], &file, options].concat()
+        }
+        _ => [interpreter, &file].concat(),
+    }
 }
 
 /// Writes a script into its attempt's directory. `seen_as` is the path of that directory for the interpreter.
@@ -299,6 +304,25 @@ mod tests {
                 (Some(status), Some(2), expected),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn a_container_stops_at_an_unset_variable_with_and_without_bash() {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink("/bin/sh", directory.path().join("sh")).expect("a link");
+        let script = Script::new("echo \"/srv/$CUSTOMER\"", InterpreterSource::Default);
+        let file = directory.path().join("file");
+        std::fs::write(&file, script_file(&script, Path::new("/dev/null"))).expect("written");
+
+        for path in [Path::new(STANDARD_PATH), directory.path()] {
+            let succeeds = |interpreter: &[String]| {
+                let words = script_command(&script, interpreter, &file);
+                let output =
+                    std::process::Command::new("/bin/sh").args(&words[1..]).env("PATH", path).output();
+                output.expect("sh").status.success()
+            };
+            assert!(!succeeds(&Script::DEFAULT_INTERPRETER.map(String::from)) && succeeds(&["bash".into()]));
         }
     }
 

@@ -39,10 +39,10 @@ pub(crate) fn call(name: &str, trigger: &Value, url: &str) -> Value {
             "action": { "type": "http", "method": "POST", "url": url, "body": { "from": name } } })
 }
 
-/// A task that runs a shell script.
+/// A task that runs a shell script. With its `$0`, it is a program and not a `shell` line, so its text is not checked.
 pub(crate) fn script(name: &str, trigger: &Value, script: &str) -> Value {
     json!({ "name": name, "trigger": trigger,
-            "action": { "type": "process", "program": "/bin/sh", "args": ["-c", script] } })
+            "action": { "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"] } })
 }
 
 /// A task whose first step leaves this many MiB in its workspace, and whose second step fails.

@@ -19,7 +19,7 @@ pub struct Script {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum InterpreterSource {
-    /// Nothing: it runs under bash, and stops at its first failure.
+    /// Nothing, or `interpreter: bash`: it runs under bash, and stops at its first failure.
     Default,
     /// Its first line.
     Shebang,
@@ -28,6 +28,9 @@ pub enum InterpreterSource {
 }
 
 impl Script {
+    /// The program and the arguments that a definition stores for the default interpreter. A host adds the options that
+    /// stop at a failure. Definitions of earlier releases have no `-u`.
+    pub const DEFAULT_INTERPRETER: [&'static str; 2] = ["bash", "-u"];
     /// The variables with the parameters begin with this.
     pub const PARAMETER_PREFIX: &'static str = "PARAM_";
     /// The variables with the axes of a matrix begin with this.

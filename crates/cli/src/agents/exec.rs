@@ -18,6 +18,7 @@ use escapement_domain::agent::HostSelector;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::FileType;
 use serde_json::{Map, Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -35,6 +36,8 @@ use crate::tasks::task_run::{
 const QUEUE_TIMEOUT: &str = "1m";
 /// How long a cancelled command is awaited, so that its last output can be printed.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a pipe on standard input may take to deliver its first byte before the command starts.
+const INPUT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The exit status of a shell's command that is interrupted.
 const INTERRUPTED: u8 = 130;
 
@@ -44,7 +47,7 @@ const EXAMPLES: &str = "Examples:
   escapement exec --on-each role=web --script check.sh --user deploy
   escapement exec --on-each role=web --batch 1,25% --stop-after-failures 1 -- /usr/local/bin/patch
 
-Each host's allow list decides whether the program runs. A name without a path means the program of that name that the hosts allow, or else the one in /usr/bin. Standard input is not passed on. The command starts at most once on a host. Ctrl-C cancels it. The exit status is 0 only if it succeeded on every host.";
+Each host's allow list decides whether the program runs. A name without a path means the program of that name that the hosts allow, or else the one in /usr/bin. Standard input is not passed on, so input that is piped to it is refused. The command starts at most once on a host. Ctrl-C cancels it. The exit status is 0 only if it succeeded on every host.";
 
 /// Run a one-off command on hosts, and print its output by host
 #[derive(Debug, Args)]
@@ -92,7 +95,7 @@ impl ExecCommand {
             }
         };
         let definition = self.definition(&selector, action);
-        self.warn_of_input();
+        self.refuse_input(INPUT_TIMEOUT, "nothing was run")?;
 
         // Signals are caught before the task exists, so that none can leave it behind.
         let mut interrupts = Interrupts::catch()?;
@@ -109,24 +112,29 @@ impl ExecCommand {
                 "the temporary task remains; `escapement task delete {task}` stops and deletes it"
             ));
         }
-        outcome.and(deleted)
+        // A slow program may have begun to write only now.
+        outcome
+            .and(deleted)
+            .and_then(|()| self.refuse_input(Duration::ZERO, "the command ran without its input"))
     }
 
-    /// Input is never read for this, because a pipe may stay open, or feed the loop that runs this command.
-    fn warn_of_input(&self) {
-        let kind = rustix::fs::fstat(std::io::stdin()).map(|status| FileType::from_raw_mode(status.st_mode));
-        // Terminals and /dev/null are character devices.
-        let is_redirected = matches!(kind, Ok(FileType::Fifo | FileType::RegularFile | FileType::Socket));
-        if is_redirected && !self.script.as_deref().is_some_and(is_standard_input) {
-            note(
-                "warning: standard input is not passed to the hosts; to run it as a script, use `--script -` \
-                 or `--script FILE`, and to silence this warning, add `< /dev/null`",
-            );
+    /// Fails if standard input has data within `timeout`. The empty pipe that cron or a CI job provides passes.
+    fn refuse_input(&self, timeout: Duration, effect: &str) -> Result<(), Failure> {
+        if self.script.as_deref().is_some_and(is_standard_input) || !has_input(timeout) {
+            return Ok(());
         }
+        Err(Failure::stopped(format!("{effect}: standard input is not passed to the hosts")).advise(
+            "to run it as a script, use `--script -`; if it is not meant for this command, add `< /dev/null`",
+        ))
     }
 
     fn program_action(&self, program: &str) -> Value {
-        json!({ "type": "process", "program": program, "args": self.program.get(1..) })
+        let mut args = self.program.get(1..).unwrap_or_default().to_vec();
+        // With its usual `$0` written out, this is a program like any other shell, and not a task's `shell` line.
+        if program == "/bin/sh" && matches!(&args[..], [option, _] if option == "-c") {
+            args.push(program.to_owned());
+        }
+        json!({ "type": "process", "program": program, "args": args })
     }
 
     /// The name of the script's file, of the program, or of the first one that a shell runs.
@@ -177,6 +185,21 @@ impl ExecCommand {
             "labels": labels,
         })
     }
+}
+
+/// Input is never read for this, because a pipe may stay open.
+fn has_input(timeout: Duration) -> bool {
+    let input = std::io::stdin();
+    let kind = rustix::fs::fstat(&input).map(|status| FileType::from_raw_mode(status.st_mode));
+    // Terminals and /dev/null are character devices.
+    if !matches!(kind, Ok(FileType::Fifo | FileType::RegularFile | FileType::Socket)) {
+        return false;
+    }
+
+    // The shell starts the writer of a pipe at the same time. If the wait fails, the bytes so far decide.
+    let timeout = Timespec::try_from(timeout).unwrap_or_default();
+    let _ = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&timeout));
+    rustix::io::ioctl_fionread(&input).is_ok_and(|bytes| bytes > 0)
 }
 
 async fn delete(task: &str, client: &Client) -> Result<(), Failure> {

@@ -210,6 +210,7 @@ tasks:
         type: process
         env: {BROWSER_NAME: "{{matrix.browser}}"}
         shell: |
+          set -e
           for suite in cart checkout; do sleep 1; echo "$suite passed in $BROWSER_NAME"; done
     approve:
       needs: [lint, test]
@@ -230,7 +231,7 @@ tasks:
   trigger: {type: cron, expression: "0 3 * * *", timezone: Europe/Berlin}
   steps:
     prepare:
-      action: {type: process, shell: sleep 1; echo "loaded the test data"}
+      action: {type: process, shell: sleep 1 && echo "loaded the test data"}
     test:
       needs: [prepare]
       matrix: {browser: [chromium, firefox]}

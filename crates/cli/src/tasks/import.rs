@@ -253,6 +253,8 @@ impl ImportCommand {
             let skips_offline = is_cron || is_for_agent && task.definition["misfire"]["policy"] == "skip";
             bind_to(self.host(), skips_offline, &mut task.definition);
         }
+        let scope = ImportScope { format: self.format(), prefix, labels: &source.label };
+        conversion.mark_as_imported(&scope, system::now());
         conversion.remove_invalid(system::now());
         if let Some(span) = self.offline() {
             conversion.add_offline(span, system::now());
@@ -291,7 +293,6 @@ impl ImportCommand {
         }
         with_node(connection, async |client| {
             let present = present_tasks(&client).await?;
-            let scope = ImportScope { format: self.format(), prefix, labels: &source.label };
             let is_piped = source.file.iter().any(|path| path == Path::new(STANDARD_INPUT));
             conversion.record_origin(&scope, is_piped.then_some(PIPED_CRONTAB));
             if is_cron {

@@ -51,7 +51,7 @@ const CREATE_EXAMPLES: &str = "\
 Examples:
   escapement task create nightly --cron '0 2 * * *' --timezone Europe/Berlin -- /usr/local/bin/backup --all
   escapement task create ping --every 30s --url https://shop.example/health --retry 3
-  escapement task create report --after nightly --shell 'report | mail -s nightly ops@example.com'
+  escapement task create report --after nightly --shell 'report --mail ops@example.com'
   escapement task create dump --cron '0 2 * * *' --script dump.sh --env PGDATABASE=shop
   escapement task create -f task.json
 

@@ -134,7 +134,7 @@ const ACTION: &[Label] = &[
     label(
         "action.script",
         "Script",
-        "Runs in `bash -eo pipefail`, unless it has a shebang or an interpreter",
+        "Runs in `bash -euo pipefail`, unless it has a shebang or an interpreter",
     )
     .with(Script)
     .of("script container"),

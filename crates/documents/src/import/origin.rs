@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use escapement_domain::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::recognition::name;
-use super::{Conversion, UNLIMITED};
+use super::{Conversion, UNLIMITED, validate_task};
 
 /// The format and the job's name. A cron job has no name of its own, so only its prefix is recorded.
 const JOB: &str = "import-job";
@@ -58,6 +59,13 @@ impl ImportScope<'_> {
 }
 
 impl Conversion {
+    /// Labels the tasks that are valid only as imports, such as a cron job with a pipe, so that they are also valid when printed.
+    pub fn mark_as_imported(&mut self, scope: &ImportScope<'_>, now: Timestamp) {
+        for task in self.tasks.iter_mut().filter(|task| validate_task(&task.definition, now).is_err()) {
+            task.definition["labels"][JOB] = json!(scope.job_label(name(&task.definition)));
+        }
+    }
+
     /// Labels each task with its origin, so that a later import recognises it. `piped` is the name that
     /// standard input has in locations, which a file in the working directory may have too.
     pub fn record_origin(&mut self, scope: &ImportScope<'_>, piped: Option<&str>) {

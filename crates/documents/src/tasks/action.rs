@@ -8,7 +8,6 @@ use escapement_domain::codec::Since;
 use escapement_domain::extension::ActionExtension;
 use escapement_domain::limits::NAME_BYTES_MAX;
 use escapement_domain::task::action as domain;
-use escapement_domain::task::script::InterpreterSource;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Encode, Field, Fields, Node, ValidationErrors, raw};
 use escapement_security::credentials::base_reference;
@@ -74,7 +73,7 @@ pub(crate) enum Action {
         #[serde(default)]
         args: Vec<String>,
         /// A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
-        /// which stops at the first failure.
+        /// which stops at the first failure, and at a variable that nothing sets.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         script: Option<String>,
         /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
@@ -156,7 +155,7 @@ pub(crate) enum Action {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         entrypoint: Vec<String>,
         /// A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
-        /// which stops at the first failure.
+        /// which stops at the first failure, and at a variable that nothing sets.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         script: Option<String>,
         /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
@@ -304,18 +303,18 @@ impl From<domain::Action> for Action {
     }
 }
 
-/// Removes the interpreter from an action with a script. Returns the text, and the interpreter if a field has chosen it.
+/// Removes the interpreter from an action with a script. Returns the fields `script` and `interpreter`.
 fn take_script(action: &mut domain::Action) -> (Option<String>, Vec<String>) {
     let Some(script) = action.script().cloned() else { return (None, Vec::new()) };
-    let mut words = match action {
+    let words = match action {
         domain::Action::Process(process) => {
             [take(&mut process.program)].into_iter().chain(take(&mut process.args)).collect()
         }
         domain::Action::Container(container, _) => take(&mut container.entrypoint),
         _ => Vec::new(),
     };
-    words.retain(|_| script.interpreter == InterpreterSource::Field);
-    (Some(script.text), words)
+    let interpreter = super::script::written_interpreter(&script, words);
+    (Some(script.text), interpreter)
 }
 
 /// The document of an action with every text that it has when it runs, whichever fields actions gain.

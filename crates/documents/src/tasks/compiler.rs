@@ -19,8 +19,8 @@ use super::action::is_placeholder;
 use super::{
     Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
     http_call, inputs, no_occurrence_error, offline, parameter_kinds, parameters, predecessors, rates,
-    references, step_references, task_env, trigger_settings, trigger_values, waiting, watermarks, workspace,
-    written_pointer,
+    references, script_checks, step_references, task_env, trigger_settings, trigger_values, waiting,
+    watermarks, workspace, written_pointer,
 };
 
 /// The result of all passes.
@@ -185,6 +185,11 @@ fn resolve(
     waiting::check(definition, task, errors);
     references::check(definition, task, unread, errors);
     parameter_kinds::check(definition, task, errors);
+    if knows(&["labels"]) {
+        task_env::check_dollars(definition, task, errors);
+        script_checks::check(definition, task, unread, errors);
+    }
+    task_env::check_pools(definition, task, errors);
 }
 
 fn check_whole(

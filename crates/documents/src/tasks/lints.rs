@@ -24,14 +24,11 @@ lints! {
     DroppedCatchUp = "dropped-catch-up", false;
     DroppedStart = "dropped-start", true;
     FailureHandler = "failure-handler", false;
-    Home = "home", true;
     HostNames = "host-names", false;
     HostOrder = "host-order", true;
     Hosts = "hosts", true;
     IgnoredFailure = "ignored-failure", true;
-    Interpreter = "interpreter", true;
     Join = "join", false;
-    LiteralDollar = "literal-dollar", true;
     MissingNotification = "missing-notification", true;
     MissingSecret = "missing-secret", true;
     NeverWorks = "never-works", true;
@@ -42,13 +39,11 @@ lints! {
     Program = "program", true;
     Reference = "reference", true;
     Requester = "requester", true;
-    SecretAsCode = "secret-as-code", true;
     SharedWatermark = "shared-watermark", true;
     Syntax = "syntax", true;
     TimeZone = "time-zone", false;
     UnknownWarning = "unknown-warning", false;
     UnreachableStep = "unreachable-step", true;
-    UnsetVariable = "unset-variable", true;
     Wildcard = "wildcard", true;
 }
 

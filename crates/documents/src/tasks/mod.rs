@@ -40,7 +40,7 @@ mod rates;
 mod references;
 mod reusable;
 mod script;
-mod script_warnings;
+mod script_checks;
 mod short_forms;
 mod standard_steps;
 mod step_lists;

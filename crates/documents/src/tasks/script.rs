@@ -20,8 +20,10 @@ use super::program::{arguments, is_program};
 const SCRIPT_BYTES_MAX: usize = 128 * 1024;
 /// The references that are reported for one script.
 const REFERENCE_ERRORS_MAX: usize = 20;
-/// The interpreter of a script that names none.
-const DEFAULT_INTERPRETER: &str = "bash";
+/// As an `interpreter`, this is the default Bash.
+const BASH: &str = "bash";
+/// The `interpreter` of a script that an earlier release has saved with its default Bash, which had no `-u`.
+const EARLIER_DEFAULT: [&str; 3] = [BASH, "-eEo", "pipefail"];
 
 /// Reads a script, and returns it with the words of its interpreter. `replaced` names the fields that it replaces.
 pub(super) fn read(
@@ -42,20 +44,40 @@ pub(super) fn read(
     let interpreter = fields.take("interpreter");
     let text = text(field, errors)?;
 
-    let (source, words) = match (&interpreter, text.strip_prefix("#!")) {
-        (Some(interpreter), _) => (InterpreterSource::Field, words(interpreter, errors)?),
-        (None, Some(rest)) => {
-            (InterpreterSource::Shebang, shebang_words(rest.lines().next().unwrap_or_default()))
-        }
-        (None, None) => (InterpreterSource::Default, vec![DEFAULT_INTERPRETER.to_owned()]),
+    let chosen = match &interpreter {
+        Some(interpreter) => Some(words(interpreter, errors)?),
+        None => None,
     };
-    match without_env(words) {
+    let default = Vec::from(Script::DEFAULT_INTERPRETER.map(String::from));
+    let (source, words) = match (chosen, shebang(&text)) {
+        (Some(words), _) if words == [BASH] => (InterpreterSource::Default, Ok(default)),
+        (Some(words), _) if words == EARLIER_DEFAULT => {
+            (InterpreterSource::Default, Ok(vec![BASH.to_owned()]))
+        }
+        (Some(words), _) => (InterpreterSource::Field, without_env(words)),
+        (None, Some(words)) => (InterpreterSource::Shebang, words),
+        (None, None) => (InterpreterSource::Default, Ok(default)),
+    };
+    match words {
         Ok(words) => Some((Script::new(text, source), words)),
         Err(detail) => {
             errors.add(&interpreter.as_ref().unwrap_or(field).pointer, detail);
             None
         }
     }
+}
+
+/// The `interpreter` from which [`read`] gets these stored words again. Empty if it needs none.
+pub(super) fn written_interpreter(script: &Script, stored: Vec<String>) -> Vec<String> {
+    let words: &[&str] = match script.interpreter {
+        InterpreterSource::Default if stored == [BASH] => &EARLIER_DEFAULT,
+        InterpreterSource::Default if script.text.starts_with("#!") => &[BASH],
+        // Bash without any option.
+        InterpreterSource::Field if stored == [BASH] => &["env", BASH],
+        InterpreterSource::Field => return stored,
+        _ => &[],
+    };
+    words.iter().map(|word| (*word).to_owned()).collect()
 }
 
 /// The later fields of an action.
@@ -94,14 +116,15 @@ fn words(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>
     Some(line.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Linux passes the rest of the line as one argument. Only `env -S` splits it.
-fn shebang_words(line: &str) -> Vec<String> {
-    let line = line.trim();
-    match line.split_once([' ', '\t']) {
+/// The interpreter in a script's first line, if that begins with `#!`.
+pub(super) fn shebang(text: &str) -> Option<Result<Vec<String>, String>> {
+    let line = text.strip_prefix("#!")?.lines().next().unwrap_or_default().trim();
+    // Linux passes the rest of the line as one argument. Only `env -S` splits it.
+    Some(without_env(match line.split_once([' ', '\t']) {
         Some((program, _)) if is_env(program) => line.split_whitespace().map(str::to_owned).collect(),
         Some((program, argument)) => vec![program.to_owned(), argument.trim_start().to_owned()],
         None => vec![line.to_owned()],
-    }
+    }))
 }
 
 fn is_env(program: &str) -> bool {
@@ -134,13 +157,18 @@ fn without_env(mut words: Vec<String>) -> Result<Vec<String>, String> {
     Ok(words)
 }
 
-/// Checks an action if it has a script. `pointer` leads to the action.
+/// Checks how values reach a script or a program. `pointer` leads to the action.
 pub(super) fn check(
     action: &Action,
     scope: &ReferenceScope<'_>,
     pointer: &str,
     errors: &mut ValidationErrors,
 ) {
+    if value_chooses_directory(action) {
+        let detail = "a value in `HOME` chooses the working directory, because `directory` or `path` begins with `~`; write one of them out";
+        errors.add(format!("{pointer}/env/HOME"), detail);
+    }
+
     let Some(script) = action.script() else { return };
     let place = format!("{pointer}/script");
     for detail in reference_errors(&script.text) {
@@ -164,15 +192,9 @@ pub(super) fn check(
             );
         }
     }
-
-    if value_chooses_directory(action) {
-        errors.add(format!("{pointer}/env/HOME"), VALUE_IN_HOME);
-    }
 }
 
-pub(super) const VALUE_IN_HOME: &str = "a value in `HOME` chooses the working directory, because `directory` or `path` begins with `~`; write one of them out";
-
-pub(super) fn value_chooses_directory(action: &Action) -> bool {
+fn value_chooses_directory(action: &Action) -> bool {
     let Action::Process(process) = action else { return false };
     process.directory.iter().chain(&process.extension.path).any(|directory| directory.starts_with('~'))
         && process.env.get("HOME").is_some_and(|home| !value_references(home).is_empty())

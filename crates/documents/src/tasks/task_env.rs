@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;
+use escapement_domain::run_values::member_variable;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::StepWork;
@@ -13,7 +14,10 @@ use escapement_formats::container::check_container_variable;
 use escapement_formats::json::{Field, ValidationErrors, escaped};
 
 use super::action::is_placeholder;
-use super::{ProgramsOffered, ValidationContext};
+use super::reusable::input_pointer;
+use super::steps::placed_steps;
+use super::{ProgramsOffered, ValidationContext, placed_actions};
+use crate::import::is_imported;
 
 /// Variables by name.
 pub(super) type Variables = BTreeMap<String, String>;
@@ -77,6 +81,61 @@ pub(super) fn inherit(
             }
         }
         action => inherit_one(action),
+    }
+}
+
+/// Refuses the values in `env` that were written for a shell. An imported job keeps the texts that it had under its scheduler.
+pub(super) fn check_dollars(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    if is_imported(&definition.labels) {
+        return;
+    }
+
+    for (place, action) in placed_actions(&definition.action) {
+        for (name, _) in action.env().into_iter().flatten().filter(|(_, value)| is_for_shell(value)) {
+            let remedy = match name.as_str() {
+                // A step may run its input in a shell.
+                _ if action.extension().uses.is_some() && input_pointer(name).is_some() => continue,
+                "PATH" => "list the directories that come first in `path`",
+                _ => {
+                    "use a reference such as `{{run.date}}`, or set the variable in a script. If you mean the text, take it \
+                     from a secret or from the `default` of a parameter"
+                }
+            };
+            errors.add(
+                format!("{}{place}/env/{}", task.pointer, escaped(name)),
+                format!("no shell reads `env`, so `$` would stay text; {remedy}"),
+            );
+        }
+    }
+}
+
+/// Whether a value has `$(`, `$NAME` or `${NAME}`.
+fn is_for_shell(value: &str) -> bool {
+    value.split('$').skip(1).any(|rest| {
+        let name = rest.strip_prefix('{').map_or(rest, |rest| rest.split('}').next().unwrap_or_default());
+        let end = name.find(|it: char| !it.is_ascii_alphanumeric() && it != '_').unwrap_or(name.len());
+        let is_name =
+            name.starts_with(|it: char| it.is_ascii_uppercase()) && !name[..end].contains(char::is_lowercase);
+        rest.starts_with('(') || is_name && (!rest.starts_with('{') || rest[1 + end..].starts_with('}'))
+    })
+}
+
+/// Refuses two pools whose members would arrive in one variable.
+pub(super) fn check_pools(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    let of_task = definition.resources.keys().map(|pool| (task.pointer.clone(), pool));
+    let of_steps = placed_steps(task, definition.action.steps())
+        .flat_map(|(place, step)| step.resources.keys().map(move |pool| (place.clone(), pool)));
+
+    let mut pools = BTreeMap::new();
+    for (place, pool) in of_task.chain(of_steps) {
+        let variable = member_variable(pool);
+        let first = *pools.entry(variable.clone()).or_insert(pool);
+        if first != pool {
+            errors.add(
+                format!("{place}/resources/{}", escaped(pool)),
+                format!("the pools `{first}` and `{pool}` would share the variable `{variable}`; rename one of them"),
+            );
+        }
     }
 }
 

@@ -346,7 +346,7 @@ fn programs_are_checked() {
     refused(&action(json!({ "program": "true" })), "/action/program", "an absolute path");
     refused(&action(json!({ "program": "/bin/../x" })), "/action/program", "without `..`");
     refused(
-        &action(json!({ "program": "ls | wc -l" })),
+        &action(json!({ "program": "ls && wc -l" })),
         "/action/program",
         "a command line goes into `shell`",
     );
@@ -359,7 +359,7 @@ fn programs_are_checked() {
     refused(&action(json!({ "shell": "ls" })), "/action/program", "`shell` replaces");
     let shell = |line: &str| with("/action", json!({ "type": "process", "shell": line }));
     refused(&shell(""), "/action/shell", "bytes");
-    let expected = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", "ls | wc -l"] });
+    let expected = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", "ls && wc -l"] });
     assert_eq!(accepted(&shell("ls | wc -l")).action, accepted(&with("/action", expected)).action);
     refused(&action(json!({ "args": "-c" })), "/action/args", "expected a list");
     refused(&action(json!({ "args": ["a", 1] })), "/action/args/1", "expected a string");

@@ -1,4 +1,4 @@
-//! Warnings about text that would be sent other than its author expects: near misses of references, and `$` in `env`.
+//! Warnings about text that would be sent other than its author expects: near misses of references.
 
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
@@ -11,8 +11,7 @@ use super::action::document_with_inherited;
 use super::parameter_references::visit_texts;
 use super::program::shell_line;
 use super::references::{has_values, recorded_name};
-use super::reusable::input_pointer;
-use super::{Lint, Warning, placed_actions, script};
+use super::{Lint, Warning, placed_actions};
 use crate::import::is_imported;
 
 /// The names in braces that are reported for one text.
@@ -43,9 +42,6 @@ const FOREIGN: [(&str, &str); 10] = [
 pub(super) fn warnings(definition: &Definition) -> Vec<Warning> {
     let mut found = Vec::new();
     for (place, action) in placed_actions(&definition.action) {
-        if script::value_chooses_directory(action) {
-            found.push(Lint::Home.warning(format!("{place}/env/HOME: {}", script::VALUE_IN_HOME)));
-        }
         // An imported job keeps the texts that it had under its scheduler.
         if !is_imported(&definition.labels) {
             found.extend(of_action(definition, action, &place));
@@ -95,22 +91,6 @@ fn of_action(definition: &Definition, action: &Action, place: &str) -> Vec<Warni
     let has_values = has_values(definition);
     let mut found = Vec::new();
 
-    // A task in the older forms may mean such text as it is.
-    for (name, _) in action.env().into_iter().flatten().filter(|(_, value)| has_run && is_for_shell(value)) {
-        let detail = match name.as_str() {
-            // A step may run its input in a shell.
-            _ if action.extension().uses.is_some() && input_pointer(name).is_some() => continue,
-            "PATH" => {
-                "no shell reads `env`, so `$` stays text; list the directories that come first in `path`"
-            }
-            _ => {
-                "no shell reads `env`, so `$` stays text; use a reference such as `{{parameters.NAME}}` or \
-                 `{{run.date}}`, or set the variable in the script"
-            }
-        };
-        found.push(Lint::LiteralDollar.warning(format!("{place}/env/{}: {detail}", escaped(name))));
-    }
-
     let line = if let Action::Process(process) = action { shell_line(process) } else { None };
     visit_texts(&document_with_inherited(action), place, &mut |text, pointer, _| {
         let is_script = pointer.strip_prefix(place) == Some("/script");
@@ -159,17 +139,6 @@ fn of_braces(pointer: &str, text: &str, detail: Option<String>, has_run: bool) -
         found.push(stays_text(format!("{pointer}: `{written}` is not a reference, and stays text{advice}")));
     }
     found
-}
-
-/// Whether a value has `$(`, `$NAME` or `${NAME}`.
-fn is_for_shell(value: &str) -> bool {
-    value.split('$').skip(1).any(|rest| {
-        let name = rest.strip_prefix('{').map_or(rest, |rest| rest.split('}').next().unwrap_or_default());
-        let end = name.find(|it: char| !it.is_ascii_alphanumeric() && it != '_').unwrap_or(name.len());
-        let is_name =
-            name.starts_with(|it: char| it.is_ascii_uppercase()) && !name[..end].contains(char::is_lowercase);
-        rest.starts_with('(') || is_name && (!rest.starts_with('{') || rest[1 + end..].starts_with('}'))
-    })
 }
 
 /// Describes the first reference to a name that no secret can have.

@@ -69,7 +69,7 @@ pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules
 }
 
 fn of_texts(definition: &Definition) -> Vec<Warning> {
-    let mut found = super::script_warnings::warnings(definition);
+    let mut found = super::script_checks::warnings(definition);
     found.extend(super::text_warnings::warnings(definition));
     found.truncate(TEXT_WARNINGS_MAX);
     found

@@ -120,7 +120,7 @@ impl<'a> ChangeService<'a> {
                 let members =
                     if let Saved::Pool(_, members, _) = saved { members.clone() } else { Vec::new() };
                 let definition = PoolDefinition { capacity: *capacity, members: Some(members) };
-                self.limit_service().put_pool(caller, pool, definition).await.map(drop)
+                self.limit_service().restore_pool(caller, pool, definition).await.map(drop)
             }
             (Subject::Limit(limit), Saved::Limit(capacity, rate)) => {
                 self.limit_service().put_limit(caller, limit.clone(), *capacity, *rate).await.map(drop)

@@ -108,6 +108,42 @@ impl<'a> LimitService<'a> {
         self,
         caller: &Caller,
         name: &str,
+        definition: PoolDefinition,
+    ) -> Result<(GateView, bool), ServiceError> {
+        caller.may(Permission::ManageLimits)?;
+        // A called task also gets the members of its caller, so no single task shows that two pools meet.
+        let has_members = definition.members.as_ref().is_some_and(|members| !members.is_empty());
+        if has_members && let Some(twin) = self.pool_with_same_variable(caller, name) {
+            let variable = member_variable(name);
+            let detail = format!(
+                "the pools `{twin}` and `{name}` would share the variable `{variable}`; choose another name"
+            );
+            return Err(ServiceError::Invalid {
+                faults: vec![ValidationError { pointer: "/members".into(), detail }],
+            });
+        }
+        self.restore_pool(caller, name, definition).await
+    }
+
+    fn pool_with_same_variable(self, caller: &Caller, name: &str) -> Option<String> {
+        let variable = member_variable(name);
+        self.deps.machine.read(|replica| {
+            let mut limits = replica.queue().limits(replica.tenant_number(caller.tenant())?);
+            limits.find_map(|(limit, state)| {
+                let ConcurrencyLimit::Pool(other) = limit else { return None };
+                let is_twin =
+                    **other != *name && !state.members().is_empty() && member_variable(other) == variable;
+                is_twin.then(|| other.to_string())
+            })
+        })
+    }
+
+    /// As [`Self::put_pool`], for a definition that the pool has had before.
+    #[boxed('a)]
+    pub(crate) async fn restore_pool(
+        self,
+        caller: &Caller,
+        name: &str,
         PoolDefinition { capacity, members }: PoolDefinition,
     ) -> Result<(GateView, bool), ServiceError> {
         caller.may(Permission::ManageLimits)?;
@@ -136,8 +172,7 @@ impl<'a> LimitService<'a> {
         found.unwrap_or_default()
     }
 
-    /// Warns of scripts that read the member of a pool without members, or of two pools with one variable.
-    /// Unlike a reference, the variable would just be empty or wrong.
+    /// Warns of scripts that read the member of a pool without members.
     pub(crate) fn member_warnings(self, caller: &Caller, definition: &Definition) -> Vec<Warning> {
         let of_steps = definition.action.steps().iter().flat_map(|step| step.resources.keys());
         let pools = BTreeSet::from_iter(definition.resources.keys().chain(of_steps));
@@ -147,21 +182,14 @@ impl<'a> LimitService<'a> {
 
         let warning = |pool: &&String| {
             let variable = Some(member_variable(pool)).filter(|variable| is_read(variable))?;
-            let twin = pools.iter().find(|other| *other != pool && member_variable(other) == variable);
-            let problem = match twin {
-                Some(twin) if twin < pool => return None,
-                Some(twin) => format!("stands for both `{pool}` and `{twin}`; rename one of these pools"),
-                None if self
-                    .members(caller, &ConcurrencyLimit::Pool(pool.as_str().into()))
-                    .all
-                    .is_empty() =>
-                {
-                    format!("is empty while the pool `{pool}` has no `members`")
-                }
-                None => return None,
-            };
-            let text = format!("a script reads `{variable}`, which {problem}");
-            Some(Warning { is_strict: false, ..Lint::NeverWorks.warning(text) })
+            let pool_members = self.members(caller, &ConcurrencyLimit::Pool(pool.as_str().into()));
+            let text = format!(
+                "a script reads `{variable}`, which is not set while the pool `{pool}` has no `members`"
+            );
+            pool_members
+                .all
+                .is_empty()
+                .then(|| Warning { is_strict: false, ..Lint::NeverWorks.warning(text) })
         };
         pools.iter().filter_map(warning).collect()
     }

@@ -139,7 +139,11 @@ impl<'a> Adaptation<'a> {
             let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
             name.map_or_else(|_| "localhost".into(), |name| name.trim().to_owned())
         });
-        let variable = |name| Some((name, std::env::var_os(name)?.to_string_lossy().into_owned()));
+        let variable = |name| {
+            // A profile may have left `$HOME/bin` unexpanded. That names no directory, and `env` would refuse it.
+            let value = std::env::var_os(name)?.to_string_lossy().into_owned();
+            Some((name, Vec::from_iter(value.split(':').filter(|part| !part.contains('$'))).join(":")))
+        };
         let variables = match is_isolated {
             // The temporary node would pass its own on, as a development node does.
             true => vec![("PATH", STANDARD_PATH.to_owned())],

@@ -20,8 +20,11 @@ use super::adaptation::{TrialTask, remove};
 use super::recorded_run::{RecordedRun, RecordedStep};
 
 /// The program of a stand-in. `$FROM/$ITEM` has `result`, `files`, and `failed` if it must fail.
-const REPLAY: &str = r#"from="$FROM/$ITEM"
-cp -RP "$from/files/." . && cp "$from/result" "$ESCAPEMENT_RESULT_FILE" && test ! -e "$from/failed""#;
+const REPLAY: &str = r#"set -e
+from="$FROM/$ITEM"
+cp -RP "$from/files/." .
+cp "$from/result" "$ESCAPEMENT_RESULT_FILE"
+test ! -e "$from/failed""#;
 /// A step that succeeds, so that a stand-in can have a condition that is never met.
 const FIRST_STEP: &str = "start-of-the-try";
 

@@ -1,4 +1,4 @@
-//! Scripts, a task's `env`, short forms, and the warnings about text.
+//! Scripts, a task's `env`, short forms, and the checks of their text.
 
 use super::*;
 
@@ -15,7 +15,8 @@ fn warned(task: &Value) -> Vec<String> {
 #[test]
 fn the_program_of_a_script_is_the_interpreter_that_really_runs() {
     for (text, fields, expected) in [
-        ("ls", json!({}), json!(["bash"])),
+        ("ls", json!({}), json!(["bash", "-u"])),
+        ("ls", json!({ "interpreter": "bash" }), json!(["bash", "-u"])),
         ("\u{feff}#!/bin/sh -e -u\r\nls\r\n", json!({}), json!(["/bin/sh", "-e -u"])),
         ("#!/usr/bin/env python3\n", json!({}), json!(["python3"])),
         ("#!/usr/bin/env -S uv run --script\n", json!({}), json!(["uv", "run", "--script"])),
@@ -111,15 +112,135 @@ fn mistakes_around_a_script_are_refused_where_they_were_written() {
     refused(&with("/env", json!({ "A": "b" })), "/env", "this task has none");
 }
 
+fn shell(line: &str) -> Value {
+    with("/action", json!({ "type": "process", "shell": line }))
+}
+
 #[test]
-fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
-    let shell = |line: &str| with("/action", json!({ "type": "process", "shell": line }));
+fn a_script_of_an_earlier_release_keeps_its_options_in_responses_and_exports() {
+    use escapement_domain::task::action::Action;
+    use escapement_domain::task::script::{InterpreterSource, Script};
+
+    for (text, source) in [("ls\nls $UNSET", InterpreterSource::Default), ("ls", InterpreterSource::Field)] {
+        for fields in [json!({}), json!({ "image": "alpine" })] {
+            let mut stored = accepted(&script(text, fields));
+            stored.action.change_extension(|extension| extension.script = Some(Script::new(text, source)));
+            match &mut stored.action {
+                Action::Process(process) => process.args.clear(),
+                Action::Container(container, _) => container.entrypoint.truncate(1),
+                _ => panic!("a program or a container"),
+            }
+
+            let response = definition_json(&stored);
+            let exported = Value::from(minimal_fields(&response, &defaults()));
+            assert_eq!([accepted(&response), accepted(&exported)], [stored.clone(), stored]);
+        }
+    }
+
+    let overridden = accepted(&script("#!/bin/sh\nls\nls", json!({ "interpreter": "bash" })));
+    assert_eq!(accepted(&definition_json(&overridden)), overridden);
+}
+
+#[test]
+fn a_command_line_that_can_succeed_without_its_work_is_refused_unless_it_was_imported() {
     for (line, expected) in [
-        ("pg_dump | gzip > dump.gz", "pipe"),
+        ("pg_dump | gzip > dump.gz", "its pipeline can still succeed; use `script`"),
+        ("set -e; pg_dump | gzip > dump.gz", "its pipeline"),
         ("#!/bin/bash\nls", "`#!`"),
-        ("test -e a\nls", "line 1: if `test` fails"),
+        ("test -e a\nls", "line 1: if this fails"),
+        ("cd /a; rm -r b", "`set -e`"),
         ("login {{secrets.pw}}", "as code"),
-        ("cd a || exit\nb\nc", "line 2: if `b` fails"),
+        ("rm -r /srv/$CUSTOMER", "nothing sets `$CUSTOMER`"),
+    ] {
+        refused(&shell(line), "/action/shell", expected);
+
+        let mut imported = shell(line);
+        imported["labels"] = json!({ "import-job": "crontab:" });
+        imported["action"]["env"] = json!({ "PATH": "$HOME/bin:$PATH" });
+        assert_eq!(warned(&imported), [""; 0]);
+    }
+
+    for line in [
+        "a || b 'c|d' \"e\\\"|\" # f | g",
+        "f() {\n a\n}\nf",
+        "set -eu\na\nb $UNSET",
+        "set +e; a | b; c",
+        "echo a | b",
+        "a &&\n b \\\n c\n",
+        "cat <<E\nx\nE",
+        "docker ps -f {{.Id}}",
+    ] {
+        assert_eq!(warned(&shell(line)), [""; 0], "{line}");
+    }
+}
+
+#[test]
+fn another_shell_must_say_whether_it_stops_where_the_default_bash_does() {
+    for (text, interpreter, expected) in [
+        (
+            "#!/usr/bin/env bash\necho a\necho b",
+            None,
+            "line 2: if this fails, the shell goes on; add `set -e`",
+        ),
+        ("#!/bin/sh\n# set -e\nfor a in *; do b; done", None, "`set -e`"),
+        ("#!/bin/zsh\nfor a (*) { b }\nif c; then", None, "`set -e`"),
+        ("cd /a\nls", Some("/bin/bash"), "`set +e`"),
+        ("dump | gzip", Some("bash -e"), "`set -o pipefail`"),
+        ("#!/bin/bash -e\nname=$(tar cf a b; echo a)", None, "`shopt -s inherit_errexit`"),
+        ("\n#!/usr/bin/env python3\npass", None, "very start"),
+        ("select 1", Some("psql"), "--file"),
+        ("ls @option.repo@", None, "`$PARAM_REPO`"),
+    ] {
+        refused(&script(text, json!({ "interpreter": interpreter })), "/script", expected);
+    }
+
+    for (text, interpreter) in [
+        ("#!/bin/sh -e\na\nb=$(c; d)", None),
+        ("#!/bin/bash\nset -euo pipefail\na | b\nc", None),
+        ("#!/bin/bash\nset -o errexit +o pipefail\na | b\nc", None),
+        ("#!/bin/bash\nset +e\na | b\nc", None),
+        ("#!/bin/bash -e\nshopt -s inherit_errexit\na=$(b; c)", None),
+        ("#!/bin/sh\nexec a", None),
+        ("a | b\nc=$(d; e)", Some("bash")),
+        ("a | b\nc", Some("bash -eo pipefail")),
+        ("print(a)\nprint($b)", Some("python3")),
+    ] {
+        assert_eq!(warned(&script(text, json!({ "interpreter": interpreter }))), [""; 0], "{text}");
+    }
+}
+
+#[test]
+fn the_script_of_the_step_ssh_is_checked_too() {
+    let ssh = |text: &str| {
+        let with = json!({ "host": "a@b", "env": { "MODE": "a" }, "script": text });
+        json!({ "name": "job", "parameters": { "mode": { "default": "a" } }, "uses": "ssh", "with": with })
+    };
+    refused(&ssh("#!/bin/bash\na\nb"), "/with/script", "`set -e`");
+    refused(&ssh("ls ${PARAM_MODE:-}"), "/with/script", "`with.env`");
+    assert_eq!(warned(&ssh("a | b\nls ${MODE:-} $LANG")), [""; 0]);
+}
+
+#[test]
+fn values_that_would_not_arrive_as_they_were_meant_are_refused() {
+    refused(&script("ls", json!({ "env": { "PATH": "/opt/bin:$PATH" } })), "/env/PATH", "`path`");
+    let program = |fields: Value| {
+        let mut action = json!({ "type": "process", "program": "/bin/ls" });
+        action.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        json!({ "name": "job", "parameters": { "a": { "default": "$TEXT" } }, "action": action })
+    };
+    refused(&program(json!({ "env": { "A": "$(date)" } })), "/action/env/A", "the `default` of a parameter");
+    accepted(&program(json!({ "env": { "A": "{{parameters.a}}" } })));
+    let home = json!({ "directory": "~", "env": { "HOME": "{{parameters.a}}" } });
+    refused(&program(home), "/action/env/HOME", "chooses the working directory");
+
+    let steps = json!({ "a": { "script": "ls", "resources": { "a_b": 1 } } });
+    let task = json!({ "name": "job", "resources": { "a-b": 1 }, "steps": steps });
+    refused(&task, "/steps/a/resources/a_b", "share the variable `ESCAPEMENT_RUN_MEMBER_A_B`");
+}
+
+#[test]
+fn text_that_looks_like_a_reference_gets_a_warning() {
+    for (line, expected) in [
         ("echo {{secrets.keys/a}}", "name of a secret"),
         ("echo {{secret.x}}", "`{{secrets.x}}`?"),
         ("echo {{params.x}}", "`{{parameters.x}}`?"),
@@ -131,37 +252,12 @@ fn a_command_line_that_can_succeed_without_its_work_gets_a_warning() {
             found.len() == 1 && found[0].starts_with("/action/shell: ") && found[0].contains(expected),
             "{found:?}"
         );
-
-        let mut imported = shell(line);
-        imported["labels"] = json!({ "import-job": "crontab:" });
-        assert_eq!(warned(&imported), [""; 0]);
-    }
-
-    for line in [
-        "a || b 'c|d' \"e\\\"|\" # f | g",
-        "f() {\n a\n}\nf || exit\nb",
-        "set -eu\na\nb",
-        "a &&\n b \\\n c\n",
-        "cat <<E\nx\nE",
-        "docker ps -f {{.Id}}",
-    ] {
-        assert_eq!(warned(&shell(line)), [""; 0], "{line}");
     }
     let dollar = warned(&script("ls", json!({ "env": { "A": "${{ secrets.x }}" } })));
     assert!(dollar[0].starts_with("/action/env/A: the `$`"), "{dollar:?}");
-}
 
-#[test]
-fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
-    let repo = json!({ "parameters": { "repo": { "type": "string" } } });
     for (text, fields, expected) in [
-        ("#!/bin/bash\nfalse | gzip", json!({}), "set -eo pipefail"),
-        ("\n#!/usr/bin/env python3\npass", json!({}), "very start"),
-        ("select 1", json!({ "interpreter": "psql" }), "--file"),
-        ("ls @option.repo@", repo.clone(), "`$PARAM_REPO`"),
         ("ls {{ execution.id }}", json!({}), "`{{run.id}}`, in `env`"),
-        ("ls ${PARAM_REPOS}", repo.clone(), "did you mean `$PARAM_REPO`?"),
-        ("ls", json!({ "env": { "PATH": "/opt/bin:$PATH" } }), "`$` stays text"),
         ("ls", json!({ "env": { "DAY": "{{ ds }}" } }), "`{{run.date}}`"),
         ("ls", json!({ "env": { "A": "{{ secret('a') }}" } }), "`{{secrets.NAME}}`"),
         ("ls", json!({ "env": { "A": "{{ prev.result.id }}" } }), "`from: /previous/result/NAME`"),
@@ -173,14 +269,6 @@ fn a_script_that_can_succeed_without_its_work_gets_a_warning() {
     ] {
         let found = warned(&script(text, fields));
         assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
-    }
-
-    for text in [
-        "#!/bin/sh -e\na\nb",
-        "#!/bin/bash\nset -euo pipefail\na | b",
-        "PARAM_A=1\nls $PARAM_A $PARAM_REPO ${PARAM_B:-}",
-    ] {
-        assert_eq!(warned(&script(text, repo.clone())), [""; 0], "{text}");
     }
 }
 
@@ -229,8 +317,8 @@ fn a_failure_that_the_shell_would_ignore_gets_a_warning() {
             "line 2: if `stat` fails, the script goes on, because its `$(…)`",
         ),
         ("export A=$(fetch)", None, "if `fetch`"),
-        ("cd /a\nls", Some("/bin/sh"), "remove `interpreter`"),
-        ("dump | gzip", Some("bash -e"), "its pipeline"),
+        ("a && b\nls", Some("/bin/sh -e"), "if `a`"),
+        ("if ls; then ls", None, "was not searched"),
     ] {
         let found = warned(&script(text, json!({ "interpreter": interpreter })));
         assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
@@ -243,53 +331,70 @@ fn a_failure_that_the_shell_would_ignore_gets_a_warning() {
         ("a=$(fetch)\necho $a $(date +%F) $(fetch || true) $(fetch 2>/dev/null)\n[ \"$(fetch)\" = a ]", None),
         ("set +e\na && b\nls", None),
         ("# escapement: ignore ignored-failure\na && b\nls", None),
-        ("a\nstatus=$?\necho $status\nb &\nwait", Some("bash")),
-        ("a | b\nc", Some("bash -eo pipefail")),
-        ("print(a)\nprint($b)", Some("python3")),
+        ("ping host >/dev/null && echo up; ls", Some("bash")),
     ] {
         assert_eq!(warned(&script(text, json!({ "interpreter": interpreter }))), [""; 0], "{text}");
     }
 }
 
 #[test]
-fn a_variable_that_nothing_sets_gets_a_warning() {
-    let fields = json!({ "parameters": { "mode": { "default": "a" } }, "env": { "TARGET": "b" } });
+fn a_variable_that_stands_for_a_parameter_is_refused() {
+    let parameters =
+        json!({ "DRY_RUN": { "default": "yes" }, "days": { "default": 1 }, "user": { "default": "" } });
+    let fields = json!({ "parameters": parameters, "env": { "KEEP_DAYS": "1" } });
     for (text, expected) in [
-        (
-            "ls\n[ \"$RD_OPTION_MODE\" = a ]",
-            "line 2: `$RD_OPTION_MODE` is empty, because nothing sets it; did you mean `$PARAM_MODE`?",
-        ),
-        ("echo MODE=${MODE%x} $MODE", "`$PARAM_MODE`?"),
-        ("file=a; ls $fiel", "`$file`?"),
-        ("cat <<E\n$TRAGET\nE", "`$TARGET`?"),
-        ("ls $ESCAPEMENT_RUN_DTAE", "`$ESCAPEMENT_RUN_DATE`?"),
-        ("ls \"$OTHER\"", "set it in `env`"),
-        ("docker run -e OTHER image $OTHER", "set it in `env`"),
-        ("[ -n \"$TRAGET\" ]", "`$TARGET`?"),
-        ("ls $TMPDIR", "`$ESCAPEMENT_TEMP_DIR`"),
-        ("if ls $OTHER; then ls", "was not searched"),
-        (". ./lib; ls $PARAM_OTHER", "`$PARAM_OTHER` is empty"),
+        ("ls\necho ${DRY_RUN:-no}", "line 2: nothing sets `$DRY_RUN`; did you mean `$PARAM_DRY_RUN`?"),
+        ("days=\"${RD_OPTION_DAYS:-}\"; echo $days", "`$PARAM_DAYS`?"),
+        ("DRY_RUN=${DRY_RUN:-no}", "`$PARAM_DRY_RUN`?"),
+        ("export DRY_RUN=\"${DRY_RUN-no}\"", "`$PARAM_DRY_RUN`?"),
+        (": ${days:=0}", "`$PARAM_DAYS`?"),
+        ("echo $DAYS", "`$PARAM_DAYS`?"),
+        (". ./lib; echo ${DAYS:-0}", "`export DAYS`"),
+        ("echo ${PARAM_DRYRUN:-no}", "`$PARAM_DRY_RUN`?"),
+        (". ./lib; ls $MATRIX_HOST", "no such parameter or axis"),
     ] {
-        let found = warned(&script(text, fields.clone()));
-        assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
+        refused(&script(text, fields.clone()), "/script", expected);
     }
 
     for text in [
-        "ls $TARGET $PARAM_MODE $HOME $1 $? $BASH_SOURCE $ESCAPEMENT_RESULT_FILE '$A' \\$B",
-        "ls ${A:-a} $A ${B:?} ${C+c}",
-        "read -r a b; for c in 1; do ls $a $b $c; done; local d; ((e++)); f[1]=2; ls $d $e ${f[1]}",
-        "source ./env; ls $A",
-        "export $(echo A=1); ls $A",
-        "if [ -n \"$DEBUG\" ]; then ls $DEBUG; fi",
-        "exec {lock}>file; flock $lock",
-        "ping host >/dev/null && echo up; ls",
-        "cat <<'E'\n$A\nE",
+        "echo $PARAM_DAYS ${KEEP_DAYS:-} $USER ${HOLIDAYS:-} ${!PARAM_@}",
+        "DRY_RUN=$PARAM_DRY_RUN; DRY_RUN=${DRY_RUN:-no}",
+        ". ./lib; echo $LOG_DAYS ${DB_USER:?}",
+        "export LOG_DAYS PARAM_OTHER; echo ${LOG_DAYS:-} ${PARAM_OTHER:-}",
+        "echo $STOPS_WHEN_IT_RUNS",
     ] {
         assert_eq!(warned(&script(text, fields.clone())), [""; 0], "{text}");
     }
 
-    let line = json!({ "name": "a", "parameters": fields["parameters"], "action": { "type": "process", "shell": "ls $PARAM_MODE" } });
-    assert!(warned(&line)[0].contains("only a `script`"));
+    let mut line = shell("ls $PARAM_DAYS");
+    line["parameters"] = parameters;
+    refused(&line, "/action/shell", "pass the value in `env`");
+}
+
+#[test]
+fn a_variable_that_nothing_sets_is_refused_if_the_shell_would_not_stop_at_it() {
+    let fields = json!({ "interpreter": "bash -e", "env": { "TARGET": "b" } });
+    for (text, expected) in [
+        ("cat <<E\n$TRAGET\nE", "`$TARGET`?"),
+        ("ls $ESCAPEMENT_RUN_DTAE", "`$ESCAPEMENT_RUN_DATE`?"),
+        ("docker run -e OTHER image $OTHER", "set it in `env`"),
+        ("ls $TMPDIR", "`$ESCAPEMENT_TEMP_DIR`"),
+    ] {
+        refused(&script(text, fields.clone()), "/script", expected);
+    }
+
+    for text in [
+        "ls $TARGET $HOME $1 $? $BASH_SOURCE $ESCAPEMENT_RESULT_FILE '$A' \\$B",
+        "ls ${A:-a} $A ${B:?} ${C+c}",
+        "read -r a b; for c in 1; do ls $a $b $c; done; local d; ((e++)); f[1]=2; g+=1; ls $d $e ${f[1]} $g",
+        "source ./env; ls $A",
+        "export $(echo A=1); ls $A",
+        "set -u; ls $A",
+        "exec {lock}>file; flock $lock",
+        "cat <<'E'\n$A\nE",
+    ] {
+        assert_eq!(warned(&script(text, fields.clone())), [""; 0], "{text}");
+    }
 }
 
 #[test]
@@ -298,5 +403,5 @@ fn every_variable_in_the_manual_of_programs_is_known() {
     let names = page.lines().filter_map(|line| line.strip_prefix("| `ESCAPEMENT_")?.split('`').next());
     let reads = Vec::from_iter(names.map(|name| format!("$ESCAPEMENT_{name}")));
     assert!(reads.len() > 5);
-    assert_eq!(warned(&script(&format!("ls {}", reads.join(" ")), json!({}))), [""; 0]);
+    assert_eq!(warned(&script(&format!("ls {}", reads.join(" ")), json!({ "interpreter": "sh" }))), [""; 0]);
 }

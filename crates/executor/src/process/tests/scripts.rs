@@ -7,7 +7,13 @@ use super::artifacts::Scenario;
 use super::*;
 
 async fn run_script(text: &str) -> (AttemptEnd, Vec<String>) {
-    let mut action = Action::Process(ProcessAction::new("bash"));
+    run_with(&[], text).await
+}
+
+/// `options` are those that the definition has for Bash.
+async fn run_with(options: &[&str], text: &str) -> (AttemptEnd, Vec<String>) {
+    let args = options.iter().map(|option| (*option).to_owned()).collect();
+    let mut action = Action::Process(ProcessAction { args, ..ProcessAction::new("bash") });
     action
         .change_extension(|extension| extension.script = Some(Script::new(text, InterpreterSource::Default)));
     let document = r#"{"parameters":{"a-b":"x; $y\n","none":null},"matrix":{"n":[7]}}"#.into();
@@ -31,6 +37,15 @@ async fn a_script_stops_at_its_first_failure_and_names_the_line() {
         let (end, stdout) = run_script(text).await;
         assert!(matches!(&end, AttemptEnd::Failed(failure) if failure.error == error), "{text}: {end:?}");
         assert_eq!(stdout, [""; 0], "{text}");
+    }
+}
+
+#[tokio::test]
+async fn an_unset_variable_and_a_failure_in_a_substitution_stop_a_script_unless_it_was_stored_earlier() {
+    for text in ["echo \"/srv/$CUSTOMER\"", "name=$(false; echo a)\necho \"$name\""] {
+        let (end, stdout) = run_with(&Script::DEFAULT_INTERPRETER[1..], text).await;
+        assert!(matches!(end, AttemptEnd::Failed(_)) && stdout.is_empty(), "{text}: {end:?}");
+        assert_eq!(run_script(text).await.0, AttemptEnd::Succeeded { result: None }, "{text}");
     }
 }
 

@@ -268,7 +268,7 @@ fn noop(name: &str, trigger: &Value) -> Value {
 /// A task that runs a shell script.
 fn script(name: &str, trigger: &Value, script: &str) -> Value {
     json!({ "name": name, "trigger": trigger,
-            "action": { "type": "process", "program": "/bin/sh", "args": ["-c", script] } })
+            "action": { "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"] } })
 }
 
 /// A task that runs until it is cancelled, and allows overlap.

@@ -4,12 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::task::script::InterpreterSource;
 use escapement_formats::json::shown;
 use escapement_formats::shell::{Node, Shell, children, descendants};
 
-use super::Source;
-use crate::tasks::lints::{Lint, Warning};
+use super::{Form, Options, Source};
 
 /// Programs that hardly fail.
 const HARMLESS: &str = ": basename break continue date dirname echo exec exit expr gettext hostname id logger mktemp nproc \
@@ -18,6 +16,8 @@ const HARMLESS: &str = ": basename break continue date dirname echo exec exit ex
 const FILTERS: &str = "awk cat cut egrep grep head sed sort tail tee tr uniq wc";
 /// Programs whose failure is an answer.
 const QUESTIONS: &str = "[ [[ cmp command diff egrep false fgrep getent grep hash kill mountpoint pgrep pidof read test type which";
+
+const INHERIT: &str = "inherit_errexit";
 
 /// A command of a list or a pipeline.
 struct Link<'t> {
@@ -40,46 +40,66 @@ impl Link<'_> {
     }
 }
 
+/// The failures that a text would ignore.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// Those at which the default Bash would stop: the first one for each option that is missing.
+    pub(super) refusals: Vec<String>,
+    /// Those that every shell ignores.
+    pub(super) warnings: Vec<String>,
+}
+
 struct Search<'a> {
     source: &'a Source<'a>,
     shell: &'a Shell<'a>,
     /// The script's functions. Their status is often an answer.
     functions: BTreeSet<&'a str>,
-    stops_at_failure: bool,
-    checks_pipes: bool,
-    found: Vec<Warning>,
+    lacks_errexit: bool,
+    lacks_pipefail: bool,
+    /// Whether `-e` ends at a `$(`, as it does by default in Bash.
+    lacks_inheritance: bool,
+    is_in_substitution: bool,
+    found: Findings,
 }
 
-pub(super) fn ignored(source: &Source<'_>, shell: &Shell<'_>) -> Vec<Warning> {
-    let commands = shell.commands();
-    let arguments_of = |program: &'static str| {
-        let calls = commands.iter().filter(move |words| words.first().is_some_and(|first| first == program));
-        calls.flatten().map(String::as_str)
-    };
-    let options = Vec::from_iter(source.arguments.iter().map(String::as_str).chain(arguments_of("set")));
-    let has_e = |sign: char| {
-        options.iter().any(|it| it.starts_with(sign) && !it.starts_with("--") && it.contains('e'))
-    };
-    if has_e('+') || options.windows(2).any(|pair| pair == ["+o", "errexit"]) {
-        return Vec::new();
+pub(super) fn search(source: &Source<'_>, shell: &Shell<'_>, options: Options) -> Findings {
+    if options.errexit == Some(false) {
+        return Findings::default();
     }
 
-    let is_default = source.interpreter == Some(InterpreterSource::Default);
     let definitions =
         descendants(shell.root(), &[]).into_iter().filter(|it| it.kind() == "function_definition");
+    let inherits = source.text.contains(INHERIT) || source.arguments.iter().any(|it| it == INHERIT);
     let mut search = Search {
         source,
         shell,
         functions: definitions.filter_map(|it| Some(shell.text(it.child_by_field_name("name")?))).collect(),
-        stops_at_failure: is_default
-            || has_e('-')
-            || options.contains(&"errexit")
-            || arguments_of("trap").any(|it| it == "ERR"),
-        checks_pipes: is_default || options.contains(&"pipefail") || source.text.contains("PIPESTATUS"),
-        found: Vec::new(),
+        lacks_errexit: options.errexit.is_none(),
+        lacks_pipefail: options.pipefail.is_none() && !source.text.contains("PIPESTATUS"),
+        lacks_inheritance: source.program == "bash" && !source.is_default && !inherits,
+        is_in_substitution: false,
+        found: Findings::default(),
     };
     search.block(shell.root(), None);
     search.found
+}
+
+/// The refusal of a text that the parser could not read, in which each line counts as a command.
+pub(super) fn of_unparsed(source: &Source<'_>, options: Options) -> Option<String> {
+    let mut lines = source.text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let goes_on = options.errexit.is_none() && lines.nth(1).is_some();
+    goes_on.then(|| format!("if a command fails, the shell goes on; {}", remedy(source, "set -e")))
+}
+
+/// `command` turns on the option that is missing.
+fn remedy(source: &Source<'_>, command: &str) -> String {
+    let stop = match source.form {
+        // Not every /bin/sh has the other options.
+        Form::Line if command != "set -e" => "use `script`".to_owned(),
+        Form::Line => format!("use `script`, or add `{command}`"),
+        Form::Script | Form::Remote => format!("add `{command}`, or use the default Bash"),
+    };
+    format!("{stop}. To ignore failures, write `set +e`")
 }
 
 impl<'a> Search<'a> {
@@ -114,10 +134,19 @@ impl<'a> Search<'a> {
             || after
                 .is_some_and(|next| self.shell.text(next).lines().next().is_some_and(|it| it.contains("$?")));
 
+        // A definition cannot fail.
+        if self.lacks_errexit && after.is_some() && last.node.kind() != "function_definition" {
+            let line = statement.start_position().row + 1;
+            let remedy = remedy(self.source, "set -e");
+            self.found.refusals.push(format!("line {line}: if this fails, the shell goes on; {remedy}"));
+            self.lacks_errexit = false;
+        }
         if !is_handled {
             self.check_pipes(&links);
             links.iter().for_each(|link| self.check_arguments(link));
-            after.into_iter().for_each(|next| self.check_sequence(&links, next));
+            if after.is_some() {
+                self.check_sequence(&links);
+            }
         }
         match (last.node.kind(), last.node.child_by_field_name("body")) {
             ("function_definition", Some(body)) => self.block(body, None),
@@ -127,7 +156,9 @@ impl<'a> Search<'a> {
                 self.block(last.node, after)
             }
             ("variable_assignment", None) if !is_handled => {
+                let was_in_substitution = std::mem::replace(&mut self.is_in_substitution, true);
                 substitutions(last.node).into_iter().for_each(|inner| self.block(inner, None));
+                self.is_in_substitution = was_in_substitution;
             }
             _ => {}
         }
@@ -190,37 +221,39 @@ impl<'a> Search<'a> {
             && !self.functions.contains(link.program.as_str())
     }
 
-    fn check_sequence(&mut self, links: &[Link<'a>], next: Node<'a>) {
+    /// Checks a statement that another one follows.
+    fn check_sequence(&mut self, links: &[Link<'a>]) {
         let Some(last) = links.last() else { return };
-        if self.stops_at_failure {
-            // `a && exit` and `a && flag=1` are conditions.
-            let is_condition =
-                last.is_among("break continue exit return") || last.node.kind() == "variable_assignment";
-            let guard = Self::fallible(links).find(|link| link.operator == "&&" && self.does_work(link));
-            if let Some(link) =
-                guard.filter(|_| !is_condition && !links.iter().any(|it| it.is_among(QUESTIONS)))
-            {
-                self.report(
-                    link,
-                    "the script goes on, because `&&` follows it; put the commands on separate lines, or write `if` for a condition",
-                    false,
-                );
-            }
-        } else if let Some(link) = Self::fallible(links).last() {
-            let is_question = links.len() > 1 && links.iter().any(|it| it.is_among(QUESTIONS));
-            if !is_question && !self.functions.contains(link.program.as_str()) {
-                let is_on_earlier_line = last.node.end_position().row < next.start_position().row;
-                self.report(link, &format!("the script goes on; {}", self.remedy()), is_on_earlier_line);
-                // One remedy covers the whole script.
-                self.stops_at_failure = true;
-            }
+        if links.iter().any(|it| it.is_among(QUESTIONS)) {
+            return;
+        }
+
+        if self.is_in_substitution
+            && self.lacks_inheritance
+            && let Some(link) = Self::fallible(links).last()
+        {
+            let remedy = remedy(self.source, "shopt -s inherit_errexit");
+            self.found.refusals.push(describe(link, &format!("its `$(…)` goes on; {remedy}")));
+            self.lacks_inheritance = false;
+        }
+
+        // `a && exit` and `a && flag=1` are conditions.
+        let is_condition =
+            last.is_among("break continue exit return") || last.node.kind() == "variable_assignment";
+        let guard = Self::fallible(links).find(|link| link.operator == "&&" && self.does_work(link));
+        if !is_condition && let Some(link) = guard {
+            let effect = "the script goes on, because `&&` follows it; put the commands on separate lines, or write `if` for a condition";
+            self.found.warnings.push(describe(link, effect));
         }
     }
 
     fn check_pipes(&mut self, links: &[Link<'a>]) {
-        if let Some(link) = Self::fallible(links).find(|link| link.is_piped() && !self.checks_pipes) {
-            self.report(link, &format!("its pipeline can still succeed; {}", self.remedy()), true);
-            self.checks_pipes = true;
+        if self.lacks_pipefail
+            && let Some(link) = Self::fallible(links).find(|link| link.is_piped())
+        {
+            let remedy = remedy(self.source, "set -o pipefail");
+            self.found.refusals.push(describe(link, &format!("its pipeline can still succeed; {remedy}")));
+            self.lacks_pipefail = false;
         }
     }
 
@@ -240,36 +273,14 @@ impl<'a> Search<'a> {
             let failing = Self::fallible(&inner).find(|link| self.does_work(link) && !is_harmless(link));
             if let Some(link) = failing.filter(|_| inner.iter().all(|link| link.operator != "||")) {
                 let effect = "the script goes on, because its `$(…)` is inside an argument; assign that to a variable first";
-                self.report(link, effect, false);
+                self.found.warnings.push(describe(link, effect));
             }
         }
     }
+}
 
-    fn remedy(&self) -> &'static str {
-        match self.source.interpreter {
-            None => "use `script`, which stops at a failure",
-            Some(InterpreterSource::Field) => {
-                "remove `interpreter`, or add `set -eo pipefail`, or `set +e` if that is intended"
-            }
-            Some(_) => {
-                "remove the line with `#!`, or add `set -eo pipefail`, or `set +e` if that is intended"
-            }
-        }
-    }
-
-    /// `is_basic` says that the failure is in a pipeline or before a further line.
-    fn report(&mut self, link: &Link<'_>, effect: &str, is_basic: bool) {
-        let line = link.node.start_position().row + 1;
-        let detail = format!("line {line}: if `{}` fails, {effect}", shown(&link.program));
-
-        // `--strict` must go on accepting the files that it has accepted, and it did not see into these texts.
-        let is_hidden =
-            ["<<", "errexit", "pipefail", "\"$(", "set +e"].iter().any(|it| self.source.text.contains(it));
-        let is_strict = is_basic
-            && !is_hidden
-            && matches!(self.source.interpreter, None | Some(InterpreterSource::Shebang));
-        self.found.push(Warning { is_strict, ..self.source.warning(Lint::IgnoredFailure, &detail) });
-    }
+fn describe(link: &Link<'_>, effect: &str) -> String {
+    format!("line {}: if `{}` fails, {effect}", link.node.start_position().row + 1, shown(&link.program))
 }
 
 /// The outermost command substitutions in a node.
