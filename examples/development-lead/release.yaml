@@ -15,7 +15,9 @@ steps:
 - name: approve
   approval: {role: operator, not_requester: true, expires: 1d}
 - name: deploy
-  script: echo "deployed $(cat "$ESCAPEMENT_ARTIFACTS/build/shop.txt")"
+  script: |
+    build=$(cat "$ESCAPEMENT_ARTIFACTS/build/shop.txt")
+    echo "deployed $build"
 finally:
 - name: report
   env: {STATUS: "{{steps.deploy.status}}"}

@@ -6,7 +6,8 @@ tasks:
   directory: "{{vars.folder}}"
   script: |
     cat replica > dump.sql
-    echo "bytes=$(wc -c < dump.sql)" >> "$ESCAPEMENT_RESULT_FILE"
+    bytes=$(wc -c < dump.sql)
+    echo "bytes=$bytes" >> "$ESCAPEMENT_RESULT_FILE"
 - name: repair
   # `opened` leaves out the reminders of an alert that is still raised.
   trigger: {type: event, name: dump.suspect, filter: "event.payload.phase == 'opened'"}

@@ -124,6 +124,7 @@ fn is_for_shell(value: &str) -> bool {
 pub(super) fn check_pools(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let of_task = definition.resources.keys().map(|pool| (task.pointer.clone(), pool));
     let of_steps = placed_steps(task, definition.action.steps())
+        .into_iter()
         .flat_map(|(place, step)| step.resources.keys().map(move |pool| (place.clone(), pool)));
 
     let mut pools = BTreeMap::new();

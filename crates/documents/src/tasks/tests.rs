@@ -360,7 +360,7 @@ fn programs_are_checked() {
     let shell = |line: &str| with("/action", json!({ "type": "process", "shell": line }));
     refused(&shell(""), "/action/shell", "bytes");
     let expected = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", "ls && wc -l"] });
-    assert_eq!(accepted(&shell("ls | wc -l")).action, accepted(&with("/action", expected)).action);
+    assert_eq!(accepted(&shell("ls && wc -l")).action, accepted(&with("/action", expected)).action);
     refused(&action(json!({ "args": "-c" })), "/action/args", "expected a list");
     refused(&action(json!({ "args": ["a", 1] })), "/action/args/1", "expected a string");
     refused(&action(json!({ "args": ["a\u{0}b"] })), "/action/args/0", "NUL");

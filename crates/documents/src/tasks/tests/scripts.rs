@@ -183,7 +183,7 @@ fn another_shell_must_say_whether_it_stops_where_the_default_bash_does() {
             "line 2: if this fails, the shell goes on; add `set -e`",
         ),
         ("#!/bin/sh\n# set -e\nfor a in *; do b; done", None, "`set -e`"),
-        ("#!/bin/zsh\nfor a (*) { b }\nif c; then", None, "`set -e`"),
+        ("#!/usr/bin/env zsh\nfor a (*) { b }\nif c; then", None, "`set -e`"),
         ("cd /a\nls", Some("/bin/bash"), "`set +e`"),
         ("dump | gzip", Some("bash -e"), "`set -o pipefail`"),
         ("#!/bin/bash -e\nname=$(tar cf a b; echo a)", None, "`shopt -s inherit_errexit`"),
