@@ -346,7 +346,7 @@ fn programs_are_checked() {
     refused(&action(json!({ "program": "true" })), "/action/program", "an absolute path");
     refused(&action(json!({ "program": "/bin/../x" })), "/action/program", "without `..`");
     refused(
-        &action(json!({ "program": "ls && wc -l" })),
+        &action(json!({ "program": "ls | wc -l" })),
         "/action/program",
         "a command line goes into `shell`",
     );
