@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 102] = [
+    pub const ALL: [(&str, Self); 103] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -61,6 +61,7 @@ impl Plant {
         ("shallow-join", Self::Defect(Defect::ShallowJoin)),
         ("counted-allowed-failure", Self::Defect(Defect::CountedAllowedFailure)),
         ("mixed-up-schedules", Self::Defect(Defect::MixedUpSchedules)),
+        ("ignored-cut", Self::Defect(Defect::IgnoredCut)),
         ("backfilled-watermark", Self::Defect(Defect::BackfilledWatermark)),
         ("ignored-exclusion", Self::Defect(Defect::IgnoredExclusion)),
         ("uncompared-shards", Self::Defect(Defect::UncomparedShards)),

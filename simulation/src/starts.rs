@@ -159,7 +159,7 @@ pub(crate) fn rolled_back_task(is_load: bool) -> Definition {
         let since = Parameter {
             schema: "{}".into(),
             default: Some("0".into()),
-            from: Some("/previous/result/last".into()),
+            from: Some("/previous/result/last/n".into()),
         };
         definition.parameters.insert("since".into(), since);
         definition.extension.change(|extension| extension.reads_previous = true);

@@ -38,8 +38,12 @@ pub(crate) fn step_name(position: usize) -> String {
 pub(crate) fn result_of(action: &Action, execution: ExecutionId) -> Option<String> {
     let count = execution.0 % 4;
     let shards: Vec<u128> = (0..count).collect();
-    // Some runs of a load find nothing new.
-    let last = if count == 0 { String::new() } else { format!(r#","last":{}"#, execution.0 % 1_000) };
+    // Some runs of a load find nothing new, and some return more than a result can hold.
+    let last = match count {
+        0 => String::new(),
+        3 => r#","last":{"$truncated":""}"#.to_owned(),
+        _ => format!(r#","last":{{"n":{}}}"#, execution.0 % 1_000),
+    };
     matches!(action, Action::Http(call) if call.url == URL)
         .then(|| format!(r#"{{"odd":{},"shards":{shards:?}{last}}}"#, count % 2))
 }
@@ -181,7 +185,7 @@ pub(crate) fn load(has_steps: bool) -> Definition {
     let mut definition = Definition::new("load", Trigger::Schedules { schedules, since: Since }, action);
     definition.overlap = Overlap::QueueOne;
 
-    let pointer = if has_steps { "/previous/result/s0/last" } else { "/previous/result/last" };
+    let pointer = if has_steps { "/previous/result/s0/last/n" } else { "/previous/result/last/n" };
     for (name, from) in [("source", None), ("since", Some(pointer.into()))] {
         definition
             .parameters

@@ -23,7 +23,7 @@ To enable validation in an editor with a YAML language server, start the file wi
 
 /// The fields that hold a duration, wherever they are.
 const DURATIONS: &str = "timeout execution_timeout queue_timeout heartbeat_timeout lost_after offline jitter \
-    delete_after keep_executions initial_delay max_delay open_for grace window every kill_grace cpu_time wait expires \
+    delete_after keep_executions keep_artifacts initial_delay max_delay open_for grace window every kill_grace cpu_time wait expires \
     remind_every late_after after over within duration";
 
 /// Print the JSON Schema of task files, for editors

@@ -20,6 +20,7 @@ use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_security::{DataKeys, Vault};
 use escapement_service::Service;
+use escapement_service::executions::artifact_retention::ArtifactRetention;
 use escapement_service::shards::FileRetention;
 use escapement_service::tasks::uploads::UNUSED_UPLOAD_RETENTION;
 use escapement_store::{ArtifactStoreOptions, DiskArtifacts};
@@ -27,7 +28,7 @@ use escapement_telemetry::Metrics;
 
 use super::disk::DataDisk;
 use super::environment::NodeDisk;
-use super::retention::{PruneTimer, span};
+use super::retention::{PruneTimer, TASKS_INTERVAL_FACTOR, TASKS_INTERVAL_MIN, span};
 use super::run_error::{RunError, system};
 use crate::config::{Config, NodeConfig};
 
@@ -117,25 +118,38 @@ impl ArtifactUpkeep {
         let prune_interval = (self.keep / RUNS_PER_PERIOD).min(PRUNE_INTERVAL_MAX);
         // Not at once, because a starting node may not have applied the latest legal holds yet.
         let mut last_prune = SystemClock.monotonic();
+        let mut has_caught_up = false;
+        let mut took = Duration::ZERO;
         let mut erased = BTreeMap::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let deletions = self.machine.read(|state| state.deletions().clone());
-            let is_due = timer.is_due(last_prune, prune_interval).await;
+            // A task's own period can be far shorter than the node's, so runs are as frequent as their cost allows.
+            let is_affordable = SystemClock.monotonic()
+                >= last_prune + (took * TASKS_INTERVAL_FACTOR).max(TASKS_INTERVAL_MIN);
+            if is_affordable && !has_caught_up {
+                has_caught_up = self.service.ready().await.is_ok();
+            }
+            let is_due = is_affordable && has_caught_up || timer.is_due(last_prune, prune_interval).await;
             let mut has_failed = false;
             if is_due || deletions != erased {
                 let this = self.clone();
-                let cutoff = is_due.then(|| SystemClock.now().minus(span(self.keep)));
+                let began = SystemClock.monotonic();
+                let retention =
+                    is_due.then(|| self.service.execution_service().artifact_retention(span(self.keep)));
                 let uploads = UploadsInUse::default();
                 match self
                     .artifacts
-                    .prune(move |key, stored_at| this.may_remove(key, stored_at, cutoff, &uploads))
+                    .prune(move |key, stored_at| {
+                        this.may_remove(key, stored_at, retention.as_ref(), &uploads)
+                    })
                     .await
                 {
                     Ok(_) => {
                         erased = deletions;
                         if is_due {
                             last_prune = SystemClock.monotonic();
+                            took = last_prune.saturating_sub(began);
                         }
                     }
                     Err(error) => {
@@ -168,7 +182,7 @@ impl ArtifactUpkeep {
         &self,
         key: ArtifactKey,
         stored_at: Timestamp,
-        cutoff: Option<Timestamp>,
+        retention: Option<&ArtifactRetention>,
         uploads: &UploadsInUse,
     ) -> bool {
         // Fencing tokens grow with the tenant's log, so they tell a deleted tenant from its successor.
@@ -185,25 +199,32 @@ impl ArtifactUpkeep {
         if is_copy && self.machine.read(|state| state.is_gone(key.tenant)) {
             return true;
         }
-        if Upload::bytes_of_token(key.token).is_some() {
-            let has_task = self.machine.read(|state| state.task(key.tenant, key.task).is_some());
-            if deleted_at.is_some() && !has_task && !is_copy {
-                return true;
-            }
+        let is_upload = Upload::bytes_of_token(key.token).is_some();
+        let has_task = || self.machine.read(|state| state.task(key.tenant, key.task).is_some());
+        if is_upload && deleted_at.is_some() && !has_task() && !is_copy {
+            return true;
+        }
+
+        let Some(retention) = retention else { return false };
+        let age = SystemClock.now().since(stored_at);
+        let has_expired = if is_upload {
             // Its executions can be retried for as long as they exist.
-            if cutoff.is_none()
-                || SystemClock.now().since(stored_at) < UNUSED_UPLOAD_RETENTION
-                || self.is_used(key, uploads)
-            {
-                return false;
-            }
-        } else if cutoff.is_none_or(|cutoff| stored_at >= cutoff) {
+            age >= UNUSED_UPLOAD_RETENTION && !self.is_used(key, uploads)
+        } else {
+            retention.of_task(key.tenant, key.task).is_ok_and(|keep| age > keep)
+        };
+        if !has_expired {
             return false;
         }
 
         // Later steps of an open run still need its files and those of its calls, for example after a long wait for an approval.
         let find = |id| self.projections.execution(key.tenant, id);
         let Ok(row) = find(key.execution) else { return false };
+        if !is_upload
+            && row.as_ref().is_some_and(|row| !retention.of_execution(row).is_ok_and(|keep| age > keep))
+        {
+            return false;
+        }
         let Ok(run) = row.map(|row| row.outermost_run(find)).transpose() else { return false };
         self.machine.read(|state| {
             let is_open = run.is_some_and(|run| state.execution(run).is_some());

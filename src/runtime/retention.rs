@@ -38,9 +38,9 @@ const ROLL_UP_DELAY: Duration = Duration::from_secs(60);
 /// The interval between updates of the rollups.
 const ROLL_UP_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Minimum interval between searches for tasks with their own `keep_executions`.
-const TASKS_INTERVAL_MIN: Duration = Duration::from_secs(5);
+pub(super) const TASKS_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The interval between those searches as a multiple of their duration, which grows with the number of tasks.
-const TASKS_INTERVAL_FACTOR: u32 = 200;
+pub(super) const TASKS_INTERVAL_FACTOR: u32 = 200;
 /// The interval between checks of the history's size as a multiple of their duration.
 const SIZE_INTERVAL_FACTOR: u32 = 50;
 /// Maximum interval between those checks.
@@ -129,7 +129,7 @@ impl Retention {
         let now = clock.now();
         let mut own = own_retentions(machine).await;
         // The state no longer has deleted tasks.
-        let with_deleted = projections.own_retentions_before(now.minus(span(self.executions))).await;
+        let with_deleted = projections.own_retentions_before(now, span(self.executions)).await;
         own.append(&mut with_deleted.map_err(|error| error.to_string())?);
         let of_tasks = prune_tasks(&own, projections, now).await?;
         let pruned = self.prune(projections, now, &own).await?;

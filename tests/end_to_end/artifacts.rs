@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};
@@ -226,6 +227,42 @@ fn artifacts_expire_unless_a_legal_hold_covers_their_task() {
     assert!(gone.body.contains("execution.keep_artifacts"), "{}", gone.body);
     assert_eq!(items(&api.get(&format!("/api/executions/{free}/artifacts"))).len(), 1);
     assert_eq!(download(&api, &held, "path=file").body, "confidential content");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn artifacts_follow_the_periods_of_their_task_even_after_its_deletion() {
+    let variables = vec![("ESCAPEMENT__EXECUTION__KEEP_ARTIFACTS", "1s")];
+    let cluster = Cluster::start_with(1, Settings { variables, ..Settings::default() });
+    let api = cluster.any();
+    let keep = |mut task: Value| {
+        task["action"] = keeping(&["file"], "echo > file");
+        let task = api.create_id(&task);
+        (task.clone(), await_status(&api, &run(&api, &task), "succeeded"))
+    };
+    let (deleted, long) = keep(json!({ "name": "long", "keep_executions": "90d" }));
+    let (_, own) = keep(json!({ "name": "own", "keep_artifacts": "40d" }));
+    api.send("DELETE", &format!("/api/scheduled-tasks/{deleted}"), &[], None).expect(204);
+    let (_, short) = keep(json!({ "name": "short", "keep_executions": "90d", "keep_artifacts": "2s" }));
+
+    until("it has expired", || download(&api, &text(&short, "id"), "path=file").status == 404);
+    for (execution, days) in [(long, 90), (own, 40)] {
+        let id = text(&execution, "id");
+        assert_eq!(download(&api, &id, "path=file").status, 200);
+        let listed = &items(&api.get(&format!("/api/executions/{id}/artifacts")))[0];
+        let time = |of: &Value, field| text(of, field).parse::<Timestamp>().expect("a time");
+        assert_eq!(
+            time(listed, "expires_at").since(time(&execution, "finished_at")),
+            Span::seconds(days * 86_400)
+        );
+        assert!(run_cli(&api, &["artifact", "list", &id], None).expect(0).out.contains("EXPIRES"));
+    }
+
+    let longer = json!({ "name": "a", "script": "true", "keep_executions": "1d", "keep_artifacts": "2d" });
+    assert_eq!(
+        api.post("/api/scheduled-tasks/", &longer).expect(422)["errors"][0]["pointer"],
+        "/keep_artifacts"
+    );
 }
 
 #[test]

@@ -127,6 +127,27 @@ fn output_is_live_and_a_secret_that_a_cancel_cuts_off_is_masked() {
 }
 
 #[test]
+fn a_step_that_reads_a_masked_value_fails_and_names_it() {
+    let development = Development::start();
+    let api = development.api();
+    put(&api, "pw", "hunter22");
+    let reading = |field: &str| {
+        let env = json!({ "VALUE": format!("{{{{steps.make.result.{field}}}}}") });
+        json!({ "needs": "make", "env": env, "script": "echo \"$VALUE\"" })
+    };
+    let script = r#"printf 'url=u:%s@db\nrows=3\n' "$PW" > "$ESCAPEMENT_RESULT_FILE""#;
+    let make = json!({ "env": { "PW": "{{secrets.pw}}" }, "script": script });
+    let steps = json!({ "make": make, "count": reading("rows"), "connect": reading("url") });
+
+    let id = run(&api, &api.create_id(&json!({ "name": "load", "steps": steps })));
+    await_status(&api, &id, "failed");
+    let all = api.all(&format!("/api/executions?run_id={id}"));
+    let step = |name: &str| all.iter().find(|it| it["step"] == name).expect("a step");
+    assert_eq!(step("count")["status"], "succeeded");
+    assert!(text(step("connect"), "error").starts_with("cannot read `steps.make.result.url`"), "{all:?}");
+}
+
+#[test]
 fn a_secret_is_masked_where_a_response_is_truncated() {
     let development = Development::start();
     let api = development.api();
@@ -144,7 +165,8 @@ fn a_secret_is_masked_where_a_response_is_truncated() {
         let mut task = call(&format!("asks-{number}"), &manual(), &target.url());
         task["action"]["headers"] = json!({ "X-Key": "{{secrets.pw}}" });
         let execution = await_status(&api, &run(&api, &api.create_id(&task)), "succeeded");
-        assert_eq!(text(&execution["result"], "body").trim_start_matches('.'), "***");
+        let mark = if execution["result"]["truncated"] == true { "$truncated" } else { "$masked" };
+        assert_eq!(text(&execution["result"]["body"], mark).trim_start_matches('.'), "***");
     }
 }
 
@@ -204,6 +226,7 @@ fn the_receiver_decodes_the_exact_value_from_a_body() {
         ("application/soap+xml; charset=utf-8", json!("<a>{{secrets.pw}}</a>"), "x.fromstring(body).text"),
         ("text/xml", json!("<a><![CDATA[{{secrets.pw}}]]></a>"), "x.fromstring(body).text"),
         ("application/vnd.api+json", json!({ "k": "{{secrets.pw}}" }), "json.loads(body)['k']"),
+        ("application/json", json!("{\"k\": \"{{secrets.pw}}\"}\n"), "json.loads(body)['k']"),
         ("text/plain", json!("k={{secrets.pw}}"), "body.decode()[2:]"),
     ];
     for (number, (content_type, body, expression)) in cases.into_iter().enumerate() {
@@ -223,7 +246,7 @@ fn an_action_that_expands_too_far_fails_before_anything_is_called() {
     put(&api, "pw", &"x".repeat(48 * 1024));
     let mut task =
         with(call("large", &manual(), &target.url("/ok")), json!({ "retry": { "max_attempts": 1 } }));
-    task["action"]["body"] = json!("{{secrets.pw}}".repeat(100));
+    task["action"]["body"] = json!(["{{secrets.pw}}".repeat(100)]);
     let failed = await_status(&api, &run(&api, &api.create_id(&task)), "failed");
     assert!(text(&failed, "error").contains("expand to more than 4194304 bytes"), "{failed}");
     assert!(target.calls().is_empty());

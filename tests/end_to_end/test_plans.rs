@@ -11,12 +11,12 @@ use crate::harness::target::Target;
 use crate::harness::wait::until;
 use crate::test_results::{deliver, leased, report};
 
-/// Runs the files in `$part`, of which `c` is slow and `a` fails. It stops there if the file `$STOP` exists.
+/// Runs the files in `$part`, of which `c` is slow and `a` fails.
 const RUNNER: &str = r#"
 { echo '<testsuite>'
   for file in $part; do
     case $file in
-      a) echo '<testcase classname="a" name="t" time="1"><failure/></testcase>'; status=1; [ -e "$STOP" ] && break;;
+      a) echo '<testcase classname="a" name="t" time="1"><failure/></testcase>'; status=1;;
       c) echo '<testcase classname="c" name="t" time="9"/>';;
       *) echo "<testcase classname='$file' name='t' time='1'/>";;
     esac
@@ -41,29 +41,28 @@ fn once() -> Value {
 }
 
 #[test]
-fn shards_on_an_agent_are_balanced_and_excused_only_if_they_ran_their_whole_part() {
+fn shards_on_an_agent_are_balanced_by_their_durations() {
     let (_cluster, api, _agents) = fleet(1);
-    let scratch = tempfile::tempdir().expect("a directory");
-    let stop = scratch.path().join("stop");
     // The binary hands over to the script on the `PATH`.
     let script =
         format!("part=$(printf '%s\\n' a b c d | {} tests split){RUNNER}", env!("CARGO_BIN_EXE_escapement"));
-    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"], "env": { "STOP": stop }, "junit": "report.xml" });
+    let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"], "junit": "report.xml" });
     let step = with(once(), json!({ "split": 2, "action": action }));
     let task = api.create_id(&json!({ "name": "nightly", "trigger": manual(), "hosts": { "match": { "role": "web" } }, "steps": { "test": step } }));
     quarantine_after(&api, &task, &run(&api, &task), "a::t");
-    await_status(&api, &run(&api, &task), "succeeded");
 
-    std::fs::write(stop, "").expect("written");
-    let stopped = run(&api, &task);
-    await_status(&api, &stopped, "failed");
-    let rows = items(&api.get(&format!("/api/executions?run_id={stopped}&status=failed")));
-    // Without durations, `a` would share its shard with `c`.
-    assert!(rows.iter().any(|row| text(row, "error").contains("were not reported: b::t, d::t;")), "{rows:?}");
+    let second = run(&api, &task);
+    await_status(&api, &second, "failed");
+    let rows = items(&api.get(&format!("/api/executions?run_id={second}&status=failed")));
+    // Without durations, `a` would share its shard with `c`, and have two cases.
+    assert!(
+        rows.iter().any(|row| text(row, "error").contains("1 of 3 test cases failed: a::t;")),
+        "{rows:?}"
+    );
 }
 
 #[test]
-fn a_quarantine_applies_to_programs_calls_and_workers() {
+fn the_error_of_a_quarantined_case_names_the_remedy_for_programs_calls_and_workers() {
     let (_cluster, api, _agents) = fleet(1);
     let target = Target::start();
     let action = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", format!("part='a b'{RUNNER}"), "sh"], "junit": "report.xml" });
@@ -81,8 +80,7 @@ fn a_quarantine_applies_to_programs_calls_and_workers() {
             execution
         };
         quarantine_after(&api, &task, &start(), case);
-        let excused = start();
-        await_status(&api, &excused, "succeeded");
-        assert_eq!(api.get(&format!("/api/executions/{excused}/tests"))["counts"]["failed"], 1);
+        let error = text(&await_status(&api, &start(), "failed"), "error");
+        assert!(error.contains("tests quarantined --for"), "{error}");
     }
 }

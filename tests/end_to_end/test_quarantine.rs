@@ -34,35 +34,6 @@ fn nightly(description: &str) -> Value {
 }
 
 #[test]
-fn a_quarantine_does_not_excuse_what_a_called_script_or_a_configuration_leaves_out() {
-    let development = Development::start();
-    let api = development.api();
-    let project = tempfile::tempdir().expect("a directory");
-    let write = |name: &str, text: &str| std::fs::write(project.path().join(name), text).expect("written");
-    let runner = "mocha() { echo '<testsuite><testcase name=\"pays\"><failure/></testcase></testsuite>' > report.xml; return 1; }";
-    write("runner.sh", runner);
-    write("test.sh", ". ./runner.sh\nmocha");
-
-    let mut definition = nightly("");
-    definition["action"]["args"] = json!(["test.sh"]);
-    definition["action"]["directory"] = json!(project.path());
-    let task = api.create_id(&definition);
-    await_status(&api, &run(&api, &task), "failed");
-    until("the run is recorded", || event_log(&api).iter().any(|it| it["type"] == "TestResultsRecorded"));
-    quarantine(&api, "pays");
-    await_status(&api, &run(&api, &task), "succeeded");
-
-    for (name, content, expected) in [
-        (".mocharc.yml", "bail: true", "`bail` in .mocharc.yml"),
-        ("test.sh", "set -e\n. ./runner.sh\nmocha\n./upload", "has skipped `./upload` in test.sh"),
-    ] {
-        write(name, content);
-        let error = text(&await_status(&api, &run(&api, &task), "failed"), "error");
-        assert!(error.contains(expected), "{error}");
-    }
-}
-
-#[test]
 fn the_retry_of_a_runner_that_says_it_has_stopped_gets_no_items() {
     let development = Development::start();
     let api = development.api();
@@ -94,12 +65,15 @@ fn a_quarantine_outlasts_apply_and_deletion_and_can_be_undone() {
     run_cli(&api, &["apply", "-f", "-"], Some(&nightly("second").to_string())).expect(0);
     api.send("DELETE", &format!("/api/scheduled-tasks/{task}"), &[], None).expect(204);
     undo_latest(&api);
-    await_status(&api, &run(&api, &task), "succeeded");
+    let names_remedy = || {
+        text(&await_status(&api, &run(&api, &task), "failed"), "error").contains("tests quarantined --for")
+    };
+    assert!(names_remedy());
 
     for (key, status) in [("one", 204), ("one", 204), ("two", 422)] {
         api.send("DELETE", &format!("{path}?case=pays"), &[("Idempotency-Key", key)], None).expect(status);
     }
-    await_status(&api, &run(&api, &task), "failed");
+    assert!(!names_remedy());
     undo_latest(&api);
 
     cli(&api, "tests exclude nightly 1 --reason outage");

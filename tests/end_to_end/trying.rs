@@ -250,7 +250,7 @@ steps:
   load:
     needs: [extract, repair]
     when: always
-    env: {PART: "{{steps.extract.result.1.part}}", REPAIR: "{{steps.repair.status}}"}
+    env: {PART: "{{steps.extract.result.1.part.$masked}}", REPAIR: "{{steps.repair.status}}"}
     script: |
       echo "$PARAM_REGION, $PART, $REPAIR, $(cat "$ESCAPEMENT_ARTIFACTS/extract/0/rows"), $ESCAPEMENT_RUN_SCHEDULED_AT"
       false
@@ -270,7 +270,6 @@ steps:
     let tried = project.finish(command).expect(0);
     let at = failed["scheduled_at"].as_str().expect("a time");
     assert_has(&tried.out, &[&format!("[load] south, a ***, skipped, rows of b, {at}")]);
-    assert_has(&tried.err, &["masked as *** in the result of `extract`"]);
     assert!(!tried.out.contains("[extract"), "{}", tried.out);
 }
 

@@ -262,7 +262,7 @@ echo "<testsuite>$xml</testsuite>" > report.xml""", junit="report.xml")
     failed = run_task(api, suite, "failed")
     api.ask("POST", f"{suite}/tests/exemptions", {"run": failed["id"], "reason": "the database was down"})
     api.ask("POST", f"{suite}/tests/exemptions", {"case": "shop::flaky", "until": FAR_FUTURE, "reason": "it times out"})
-    run_task(api, suite)
+    run_task(api, suite, "failed")
 
 
 def fill_starts(api: Api) -> None:

@@ -49,8 +49,6 @@ class Run:
     # Whether the report's `tests` differs from its number of cases, which `problems` must then say.
     is_miscounted: bool = False
     attempts: int = 1
-    # The status of a second run, for which all failed cases are quarantined.
-    in_quarantine: str | None = None
 
 
 SHOP, CART, STOCK = "tests.test_shop", "com.example.CartTest", "com.example.StockTest"
@@ -81,8 +79,6 @@ RUNS = [
         },
         # pytest's `tests` counts both elements of `test_fails_twice`.
         is_miscounted=True,
-        # Teardowns have failed.
-        in_quarantine="failed",
     ),
     Run(
         "nextest", "nextest", "cargo nextest run --offline", "target/nextest/default/report.xml",
@@ -90,7 +86,6 @@ RUNS = [
         cases={"passed": ["shop::cart::adds"], "flaky": ["shop::flaky"],
                "failed": ["shop::stock::adds", "shop::api::cart::adds"]},
         ids={"shop cart::adds": "shop::cart::adds", "shop::api cart::adds": "shop::api::cart::adds"},
-        in_quarantine="succeeded",
     ),
     Run(
         # The exit code is hidden, so that the report alone must fail the attempt. A suite's `tests` counts its
@@ -134,9 +129,6 @@ RUNS = [
                "flaky": [f"ferry > {RAMP}::ferry {RAMP}", f"bus > {AFTER}::bus {AFTER}"]},
         attempts=2, is_miscounted=True,
     ),
-    Run("bail", "bail", MOCHA, "report.xml", cases={"failed": ["ferry::docks"]}, in_quarantine="failed"),
-    Run("no-bail", "bail", f"{MOCHA} --no-bail", "report.xml",
-        cases={"passed": ["ferry::sails"], "failed": ["ferry::docks"]}, in_quarantine="succeeded"),
     Run("xmlrunner", "unittest", XMLRUNNER, "report.xml", UNITTEST_CASES, attempts=2),
     Run("xmlrunner-wrapped", "unittest", f"{RUN_TESTS} --junit report.xml {XMLRUNNER}", "report.xml", UNITTEST_CASES,
         attempts=2),
@@ -151,10 +143,8 @@ RUNS = [
         "rerunfailures", "reruns", "pytest --reruns 2 --junitxml=report.xml", "report.xml",
         cases={"passed": ["test_it::test_always"], "flaky": ["test_it::test_third_time"],
                "failed": ["test_it::test_never"]},
-        is_miscounted=True, in_quarantine="succeeded",
+        is_miscounted=True,
     ),
-    Run("exitfirst", "reruns", "pytest -x --junitxml=report.xml", "report.xml",
-        cases={"failed": ["test_it::test_third_time"]}, in_quarantine="failed"),
     Run(
         "pytest-split", "groups", f"{RUN_TESTS} --report report.xml pytest --splits 2 --group 2", "report.xml",
         cases={"passed": ["test_it::test_n[2]"], "flaky": ["test_it::test_n[3]"]},
@@ -275,12 +265,6 @@ def check(run: Run, binary: str, api: Any, place: Path) -> bool:
     for printed, full_name in run.ids.items():
         history = json.loads(command_line("tests", "history", run.name, printed, "--output", "json"))
         compare(f"the history of `{printed}`", [case["full_name"] for case in history["items"]], [full_name])
-    if run.in_quarantine:
-        until = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 2 * 86_400))
-        for name in run.cases["failed"]:
-            command_line("tests", "quarantine", run.name, name, "--until", until, "--reason", "known")
-        again = run_task(run, api, execution["task_id"])
-        compare(f"the status in quarantine ({again.get('error')})", again["status"], run.in_quarantine)
     if not results["items"]:
         differences.append(command_line("execution", "logs", execution["id"]))
     print("\n".join([f"{run.name}: {'FAILED' if differences else 'ok'}, {counts['total']} cases", *differences]))

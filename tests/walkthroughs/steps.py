@@ -295,10 +295,11 @@ def checkout(terminal: Terminal) -> None:
     with git_server(terminal.directory / "served", "letmein") as url:
         # Without `.git`, the server redirects as GitLab does.
         workspace = {"git": f"{url}/site", "token": "{{secrets.git}}"}
-        run(terminal, "… submodules are empty … only pointers … succeeded", workspace=workspace, script="true")
+        run(terminal, "… submodules are empty … 129 b.wav … succeeded", workspace=workspace | {"lfs": False},
+            script="wc -c b.wav")
         workspace["git"] += ".git"
         run(terminal, "… 7000 b.wav … 5000 fonts/a.ttf … succeeded", script="wc -c b.wav fonts/a.ttf",
-            workspace=workspace | {"lfs": True, "submodules": True})
+            workspace=workspace | {"submodules": True})
 
 
 def run_in_sandbox(terminal: Terminal, script: str) -> None:

@@ -235,6 +235,8 @@ capabilities! {
     /// An execution that waits for its turn also waits for a leased attempt that has timed out.
     #[doc(hidden)]
     AwaitedOverruns = 25,
+    /// A condition, a matrix, a call or a parameter cannot read a value that was masked or cut.
+    AlteredValues = 26,
 }
 
 impl Capability {

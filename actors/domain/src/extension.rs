@@ -231,6 +231,9 @@ pub struct DefinitionExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub has_special_values: bool,
+    /// How long its artifacts are kept, in place of its `keep_executions`.
+    #[serde(with = "Since::<26>")]
+    pub keep_artifacts: Option<Span>,
 }
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
@@ -361,6 +364,7 @@ sparse! {
         host_order: None,
         offsets: None,
         has_special_values: false,
+        keep_artifacts: None,
     }
     ActivityExtension { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
     StepExtension {

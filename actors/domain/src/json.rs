@@ -3,6 +3,7 @@
 //! Numbers keep their source text, so nothing here uses floats or rounds. Invariant: [`Json`] displays as
 //! text equivalent to its source, without white space.
 
+mod alteration;
 mod number;
 mod tokens;
 
@@ -11,6 +12,7 @@ use std::fmt;
 
 use serde_json::value::RawValue;
 
+pub use self::alteration::Alteration;
 pub(crate) use self::number::Number;
 pub use self::tokens::Tokens;
 

@@ -151,6 +151,8 @@ pub enum Defect {
     MixedUpSchedules,
     /// The result of a backfill moves its task's watermarks.
     BackfilledWatermark,
+    /// A watermark stays where it was if its value was cut.
+    IgnoredCut,
     /// The steps that share a workspace run on any host.
     ScatteredWorkspace,
     /// The next batch of a rollout begins when the one before has ended its first step.

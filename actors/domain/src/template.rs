@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::braces::{self, Braces};
-use crate::json::Json;
+use crate::json::{Alteration, Json};
 use crate::limits::TITLE_BYTES_MAX;
 
 const ROOTS: [&str; 3] = ["parameters", "matrix", "steps"];
@@ -31,6 +31,15 @@ impl<'a> ValueReference<'a> {
             .split('.')
             .map(|name| (!name.is_empty() && !name.contains(is_syntax)).then_some(name))
             .collect()
+    }
+
+    /// Checks that it reads no value that was masked or cut.
+    ///
+    /// # Errors
+    /// A message that names the reference.
+    pub fn check_unaltered(self, document: &Json) -> Result<(), String> {
+        let found = self.path().and_then(|path| Alteration::at(document, &path));
+        found.map_or(Ok(()), |alteration| Err(alteration.error(&format!("`{}`", self.0))))
     }
 
     fn value_in(self, document: &Json) -> Option<&Json> {
@@ -113,6 +122,8 @@ pub(crate) fn title(template: &str, document: &Json) -> String {
 pub(crate) enum SubstitutionError {
     /// This reference has no value.
     Missing(String),
+    /// A value was masked or cut, as this error says.
+    Altered(String),
     TooLong,
 }
 
@@ -122,19 +133,27 @@ pub(crate) fn substitute(
     value: &mut Json,
     document: &Json,
     bytes_left: &mut usize,
+    refuses_altered: bool,
 ) -> Result<(), SubstitutionError> {
     let template = match value {
         Json::Object(fields) => {
-            return fields.values_mut().try_for_each(|it| substitute(it, document, bytes_left));
+            return fields
+                .values_mut()
+                .try_for_each(|it| substitute(it, document, bytes_left, refuses_altered));
         }
         Json::List(elements) => {
-            return elements.iter_mut().try_for_each(|it| substitute(it, document, bytes_left));
+            return elements
+                .iter_mut()
+                .try_for_each(|it| substitute(it, document, bytes_left, refuses_altered));
         }
         Json::Plain(_) => return Ok(()),
         Json::Text(text) => std::mem::take(text),
     };
     let (mut text, mut from) = (String::new(), 0);
     for (range, reference) in references_into(document, &template) {
+        if refuses_altered {
+            reference.check_unaltered(document).map_err(SubstitutionError::Altered)?;
+        }
         let found =
             reference.value_in(document).ok_or_else(|| SubstitutionError::Missing(reference.0.into()))?;
         let written = as_text(found);
@@ -172,7 +191,7 @@ mod tests {
     fn a_whole_reference_keeps_its_type_and_values_are_not_substituted_again() {
         let substituted = |template: &str, mut bytes_left: usize| {
             let mut value = Json::parse(template).unwrap();
-            substitute(&mut value, &document(), &mut bytes_left).map(|()| value.to_string())
+            substitute(&mut value, &document(), &mut bytes_left, true).map(|()| value.to_string())
         };
         let template = r#"["{{parameters.n}}",{"a":"v{{parameters.n}} {{parameters.again}}"}]"#;
         assert_eq!(substituted(template, 99).unwrap(), r#"[7,{"a":"v7 {{parameters.n}}"}]"#);

@@ -8,6 +8,7 @@ use escapement_domain::command::{AttemptOutcome, AttemptResult, Report};
 use escapement_domain::execution::artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{Incarnation, NodeId};
+use escapement_domain::json::{Alteration, Json};
 use escapement_domain::limits::{
     COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULTS_PER_COMMAND_MAX,
     STEP_RESULTS_BYTES_MAX,
@@ -134,8 +135,12 @@ pub fn outcome_of(end: AttemptEnd, result_bytes_max: usize) -> AttemptOutcome {
 
 fn bounded(result: Option<String>, bytes_max: usize) -> Option<Sealed> {
     let text = result?;
-    let text = if text.len() <= bytes_max { text } else { truncate_to_json_string(&text, bytes_max) };
-    Some(Sealed::in_clear(text.into_bytes()))
+    if text.len() <= bytes_max {
+        return Some(Sealed::in_clear(text.into_bytes()));
+    }
+    let marked = |rest: String| Alteration::Truncated.of(Json::Plain(rest)).to_string();
+    let beginning = truncate_to_json_string(&text, bytes_max - marked(String::new()).len());
+    Some(Sealed::in_clear(marked(beginning).into_bytes()))
 }
 
 /// Truncates an oversized result into a JSON string, because a prefix of a JSON document is not valid JSON.
@@ -204,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_is_too_long_becomes_a_string_of_its_beginning() {
+    fn a_result_that_is_too_long_is_marked_and_keeps_its_beginning() {
         let long = format!("[\"{}\"]", "é".repeat(RESULT_BYTES_MAX));
         let AttemptOutcome::Succeeded(Some(kept)) =
             outcome_of(AttemptEnd::Succeeded { result: Some(long) }, RESULT_BYTES_MAX)
@@ -213,7 +218,9 @@ mod tests {
         };
         let kept = std::str::from_utf8(kept.open().expect("in clear")).expect("UTF-8").to_owned();
         assert!(
-            kept.len() <= RESULT_BYTES_MAX && kept.starts_with("\"[\\\"é") && kept.ends_with("é\""),
+            kept.len() <= RESULT_BYTES_MAX
+                && kept.starts_with(r#"{"$truncated":"[\"é"#)
+                && kept.ends_with("é\"}"),
             "{}",
             kept.len()
         );

@@ -44,7 +44,7 @@ pub struct ArtifactRange {
 pub enum ArtifactReadError {
     /// They were removed. Do not retry.
     #[error(
-        "node {0} no longer has it: it expired (execution.keep_artifacts), the node lost its data, or the cluster was \
+        "node {0} no longer has it: it expired (the task's keep_artifacts, or execution.keep_artifacts), the node lost its data, or the cluster was \
          restored from a backup without files"
     )]
     Gone(NodeId),

@@ -8,6 +8,7 @@ use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -23,8 +24,7 @@ use crate::ports::{Storage, Tree};
 const PRUNE_BATCH: usize = 256;
 
 impl Projections {
-    /// The `keep_executions` of the tasks that have executions from before `cutoff`. A deleted task has its last one, for
-    /// as long as its events are stored.
+    /// The periods of the tasks that have their own, and have executions that are older than `default`.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a record cannot be read.
@@ -32,8 +32,10 @@ impl Projections {
     #[boxed]
     pub async fn own_retentions_before(
         &self,
-        cutoff: Timestamp,
+        now: Timestamp,
+        default: Span,
     ) -> Result<BTreeMap<(TenantId, TaskId), Span>, Failure> {
+        let cutoff = now.minus(default);
         let mut found = BTreeMap::new();
         for tenant in self.log().heads().into_keys() {
             let mut from = keys::scope(tenant);
@@ -45,7 +47,9 @@ impl Projections {
                 let Some((task, group, oldest)) = keys::task_execution_of(&key) else { break };
                 from = keys::end_of(group.to_vec());
                 if oldest < keys::first_at(cutoff) {
-                    found.extend(self.own_retention(tenant, task).await?.map(|keep| ((tenant, task), keep)));
+                    found.extend(
+                        self.own_retention(tenant, task, default).await?.map(|keep| ((tenant, task), keep)),
+                    );
                     from = keys::end_of(keys::stream(tenant, task));
                 }
                 tokio::task::consume_budget().await;
@@ -54,16 +58,35 @@ impl Projections {
         Ok(found)
     }
 
-    async fn own_retention(&self, tenant: TenantId, task: TaskId) -> Result<Option<Span>, Failure> {
+    async fn own_retention(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+        default: Span,
+    ) -> Result<Option<Span>, Failure> {
         let machine = &self.core().machine;
-        if let Some(own) =
-            machine.read(|state| state.task(tenant, task).map(|task| task.rules.keep_executions))
+        if machine.read(|state| state.task(tenant, task).is_none()) {
+            // The state is ahead of the indexes, which may not have the deletion yet.
+            self.wait_folded(machine.applied()).await.map_err(|failure| Failure::Files(failure.to_io()))?;
+        }
+        let Some(definition) = self.last_definition(tenant, task)? else { return Ok(None) };
+        // An artifact can be found only through its execution.
+        let for_artifacts = definition.extension.keep_artifacts.filter(|keep| *keep > default);
+        Ok(definition.keep_executions.or(for_artifacts))
+    }
+
+    /// The definition of a task. A deleted task has its last one, for as long as its events are stored.
+    ///
+    /// # Errors
+    /// [`Failure`] if the storage fails or a record cannot be read.
+    pub fn last_definition(&self, tenant: TenantId, task: TaskId) -> Result<Option<Definition>, Failure> {
+        let unreadable = |error| Failure::Files(io::Error::other(error));
+        if let Some(current) =
+            self.core().machine.read(|state| Some(state.task(tenant, task)?.definition.clone()))
         {
-            return Ok(own);
+            return current.open_definition().map(Some).map_err(unreadable);
         }
 
-        // The state is ahead of the indexes, which may not have the deletion yet.
-        self.wait_folded(machine.applied()).await.map_err(|failure| Failure::Files(failure.to_io()))?;
         let mut records =
             self.marked(tenant, &Mark::ChangeOf(Subject::Task(task)), 0..u64::MAX, true)?.records;
         // A creation has no mark, and a deletion by `delete_after` records no definition.
@@ -78,8 +101,7 @@ impl Projections {
             }
             _ => None,
         });
-        let opened = definition.map(Sealed::open_definition).transpose();
-        Ok(opened.map_err(|error| Failure::Files(io::Error::other(error)))?.and_then(|it| it.keep_executions))
+        definition.map(Sealed::open_definition).transpose().map_err(unreadable)
     }
 
     /// Removes a task's executions that ended before `cutoff`, with their steps, and returns their number. Stops

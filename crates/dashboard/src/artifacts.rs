@@ -2,11 +2,13 @@
 
 use askama::Template;
 use escapement_api::handlers::executions::artifacts::respond_with_file;
+use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::item_label;
 use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
 
 use super::frame::{Frame, Page, Visitor, encoded};
 use super::paging::{ROWS_MAX, excerpt};
+use super::zone::Zone;
 
 #[derive(Template)]
 #[template(path = "artifacts.html")]
@@ -16,6 +18,7 @@ struct ArtifactsPage {
     name: String,
     files: Vec<FileLink>,
     next: Option<String>,
+    zone: Zone,
 }
 
 pub(crate) struct FileLink {
@@ -25,6 +28,7 @@ pub(crate) struct FileLink {
     is_latest: bool,
     pub(crate) size: String,
     sha256: String,
+    expires_at: Option<Timestamp>,
 }
 
 fn size(bytes: u64) -> String {
@@ -62,6 +66,7 @@ impl FileLink {
                 .as_ref()
                 .map_or_else(|| size(view.artifact.bytes), |target| format!("link to {target}")),
             sha256: view.artifact.sha256.to_string(),
+            expires_at: view.expires_at,
         }
     }
 }
@@ -83,6 +88,7 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
         frame: Frame::new("Executions", format!("Artifacts of {name}"), &visitor),
         id: row.id.to_string(),
         name,
+        zone: visitor.zone,
         files: found.items.iter().map(FileLink::of).collect(),
         next: found.next.map(|next| {
             format!(

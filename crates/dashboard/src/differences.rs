@@ -12,7 +12,7 @@ use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 46] = [
+const FIELD_LABELS: [(&str, &str); 47] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),
@@ -57,6 +57,7 @@ const FIELD_LABELS: [(&str, &str); 46] = [
     ("/offline", "Runs offline for"),
     ("/delete_after", "Delete after"),
     ("/keep_executions", "Keep executions for"),
+    ("/keep_artifacts", "Keep artifacts for"),
     ("/labels/", "Label "),
     ("/resources/", "Share of pool "),
 ];

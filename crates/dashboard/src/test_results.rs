@@ -148,8 +148,7 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         }
     };
     let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
-    let quarantined = remarks.run.as_ref().map_or(0, |run| run.quarantined_failures);
-    let retry = retry_label(&visitor, &row, counts, quarantined).await;
+    let retry = retry_label(&visitor, &row, counts).await;
     let about = if service.workflow_service().awaits_approval(row.id) {
         "The results of the steps before this approval."
     } else if row.status.is_final() {
@@ -197,12 +196,7 @@ pub(crate) async fn notes(visitor: &Visitor, row: &ExecutionRow) -> TestNotes {
 }
 
 /// The label of the button that retries the failed cases, if the user can.
-async fn retry_label(
-    visitor: &Visitor,
-    row: &ExecutionRow,
-    counts: CaseCounts,
-    quarantined: usize,
-) -> Option<String> {
+async fn retry_label(visitor: &Visitor, row: &ExecutionRow, counts: CaseCounts) -> Option<String> {
     let service = &visitor.call.service;
     let is_possible = row.status.is_failure()
         && counts.failed > 0
@@ -210,11 +204,7 @@ async fn retry_label(
         && row.calling_run().is_none()
         && service.execution_service().may_control(&visitor.caller, row).is_ok()
         && service.workflow_service().knows_failed_cases(row).await.ok()?;
-    is_possible.then(|| match counts.failed.saturating_sub(quarantined) {
-        // A quarantine does not excuse a crash.
-        0 => "Retry failed cases".into(),
-        count => format!("Retry {}", counted(count, "failed case", "failed cases")),
-    })
+    is_possible.then(|| format!("Retry {}", counted(counts.failed, "failed case", "failed cases")))
 }
 
 pub(crate) async fn retry(visitor: Visitor) -> Page {

@@ -262,11 +262,7 @@ fn share_attempt_files(
     let mut options = Vec::new();
     let mut written: Vec<fn(&Path) -> PathBuf> = vec![Launch::result, Launch::failed_items];
     if let Some(script) = &action.extension.script {
-        options.push(option(
-            &script::write(script, directory, inside, action.junit.is_some())?,
-            &Launch::script(inside),
-            true,
-        )?);
+        options.push(option(&script::write(script, directory, inside)?, &Launch::script(inside), true)?);
         written.push(Launch::failed_line);
     }
     for file in written {

@@ -15,7 +15,7 @@ use futures::stream::BoxStream;
 use sha2::{Digest as _, Sha256};
 
 use crate::failure;
-use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems, Setup};
+use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems};
 use crate::mask::{Ending, Mask};
 use crate::output::Transcript;
 use crate::test_plan::part::Part;
@@ -35,6 +35,8 @@ pub struct AttemptFiles {
     kept: Vec<Artifact>,
     /// The first reason why a file was not kept.
     error: Option<String>,
+    /// The first path in `artifacts` that has no file. Unlike an error, it says nothing about the reports.
+    pub(crate) missing: Option<String>,
     /// Whether the stored bytes end with a part of a file.
     is_broken: bool,
     has_own_items: bool,
@@ -62,6 +64,7 @@ impl AttemptFiles {
             transcript: None,
             kept: Vec::new(),
             error: None,
+            missing: None,
             is_broken: false,
             has_own_items: false,
             notices: 0,
@@ -98,12 +101,6 @@ impl AttemptFiles {
     /// Makes it a problem if no report arrives.
     pub(crate) fn expect_reports(&mut self, problem: String) {
         self.reports = Some(ReportReader::new(problem, self.mask.clone()));
-    }
-
-    pub(crate) fn note_setup(&self, setup: Setup) {
-        if let Some(transcript) = &self.transcript {
-            transcript.note_setup(setup);
-        }
     }
 
     pub(crate) fn keep_link(&mut self, path: &str, target: &str) {
@@ -200,6 +197,11 @@ impl AttemptFiles {
     /// Adds the files to `finished`, which becomes a failure if a file could not be kept.
     pub(crate) async fn finish(mut self, finished: &mut Finished, items: RetryItems<'_>) {
         self.conclude_tests(&mut finished.end, items).await;
+        if let Some(path) = self.missing.take() {
+            self.fail(&format!(
+                "`{path}` in artifacts has no file; if it is optional, write a pattern such as `{path}*`"
+            ));
+        }
         let Self { writer, transcript, mut kept, mut error, notices, .. } = self;
         let write = |line: String| transcript.iter().for_each(|it| it.system(line.clone()));
         if notices > NOTICES_MAX {

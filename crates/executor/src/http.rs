@@ -49,7 +49,7 @@ use super::{ArtifactExchange, AttemptFiles, ExecutorError, failed, failure};
 use connector::Connector;
 use pool::{Pool, SendFailure};
 pub use proxy::Route;
-pub(super) use request::BodyFormat;
+pub use request::BodyFormat;
 use request::request;
 use server::Server;
 use target::{Target, Targets};

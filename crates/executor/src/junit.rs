@@ -5,11 +5,9 @@
 
 mod collector;
 mod names;
-mod quarantine;
+mod observed;
 mod results;
 mod retries;
-mod setup;
-mod shell;
 mod suites;
 #[cfg(test)]
 mod tests;
@@ -25,15 +23,13 @@ use tokio::sync::{mpsc, oneshot};
 use self::collector::Collector;
 pub(crate) use self::collector::Origins;
 pub use self::names::{is_stand_in, numbered, undated};
-use self::quarantine::Evidence;
-pub use self::quarantine::Expectations;
-pub(crate) use self::quarantine::{Observed, Selection};
+pub(crate) use self::observed::{Observed, Selection, commands_of};
 #[doc(hidden)]
 pub use self::results::hidden_times_of;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
 pub use self::retries::{FAILED_SETUP, Retry, failed_in_setup};
-pub(crate) use self::setup::Setup;
-pub(crate) use self::shell::{commands_of, fail_fast_option_in, may_skip_commands, recorder};
+use self::verdict::Evidence;
+pub use self::verdict::Expectations;
 pub(crate) use self::verdict::{Engine, RetryItems, listed};
 use crate::mask::Mask;
 use crate::test_plan::part::{Coverage, Part};
@@ -125,8 +121,7 @@ impl ReportReader {
             empty.add_problem("internal error while reading the test reports".into());
             empty
         });
-        let mut evidence =
-            Evidence { observed: observed.unwrap_or_default(), ..std::mem::take(&mut collector.evidence) };
+        let mut evidence = Evidence { observed: observed.unwrap_or_default(), coverage: Coverage::default() };
         let mask = collector.mask.clone();
         let projects = std::mem::take(&mut collector.projects);
         let origins = collector.origins();

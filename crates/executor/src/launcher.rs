@@ -27,7 +27,6 @@ mod links;
 mod memory;
 mod sandbox;
 mod server;
-mod setup_files;
 mod stable_path;
 mod starter;
 mod usage;
@@ -179,8 +178,6 @@ pub(crate) enum GuardianMessage {
     Killed(i32),
     /// The program was killed for exceeding this memory limit in bytes, and no process remains.
     MemoryExceeded(u64),
-    /// The failing exit codes in a script's last pipeline, and those of the programs that `xargs` has started.
-    HiddenCodes(Vec<i32>, Vec<i32>),
     /// After its final message, the guardian waits on this socket for a [`ForkRequest`].
     Reusable,
 }

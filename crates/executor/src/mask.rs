@@ -13,13 +13,12 @@ mod escape;
 mod matcher;
 mod stream;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use automaton::Automaton;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Finished};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::json::{Json, quoted};
+use escapement_domain::json::{Alteration, Json};
 use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
 pub(super) use stream::{Ending, MaskedStream};
 
@@ -84,39 +83,45 @@ impl Mask {
         String::from_utf8_lossy(&self.bytes(text.into_bytes(), Ending::Complete)).into_owned()
     }
 
-    /// Masks JSON text so that it stays JSON. Text without a secret keeps its formatting.
-    fn json(&self, text: String) -> String {
-        let Some(json) = Json::parse(&text) else {
-            let masked = self.text(text.clone());
-            return if masked == text { text } else { quoted(&masked) };
-        };
-        let masked = self.json_value(json.clone());
+    /// Masks JSON text so that it stays JSON, and passes each changed value through `mark`. Text without a secret keeps its
+    /// formatting.
+    fn json(&self, text: String, mark: fn(Json) -> Json) -> String {
+        let json = Json::parse(&text).unwrap_or_else(|| Json::Text(text.clone()));
+        let masked = self.json_value(json.clone(), mark);
         if masked == json { text } else { masked.to_string() }
     }
 
-    fn json_value(&self, json: Json) -> Json {
+    fn json_value(&self, json: Json, mark: fn(Json) -> Json) -> Json {
         let Some(values) = &self.0 else { return json };
         if !values.documents.is_empty() && values.documents.contains(&json.to_string()) {
-            return Json::Text(REPLACEMENT.into());
+            return mark(Json::Text(REPLACEMENT.into()));
         }
         match json {
-            Json::Object(fields) => Json::Object(
-                fields
-                    .into_iter()
-                    .map(|(name, value)| (self.text(name), self.json_value(value)))
-                    .collect_tree(),
-            ),
-            Json::List(elements) => {
-                Json::List(elements.into_iter().map(|element| self.json_value(element)).collect())
+            Json::Object(fields) => {
+                let mut masked = BTreeMap::new();
+                for (name, value) in fields {
+                    let masked_name = self.text(name.clone());
+                    let value = self.json_value(value, mark);
+                    let value = if masked_name == name { value } else { mark(value) };
+                    masked.insert(masked_name, value);
+                }
+                Json::Object(masked)
             }
-            Json::Text(text) => Json::Text(self.text(text)),
+            Json::List(elements) => {
+                Json::List(elements.into_iter().map(|element| self.json_value(element, mark)).collect())
+            }
+            Json::Text(text) => match self.text(text.clone()) {
+                masked if masked == text => Json::Text(text),
+                masked => mark(Json::Text(masked)),
+            },
             plain @ Json::Plain(_) => plain,
         }
     }
 
     /// Masks the result, the error and the failed items of an attempt.
     pub(crate) fn finished(&self, finished: Finished) -> Finished {
-        let json = |text: Option<String>| text.map(|text| self.json(text));
+        let json =
+            |text: Option<String>| text.map(|text| self.json(text, |rest| Alteration::Masked.of(rest)));
         let end = match finished.end {
             AttemptEnd::Succeeded { result } => AttemptEnd::Succeeded { result: json(result) },
             AttemptEnd::Failed(AttemptFailure { error, class, result, retry_after, failed_items }) => {
@@ -125,7 +130,7 @@ impl Mask {
                     class,
                     result: json(result),
                     retry_after,
-                    failed_items: json(failed_items),
+                    failed_items: failed_items.map(|text| self.json(text, |item| item)),
                 })
             }
             other => other,

@@ -15,7 +15,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::junit::{Observed, Selection, Setup};
+use super::junit::{Observed, Selection};
 use super::mask::{Ending, Mask};
 
 /// Size of the read buffer.
@@ -92,49 +92,17 @@ impl Transcript {
         self.0.is_interrupted.store(true, Ordering::Relaxed);
     }
 
-    /// Starts to search the output for the lines in which a test runner says what its report leaves out.
-    pub(crate) fn watch_runner(&self) {
+    /// Starts to search the output for the lines in which the test runner of these commands says what its report leaves out.
+    pub(crate) fn watch_runner(&self, commands: &str) {
+        self.0.observed.lock().read_command(commands);
         self.0.watches_runner.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps a quarantine from excusing the attempt.
-    pub(crate) fn note_incomplete(&self, reason: &str) {
-        self.0.observed.lock().incomplete_reason.get_or_insert_with(|| reason.into());
-    }
-
-    /// As [`Self::note_incomplete`], and makes a retry repeat all cases.
-    pub(crate) fn note_stop(&self, reason: &str) {
-        self.note_incomplete(reason);
-        self.0.observed.lock().has_stopped = true;
-    }
-
-    /// Records what the runner's configuration and the step's other scripts show.
-    pub(crate) fn note_setup(&self, setup: Setup) {
-        if let Some(command) = setup.skipped_command {
-            self.note_incomplete(&self.mask().text(format!(
-                "the runner's failure has skipped {command}; run that in a later step, or save the runner's exit code and \
-                 exit with it at the end"
-            )));
-        }
+    /// Records which cases the runner was told to run, and whether that left it none.
+    pub(crate) fn note_selection(&self, selection: Option<Selection>, is_idle: bool) {
         let mut observed = self.0.observed.lock();
-        observed.fail_fast = setup.fail_fast.map(|setting| self.mask().text(setting));
-        observed.has_build_file = setup.has_build_file;
-    }
-
-    /// Records which cases the runner was told to run.
-    pub(crate) fn note_selection(&self, selection: Option<Selection>) {
-        self.0.observed.lock().selection = selection;
-    }
-
-    /// Records the failing exit codes that a script's own hides.
-    pub(crate) fn note_codes(&self, pipeline: &[i32], xargs: Vec<i32>) {
-        if pipeline.len() > 1 {
-            self.note_incomplete(&format!(
-                "several commands of the pipeline failed, with the exit codes {pipeline:?}; run the others in lines of \
-                 their own to see why"
-            ));
-        }
-        self.0.observed.lock().xargs_codes = xargs;
+        observed.selection = selection;
+        observed.is_idle = is_idle;
     }
 
     /// Whether the program has reported a lack of permission on standard error.

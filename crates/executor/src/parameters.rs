@@ -11,7 +11,7 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::json::Json;
+use escapement_domain::json::Alteration;
 use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::Action;
@@ -52,7 +52,7 @@ pub fn check_values(values: &AttemptValues) -> Result<(), String> {
     let document = secrets::parse_values(&values.document)?;
     let given = document.field("parameters");
     for (name, parameter) in &values.parameters {
-        let Some(value) = given.and_then(|given| given.field(name)).map(Json::to_string) else {
+        let Some(value) = given.and_then(|given| given.field(name)) else {
             let source = parameter.from.as_deref().map(|from| format!("the cause has no `{}`", shown(from)));
             let source = source.unwrap_or_else(|| "none was given".into());
             return Err(format!(
@@ -60,10 +60,15 @@ pub fn check_values(values: &AttemptValues) -> Result<(), String> {
                  bytes in total; a larger value must be a parameter of `type: file`"
             ));
         };
-        let checked = ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(&value));
         let advice = parameter
             .previous_pointer()
             .map_or("", |_| "; it comes from the previous result, and a run with `--param` replaces it");
+        if let Some(alteration) = Alteration::within(value) {
+            return Err(alteration.error(&format!("the parameter `{name}`")) + advice);
+        }
+
+        let checked =
+            ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(&value.to_string()));
         checked.map_err(|error| {
             format!("invalid parameter `{name}{}`: {}{advice}", error.pointer, error.detail)
         })?;
@@ -150,6 +155,22 @@ mod tests {
     #[test]
     fn a_payload_gets_values_but_no_secrets() {
         assert_eq!(payload_with(r#"{"count":3}"#), Ok(queued(r#"[3,"{{secrets.key}}"]"#)));
+    }
+
+    #[test]
+    fn an_altered_value_is_named_and_not_substituted() {
+        let error = payload_with(r#"{"count":{"$masked":"***"}}"#).expect_err("masked");
+        assert!(error.starts_with("cannot read the parameter `count`: a secret"), "{error}");
+
+        let document = r#"{"steps":{"a":{"result":{"status":200,"body":{"$truncated":"[1,"}}}}}"#.into();
+        let values = AttemptValues { document, parameters: BTreeMap::new() };
+        let read = |path: &str| with_checked_values(queued(&format!(r#""{{{{steps.a.{path}}}}}""#)), &values);
+        for path in ["result", "result.body", "result.body.rows"] {
+            let error = read(path).expect_err("cut");
+            assert!(error.starts_with(&format!("cannot read `steps.a.{path}`: it was cut")), "{error}");
+        }
+        assert_eq!(read("result.status"), Ok(queued("200")));
+        assert_eq!(read("result.body.$truncated"), Ok(queued(r#""[1,""#)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use escapement_formats::json::{self, Shape, shown};
 
 use crate::ProcessPolicy;
 use crate::file_rules::STANDARD_PATH;
-use crate::launcher::{GuardianMessage, Launch};
+use crate::launcher::Launch;
 
 /// The options of the default interpreter. With `-E`, a failure inside a function is reported too.
 pub(crate) const BASH_OPTIONS: [&str; 2] = ["-eEo", "pipefail"];
@@ -32,11 +32,6 @@ const FAILED_LINE: &str = "failed in line ";
 /// The text of a script's file. Under the default interpreter, it reports the line that fails to the file `report`.
 #[must_use]
 pub fn script_file(script: &Script, report: &Path) -> String {
-    file_text(script, report, false)
-}
-
-/// A script that `runs_tests` also reports the exit codes that its own hides.
-fn file_text(script: &Script, report: &Path, runs_tests: bool) -> String {
     if script.interpreter != InterpreterSource::Default {
         return script.text.clone();
     }
@@ -46,16 +41,9 @@ fn file_text(script: &Script, report: &Path, runs_tests: bool) -> String {
     let function = format!(
         r#"_escapement_failed() {{ case $BASH_SUBSHELL$- in 0*e*) echo "{FAILED_LINE}$1" >>'{report}';; esac; }}"#
     );
-    let trap = if runs_tests {
-        // Other shells could not parse it.
-        let recorder = crate::junit::recorder(&script.text).replace('\'', r"'\''");
-        format!("_escapement_report='{report}'; eval '{recorder}'")
-    } else {
-        "trap '_escapement_failed $LINENO' ERR".into()
-    };
     // It shares the first line, so that the numbers of lines stay.
     format!(
-        r#"if [ -n "${{BASH_VERSION-}}" ]; then {INHERIT_ERREXIT}; {function}; {trap}; elif (set -o pipefail) 2>/dev/null; then set -o pipefail; fi; {}"#,
+        r#"if [ -n "${{BASH_VERSION-}}" ]; then {INHERIT_ERREXIT}; {function}; trap '_escapement_failed $LINENO' ERR; elif (set -o pipefail) 2>/dev/null; then set -o pipefail; fi; {}"#,
         script.text
     )
 }
@@ -74,14 +62,9 @@ pub fn script_command(script: &Script, interpreter: &[String], path: &Path) -> V
 }
 
 /// Writes a script into its attempt's directory. `seen_as` is the path of that directory for the interpreter.
-pub(crate) fn write(
-    script: &Script,
-    directory: &Path,
-    seen_as: &Path,
-    runs_tests: bool,
-) -> io::Result<PathBuf> {
+pub(crate) fn write(script: &Script, directory: &Path, seen_as: &Path) -> io::Result<PathBuf> {
     let path = Launch::script(directory);
-    std::fs::write(&path, file_text(script, &Launch::failed_line(seen_as), runs_tests))?;
+    std::fs::write(&path, script_file(script, &Launch::failed_line(seen_as)))?;
     // An image chooses its user. The attempt's directory keeps other users out.
     std::fs::set_permissions(&path, Permissions::from_mode(0o755))?;
     Ok(path)
@@ -122,23 +105,6 @@ pub(crate) fn link_modules(
 /// The number in the report of a failed line.
 pub(crate) fn failed_line(report: &str) -> Option<u32> {
     report.split_once(FAILED_LINE)?.1.split_whitespace().next()?.parse().ok()
-}
-
-/// The exit codes other than 0 in that report: of the pipeline that has failed, and of the programs that `xargs` has started.
-pub(crate) fn hidden_codes(report: &str) -> Option<GuardianMessage> {
-    let mut pipeline = Vec::new();
-    let mut xargs = Vec::new();
-    for line in report.lines() {
-        let (codes, words) = match line.strip_prefix(FAILED_LINE) {
-            Some(_) if !pipeline.is_empty() => continue,
-            Some(rest) => (&mut pipeline, rest),
-            None => (&mut xargs, line),
-        };
-        for word in words.split(' ').skip(1) {
-            codes.extend(word.parse::<i32>().ok().filter(|code| *code != 0));
-        }
-    }
-    (pipeline.len() > 1 || !xargs.is_empty()).then_some(GuardianMessage::HiddenCodes(pipeline, xargs))
 }
 
 /// The variables with the parameters and the matrix item of a script's attempt.
@@ -278,34 +244,6 @@ fn typed(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_script_with_tests_reports_the_codes_that_xargs_and_a_pipeline_hide() {
-        for (text, status, expected) in [
-            ("echo 3 0 1 | xargs -r -n 1 sh -c 'exit $0'", 123, Some((vec![123], vec![3, 1]))),
-            (r"(echo 1; exit 2) | xargs -d '\n' -I{} sh -c 'exit {}'", 123, Some((vec![2, 123], vec![1]))),
-            ("set -u; xargs sh -c 'kill -9 $$' </dev/null", 125, Some((vec![125], vec![137]))),
-            ("echo 1 | xargs -I c false c", 123, None),
-            ("echo 1 | xargs | xargs no-such-program", 127, None),
-        ] {
-            let directory = tempfile::tempdir().expect("a directory");
-            let script = Script::new(format!("true\n{text}").as_str(), InterpreterSource::Default);
-            let file = write(&script, directory.path(), directory.path(), true).expect("written");
-            let output =
-                std::process::Command::new("bash").args(BASH_OPTIONS).arg(file).output().expect("bash");
-            let report = std::fs::read_to_string(Launch::failed_line(directory.path())).expect("a report");
-
-            let codes = match hidden_codes(&report) {
-                Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => Some((pipeline, xargs)),
-                _ => None,
-            };
-            assert_eq!(
-                (output.status.code(), failed_line(&report), codes),
-                (Some(status), Some(2), expected),
-                "{text}"
-            );
-        }
-    }
 
     #[test]
     fn a_container_stops_at_an_unset_variable_with_and_without_bash() {

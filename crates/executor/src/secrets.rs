@@ -33,9 +33,6 @@ use place::Place;
 use substitution::{Refusal, Substitution};
 pub use values::{ValueReference, chooses_credential_host, value_references};
 
-const MASKED_RESULT: &str = "warning: the result contains a secret, so later steps get `***` in its place; give them \
-                             the secret in their own `env`";
-
 /// Decrypts a tenant's secret by name.
 pub type SecretSource = Arc<dyn Fn(&str, &str) -> Result<String, String> + Send + Sync>;
 
@@ -200,20 +197,8 @@ impl Executor for SecretInjector {
             Ok(secrets) if secrets.mask.is_empty() => self.inner.run_masked(order, secrets, output, cancel),
             Ok(secrets) => {
                 let mask = secrets.mask.clone();
-                let clock = self.clock.clone();
-                let is_step = order.execution.is_step();
-                let running = self.inner.run_masked(order, secrets, output.clone(), cancel);
-                Box::pin(async move {
-                    let finished = running.await;
-                    let unmasked = finished.end.clone();
-                    let finished = mask.finished(finished);
-                    if is_step && matches!(unmasked, AttemptEnd::Succeeded { .. }) && unmasked != finished.end
-                    {
-                        let text = MASKED_RESULT.to_owned();
-                        output.write(OutputChunk { at: clock.now(), stream: OutputStream::System, text });
-                    }
-                    finished
-                })
+                let running = self.inner.run_masked(order, secrets, output, cancel);
+                Box::pin(async move { mask.finished(running.await) })
             }
             Err(failure) => {
                 let at = self.clock.now();

@@ -80,7 +80,7 @@ impl TestPlan {
         plan.problem.take().map_or(Ok(plan), Err)
     }
 
-    /// Stands in for a plan that is unavailable. It excuses nothing.
+    /// Stands in for a plan that is unavailable.
     pub(crate) fn fallback(error: &str, transcript: &Transcript) -> Self {
         transcript.system(format!(
             "warning: no quarantine applies, because the test history is unavailable: {error}"

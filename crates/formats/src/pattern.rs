@@ -51,6 +51,12 @@ impl ArtifactPattern {
         Ok(Self { components: path.split('/').map(component).collect::<Result<_, _>>()? })
     }
 
+    /// Whether it is a path without wildcards.
+    #[must_use]
+    pub fn is_literal(&self) -> bool {
+        self.components.iter().all(|component| matches!(component, Component::Literal(_)))
+    }
+
     /// Whether it matches a path, or a directory above that.
     #[doc(hidden)]
     pub fn matches(&self, path: &str) -> bool {

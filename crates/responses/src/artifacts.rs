@@ -38,6 +38,10 @@ pub struct Artifact {
     /// Its target, if it is a symbolic link. Its content is then empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
+    /// When its content expires. An open run or a legal hold keeps it longer.
+    #[serde(default)]
+    #[schema(required = true, format = DateTime)]
+    pub expires_at: Option<String>,
 }
 
 impl From<&ArtifactView> for Artifact {
@@ -54,6 +58,7 @@ impl From<&ArtifactView> for Artifact {
             sha256: view.artifact.sha256.to_string(),
             executable: view.artifact.executable,
             junit: view.artifact.junit,
+            expires_at: view.expires_at.map(|at| at.to_string()),
             link: view.artifact.link.as_deref().map(str::to_owned),
         }
     }

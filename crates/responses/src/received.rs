@@ -44,6 +44,7 @@ pub struct TaskFields {
     pub offline: Option<String>,
     pub delete_after: Option<String>,
     pub keep_executions: Option<String>,
+    pub keep_artifacts: Option<String>,
     pub timeout: String,
     pub queue_timeout: Option<String>,
     pub deadline: Option<String>,

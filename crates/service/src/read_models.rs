@@ -16,6 +16,7 @@ use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::ledger::Reader;
 use escapement_domain::record::ChainHead;
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::Timestamp;
 use futures::FutureExt as _;
@@ -71,6 +72,11 @@ pub trait ReadModels: Send + Sync + 'static {
         tenant: TenantId,
         execution: ExecutionId,
     ) -> Result<Option<Arc<ExecutionRow>>, HistoryError>;
+    /// The definition of a task, or the last one of a deleted task.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn last_definition(&self, tenant: TenantId, task: TaskId) -> Result<Option<Definition>, HistoryError>;
     /// Executions, newest first.
     ///
     /// # Errors
@@ -423,6 +429,10 @@ impl ReadModels for Projections {
         execution: ExecutionId,
     ) -> Result<Option<Arc<ExecutionRow>>, HistoryError> {
         Projections::execution(self, tenant, execution).map_err(|failure| failed(&failure))
+    }
+
+    fn last_definition(&self, tenant: TenantId, task: TaskId) -> Result<Option<Definition>, HistoryError> {
+        Projections::last_definition(self, tenant, task).map_err(|failure| failed(&failure))
     }
 
     fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError> {

@@ -1,4 +1,4 @@
-//! Planted bugs in the history of tests, in quarantines, and in the incidents of suites and jobs.
+//! Planted bugs in the history of tests, in quarantines and results, and in the incidents of suites and jobs.
 
 use super::{Bug, Defect, Plant, Profile, check_found};
 
@@ -24,4 +24,10 @@ fn a_newly_failing_case_that_an_incident_hides_is_found() {
 #[ignore = "long"]
 fn a_partial_outage_with_several_incidents_is_found() {
     check_found(Plant::Defect(Defect::UnheldRecovery), Profile::Notifications, 1, &["one-incident"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_watermark_that_ignores_a_cut_result_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredCut), Profile::Workflows, 1, &["watermark"]);
 }

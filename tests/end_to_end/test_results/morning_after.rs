@@ -78,7 +78,7 @@ fn the_end_of_a_quarantine_is_suggested_after_ten_passes() {
     let failed = night("ab")["run"].clone();
     let shown = page(&api, &format!("/tasks/{id}/tests"));
     assert!(shown.contains("2 test cases are newly failing, 1 of them in quarantine"), "{shown}");
-    assert!(shown.contains("Retry 1 failed case<"), "{shown}");
+    assert!(shown.contains("Retry 2 failed cases<"), "{shown}");
     let shown = page(&api, &format!("/executions/{}", text(&failed, "execution_id")));
     assert!(shown.contains(r#"/tests">1 passed, 2 failed"#), "{shown}");
 

@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::value::{Kind, preview};
-use super::{Expression, Node, Operator, Segment, Written};
-use crate::json::{Json, Number};
+use super::{Expression, Node, Operator, Segment, Written, names};
+use crate::json::{Alteration, Json, Number};
 use crate::limits::COMPARED_BYTES_MAX;
 use crate::timestamp::Timestamp;
 
@@ -43,7 +43,7 @@ impl Expression {
     /// # Errors
     /// A short message that names the value that is missing or has the wrong type.
     pub fn evaluate(&self, values: &Json) -> Result<bool, String> {
-        self.run(Scope { values, payload: None })?.truth()
+        self.run(Scope { values, payload: None }, false)?.truth()
     }
 
     /// The values that decide the result, such as `parameters.target is "staging"`, or the error.
@@ -51,15 +51,23 @@ impl Expression {
     pub fn explain(&self, values: &Json) -> String {
         let scope = Scope { values, payload: None };
         let explanation =
-            self.run(scope).and_then(|result| Ok(scope.explain(result.truth()?, result.reasons)));
+            self.run(scope, false).and_then(|result| Ok(scope.explain(result.truth()?, result.reasons)));
         explanation.unwrap_or_else(|error| error)
     }
 
     /// The [explanation](Self::explain) if the condition is false, from a single evaluation.
     pub(crate) fn refute(&self, values: &Json) -> Result<Option<String>, String> {
         let scope = Scope { values, payload: None };
-        let result = self.run(scope)?;
+        let result = self.run(scope, false)?;
         Ok((!result.truth()?).then(|| scope.explain(false, result.reasons)))
+    }
+
+    /// Checks that the result does not depend on a value that was masked or cut.
+    pub(crate) fn check_unaltered(&self, values: &Json) -> Result<(), String> {
+        let scope = Scope { values, payload: None };
+        let Some(error) = self.nodes.iter().find_map(|node| scope.altered(node)) else { return Ok(()) };
+        // The other operand of `&&` or `||` may decide alone.
+        self.run(scope, true)?.truth().map(drop).map_err(|_| error)
     }
 
     /// As [`Expression::evaluate`], for an event.
@@ -70,7 +78,7 @@ impl Expression {
             ("at".to_owned(), Json::Text(at.to_string())),
         ]);
         let values = Json::Object(BTreeMap::from([("event".to_owned(), Json::Object(event))]));
-        self.run(Scope { values: &values, payload: Some(payload) })?.truth()
+        self.run(Scope { values: &values, payload: Some(payload) }, false)?.truth()
     }
 
     /// The [`cost`](Self::cost) for one event. Most filters read only short strings of a large payload.
@@ -95,10 +103,13 @@ impl Expression {
         Scope { values: &Json::null(), payload: Some(payload) }.measure(expressions)
     }
 
-    fn run<'a>(&'a self, scope: Scope<'a>) -> Result<Operand<'a>, String> {
+    fn run<'a>(&'a self, scope: Scope<'a>, refuses_altered: bool) -> Result<Operand<'a>, String> {
         let mut stack: Vec<Operand<'a>> = Vec::new();
         for node in &self.nodes {
             let operand = match node {
+                _ if refuses_altered && let Some(error) = scope.altered(node) => {
+                    Operand::boolean(Err(error), Vec::new())
+                }
                 Node::Literal(text) => {
                     let value = Json::parse(text).ok_or(MALFORMED)?;
                     Operand { value: Ok(Cow::Owned(value)), path: None, reasons: Vec::new() }
@@ -141,6 +152,16 @@ impl<'a> Scope<'a> {
             value = child.ok_or_else(|| format!("{} is missing", Written(&path[..=depth])))?;
         }
         Ok(value)
+    }
+
+    /// The error for a node that reads an altered value.
+    fn altered(self, node: &Node) -> Option<String> {
+        let (alteration, path) = match node {
+            Node::Value(path) => (Alteration::at(self.values, &names(path))?, path),
+            Node::Has(path) => (Alteration::before(self.values, &names(path))?, path),
+            Node::Literal(_) | Node::Not | Node::Binary(_) => return None,
+        };
+        Some(alteration.error(&Written(path).to_string()))
     }
 
     fn has(self, path: &[Segment]) -> Result<bool, String> {

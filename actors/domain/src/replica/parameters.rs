@@ -14,7 +14,7 @@ use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::Occurrence;
 use crate::identifier::TaskId;
-use crate::json::Json;
+use crate::json::{Alteration, Json};
 use crate::task::definition::Definition;
 use crate::task::parameters;
 use crate::task::rules::Requirement;
@@ -74,6 +74,13 @@ impl Replica {
         // These are read when the run starts. A retry has them already, unless they were declared since.
         let mut awaits_watermarks = reads_previous && occurrence.is_some();
         for (name, parameter) in &mut parameters {
+            // Its attempts fail, instead of running with the default.
+            if self.supports(Capability::AlteredValues)
+                && let Some(stand_in) =
+                    parameter.from.as_ref().and_then(|from| Alteration::stand_in(&cause, from))
+            {
+                parameter.default = Some(stand_in.to_string());
+            }
             if reads_previous && parameter.previous_pointer().is_some() {
                 parameter.default = None;
                 awaits_watermarks |= given.as_ref().and_then(|given| given.field(name)).is_none();

@@ -21,7 +21,7 @@ use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence};
 use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
-use crate::json::Json;
+use crate::json::{Alteration, Json};
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
 use crate::planted::Defect;
 use crate::start::StartEvent;
@@ -145,7 +145,10 @@ impl Replica {
             // The maximum of no rows is NULL, which a script prints as nothing.
             let found =
                 result.at(pointer).filter(|it| **it != Json::null() && **it != Json::Text(String::new()));
-            let Some(value) = found.or(before.get(pointer)) else { continue };
+            // The next run fails, instead of repeating the work of this one.
+            let passes_cut = self.supports(Capability::AlteredValues) && !Defect::IgnoredCut.is_planted();
+            let stand_in = if passes_cut { Alteration::stand_in(&result, pointer) } else { None };
+            let Some(value) = found.or(stand_in.as_ref()).or(before.get(pointer)) else { continue };
             if bytes <= PARAMETER_VALUES_BYTES_MAX {
                 bytes += value.to_string().len();
             }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::action::Action;
 use super::definition::Definition;
-use crate::json::{InsertError, Json};
+use crate::json::{Alteration, InsertError, Json};
 use crate::limits::RESOLVED_BYTES_MAX;
 
 /// The values of a cause cannot be put into an action.
@@ -39,6 +39,9 @@ pub enum InputsError {
         /// How long it would be.
         found: usize,
     },
+    /// A value was masked or cut.
+    #[error("inputs: {0}")]
+    Altered(String),
 }
 
 /// The action of an attempt, with the inputs from its cause inserted. Without a cause it is the definition's
@@ -62,6 +65,7 @@ fn put(action: &mut Action, inputs: &BTreeMap<String, String>, cause: &str) -> R
     let mut value_bytes = 0;
     let mut omitted_bytes = 0;
     for (target, source) in inputs {
+        Alteration::check(&cause, source).map_err(InputsError::Altered)?;
         let value = values
             .entry(source)
             .or_insert_with(|| cause.at(source).map_or_else(|| "null".into(), escape_templates));

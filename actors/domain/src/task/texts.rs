@@ -187,6 +187,7 @@ impl Definition {
             host_order: _,
             offsets: _,
             has_special_values: _,
+            keep_artifacts: _,
         } = &**extension;
 
         // Every execution shows its parameters and its cause, so a mask on their sources would hide nothing.

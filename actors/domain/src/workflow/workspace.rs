@@ -41,7 +41,7 @@ pub struct Workspace {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct CheckoutOptions {
-    /// Whether it fetches the files of Git LFS. If that is left open, it warns of pointers.
+    /// Whether it fetches the files of Git LFS. If that is left open, it does if there are any.
     pub lfs: Option<bool>,
     /// Whether it fetches submodules. If that is left open, it notes that there are some.
     pub submodules: Option<bool>,

@@ -30,7 +30,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     Ok(HttpResponse::Ok().json(List { items, next_cursor: None }))
 }
 
-/// Quarantines a test case, so that it neither fails a run nor causes a retry, or excludes a run from flakiness. Replaces
+/// Quarantines a test case, so that `tests quarantined --for` leaves it out, or excludes a run from flakiness. Replaces
 /// an earlier exemption of that case or run.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/tests/exemptions", operation_id = "set_test_exemption", tag = "tasks",

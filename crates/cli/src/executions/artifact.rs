@@ -14,9 +14,10 @@ use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::{Failure, with_causes};
-use escapement_client::screen::Screen;
+use escapement_client::screen::{Screen, short_time};
 use escapement_client::system::fresh_id;
 use escapement_client::table::{Narrow, Table};
+use escapement_client::zone::Zone;
 use escapement_domain::execution::artifact::{is_path, link_destination};
 use escapement_domain::record::Hash;
 use escapement_responses::List;
@@ -89,7 +90,9 @@ impl ArtifactCommand {
                 let request = page.page(
                     Request::get(execution.path(&["artifacts"], client).await?).query("attempt", attempt),
                 );
-                screen.list(&client.execute(&request).await?, |artifacts, _| table(artifacts, &execution))
+                screen.list(&client.execute(&request).await?, |artifacts, zone| {
+                    table(artifacts, &execution, zone)
+                })
             }
             Self::Download(options) => options.run(client, screen).await,
         }
@@ -106,12 +109,14 @@ pub(crate) fn listed_path(artifact: &Artifact, listed: &str) -> String {
     }
 }
 
-fn table(artifacts: &[Artifact], listed: &ExecutionName) -> String {
+fn table(artifacts: &[Artifact], listed: &ExecutionName, zone: Zone) -> String {
     if artifacts.is_empty() {
         return "no artifacts\n".into();
     }
     let has_items = artifacts.iter().any(|artifact| artifact.matrix.is_some());
-    let headers = ["PATH", ">BYTES", ">ATTEMPT", "SHA-256"].into_iter().chain(has_items.then_some("ITEM"));
+    let expires = format!("EXPIRES ({})", zone.name());
+    let headers =
+        ["PATH", ">BYTES", ">ATTEMPT", "SHA-256", &expires].into_iter().chain(has_items.then_some("ITEM"));
     let mut table = Table::new(headers).narrowing(&[Narrow::Hide("SHA-256")]);
     for artifact in artifacts {
         let target = artifact.link.as_ref().map(|target| format!(" -> {target}")).unwrap_or_default();
@@ -122,6 +127,7 @@ fn table(artifacts: &[Artifact], listed: &ExecutionName) -> String {
                 artifact.bytes.to_string(),
                 artifact.attempt.to_string(),
                 artifact.sha256.chars().take(DIGEST_DIGITS).collect(),
+                short_time(&artifact.expires_at, zone),
             ]
             .into_iter()
             .chain(has_items.then(|| item.unwrap_or_default())),

@@ -80,7 +80,7 @@ pub(crate) struct DefinitionOptions {
     /// HTTP request header; can be repeated
     #[arg(long, value_name = "NAME: VALUE", value_parser = parse_header, help_heading = "What it does")]
     header: Vec<(String, String)>,
-    /// HTTP request body; sent as JSON if it is valid JSON
+    /// HTTP request body; anything but JSON needs a Content-Type header
     #[arg(long, value_name = "TEXT", help_heading = "What it does")]
     data: Option<String>,
     /// Run this command line with /bin/sh
@@ -535,8 +535,8 @@ impl DefinitionOptions {
                 call.set("method", &"POST");
             }
             match serde_json::from_str::<Box<RawValue>>(data) {
-                Ok(json) => call.set("body", &json),
-                Err(_) => call.set("body", data),
+                Ok(json) if !json.get().starts_with('"') => call.set("body", &json),
+                _ => call.set("body", data),
             }
         }
         self.method.iter().for_each(|method| call.set("method", method));

@@ -285,6 +285,7 @@ pub(crate) fn sheet(
     sheet.line("not lent because", or_empty(&task.no_loan_reason));
     sheet.line("delete after", or_empty(&definition.delete_after));
     sheet.line("keep executions", or_empty(&definition.keep_executions));
+    sheet.line("keep artifacts", or_empty(&definition.keep_artifacts));
     sheet.line("timeout", &definition.timeout);
     sheet.line("deadline", or_empty(&definition.deadline));
     sheet.line("retry", json_text(&definition.retry));

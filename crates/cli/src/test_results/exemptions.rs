@@ -40,7 +40,7 @@ const EXCLUDE_EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExemptionCommand {
-    /// Quarantine a test case, so that it neither fails a run nor causes a retry
+    /// Quarantine a test case, so that `tests quarantined --for` leaves it out
     #[command(after_long_help = QUARANTINE_EXAMPLES)]
     Quarantine {
         #[command(flatten)]

@@ -319,6 +319,7 @@ const ORGANIZATION: &[Label] = &[
     label("kind", "Kind", ""),
     label("state", "State", ""),
     label("keep_executions", "Keep executions for", "Such as `30d`. Default: the node's setting"),
+    label("keep_artifacts", "Keep artifacts for", "Default: the field above, or else the node's setting"),
     label("delete_after", "Delete the task after", "Only for a task that runs once"),
 ];
 

@@ -273,8 +273,7 @@ pub(super) async fn show(
     {
         let row = service.execution_service().execution(caller, run.id).await?;
         may_operate = service.execution_service().may_control(caller, &row).is_ok();
-        retry =
-            retry_label(visitor, &row, counts, run.quarantined_failures).await.map(|label| (run.id, label));
+        retry = retry_label(visitor, &row, counts).await.map(|label| (run.id, label));
     }
     let charts = Charts::of(&trend.runs, visitor.zone);
     let group = |group: CaseGroup, limit: usize| {

@@ -47,8 +47,8 @@ pub(crate) enum Action {
         /// Headers to send in addition to the scheduler's own.
         #[serde(default)]
         headers: BTreeMap<String, String>,
-        /// Any JSON; no body is sent if it is null. A string is sent verbatim if the `Content-Type` header is
-        /// not JSON.
+        /// Any JSON; no body is sent if it is null. A string is sent as it is written, and must be JSON text
+        /// unless the `Content-Type` header names another type.
         #[serde(default)]
         #[schema(value_type = Option<serde_json::Value>)]
         body: Option<Box<RawValue>>,
@@ -236,11 +236,11 @@ impl From<domain::Action> for Action {
         let json = |text: Option<String>| text.as_deref().and_then(raw);
         match action {
             domain::Action::Http(mut http) => Self::Http {
+                body: json(super::http_body::document(&http)),
                 method: http.method,
                 base_url: base_reference(&http.url).map(|end| http.url.drain(..end).collect()),
                 url: http.url,
                 headers: http.headers,
-                body: json(http.body),
                 junit: http.junit,
                 completion: match http.completion {
                     domain::Completion::Response => Completion::Response,

@@ -150,6 +150,9 @@ request_body! {
         delete_after: Option<Span> as Option<String> = optional(read::span(Span::ZERO..=SPAN_MAX)),
         /// How long its ended executions are kept. Default: `execution.keep_executions` of each node.
         keep_executions: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=SPAN_MAX)),
+        /// How long its artifacts are kept. Default: its `keep_executions`, or else `execution.keep_artifacts` of each node.
+        keep_artifacts: Option<Span> as Option<String> =
+            optional(read::span(Span::seconds(1)..=keep_executions.unwrap_or(SPAN_MAX))),
         /// Notifications that cover this task regardless of their task filter.
         #[schema(max_items = 16, example = json!(["qa"]))]
         notify: Vec<String> = optional(names::notifications) or Vec::new(),
@@ -181,6 +184,7 @@ impl TaskDefinition {
             offline: definition.offline,
             delete_after: definition.delete_after,
             keep_executions: definition.keep_executions,
+            keep_artifacts: definition.extension.keep_artifacts,
             timeout: definition.timeout,
             execution_timeout: definition.execution_timeout,
             queue_timeout: definition.queue_timeout,
@@ -208,6 +212,7 @@ impl TaskDefinition {
 
     pub(super) fn into_definition(mut self) -> Definition {
         let mut extension = DefinitionExtension::default();
+        extension.keep_artifacts = self.keep_artifacts;
         extension.host_order = self.hosts.as_deref_mut().and_then(hosts::take_order);
         Definition {
             name: self.name,

@@ -49,17 +49,20 @@ pub(super) fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Op
         None => fields.required("url", errors).and_then(|field| url(&field, errors)),
     };
     let headers = fields.read("headers", errors, headers);
-    let body = fields.take("body").map(|field| field.node.compact());
+    let body = fields.take("body");
     let completion = completion(fields, errors);
     let junit = fields.read("junit", errors, Field::boolean).unwrap_or(false);
-    Some(HttpAction {
+
+    let mut call = HttpAction {
         method: method.unwrap_or("POST").into(),
-        url: url?,
+        url: String::new(),
         headers: headers.unwrap_or_default(),
-        body,
+        body: None,
         completion,
         junit,
-    })
+    };
+    call.body = body.and_then(|body| super::http_body::read(&body, &call, errors));
+    Some(HttpAction { url: url?, ..call })
 }
 
 fn url(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {

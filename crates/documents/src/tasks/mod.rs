@@ -17,6 +17,7 @@ mod definition;
 mod enums;
 mod expression;
 mod hosts;
+mod http_body;
 mod http_call;
 mod inputs;
 mod joins;

@@ -501,7 +501,7 @@ fn read_only_fields_are_ignored_and_unknown_fields_are_rejected() {
 #[test]
 fn a_definition_is_bounded() {
     let mut task = task();
-    task["action"]["body"] = json!("x".repeat(DEFINITION_BYTES_MAX));
+    task["action"]["body"] = json!(["x".repeat(DEFINITION_BYTES_MAX)]);
     refused(&task, "", "a definition may have at most 196608 bytes");
 }
 

@@ -35,7 +35,7 @@ request_body! {
         ssh_key: Option<String> = optional(secret_reference),
         /// The accepted host keys of an SSH repository, as lines of a `known_hosts` file. Default: those of the job's user.
         known_hosts: Option<String> = optional(read::text(1..=KNOWN_HOSTS_BYTES_MAX)),
-        /// Whether the files of Git LFS are fetched. Default: they are not, and the checkout warns of them.
+        /// Whether the files of Git LFS are fetched. Default: they are, if the repository has any.
         lfs: Option<bool> = optional(Field::boolean),
         /// Whether submodules are fetched, recursively. Default: they are not, and the checkout says so.
         submodules: Option<bool> = optional(Field::boolean),

@@ -110,20 +110,25 @@ fn with_items(
 }
 
 /// The format in which the target reads the body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BodyFormat {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BodyFormat {
+    /// The stored body is sent as it is.
     Json,
     /// JSON under another name, such as `application/x-ndjson`. A string body is sent as the text that it
     /// holds.
     JsonText,
+    /// `application/x-www-form-urlencoded`.
     Form,
+    /// XML.
     Xml,
+    /// Any other type.
     Other,
 }
 
 impl BodyFormat {
     /// The format that the task's `Content-Type` declares. The default is JSON.
-    pub(crate) fn of(action: &HttpAction) -> Self {
+    #[must_use]
+    pub fn of(action: &HttpAction) -> Self {
         let is_declared = |name: &str| name.eq_ignore_ascii_case(header::CONTENT_TYPE.as_str());
         let Some((_, declared)) = action.headers.iter().find(|(name, _)| is_declared(name)) else {
             return Self::Json;

@@ -6,6 +6,7 @@
 use std::error::Error as _;
 use std::io;
 
+use escapement_domain::json::{Alteration, Json};
 use escapement_domain::template::first_line;
 use escapement_formats::json;
 use http_body_util::BodyExt as _;
@@ -111,11 +112,17 @@ impl Body {
         if fits && let Ok(json) = json::parse(&bytes) {
             return format!(r#"{{"status":{status},"body":{}}}"#, json.text());
         }
-        let bytes = mask.bytes(bytes, if is_whole { Ending::Complete } else { Ending::Truncated });
-        let text = String::from_utf8_lossy(&bytes);
-        let (string, cut) = json_string(&text, capacity);
-        let truncated = if cut || !is_whole { r#","truncated":true"# } else { "" };
-        format!(r#"{{"status":{status},"body":{string}{truncated}}}"#)
+        let masked = mask.bytes(bytes.clone(), if is_whole { Ending::Complete } else { Ending::Truncated });
+        let (string, cut) = json_string(&String::from_utf8_lossy(&masked), capacity);
+        let string = Json::Plain(string);
+        if cut || !is_whole {
+            return format!(
+                r#"{{"status":{status},"body":{},"truncated":true}}"#,
+                Alteration::Truncated.of(string)
+            );
+        }
+        let body = if masked == bytes { string } else { Alteration::Masked.of(string) };
+        format!(r#"{{"status":{status},"body":{body}}}"#)
     }
 }
 

@@ -201,6 +201,7 @@ async fn a_response_is_read_to_its_end_and_its_prefix_is_kept() {
     assert!((RESULT_BYTES_MAX - 100..=RESULT_BYTES_MAX).contains(&result.len()), "{} bytes", result.len());
     let result: serde_json::Value = serde_json::from_str(&result).expect("JSON");
     assert_eq!(result["truncated"], true);
+    assert!(result["body"]["$truncated"].as_str().is_some_and(|it| it.starts_with("imported one")));
 }
 
 #[tokio::test]

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use escapement_domain::execution::cause::headline;
 use sha2::{Digest as _, Sha256};
 
-use super::quarantine::Evidence;
 use super::results::{AttemptResults, CaseResult, CaseStatus, PROBABLY_TODO};
 use super::suites::Runner;
 use super::xml::{self, Entry, SUITE_CASE, TEXT_BYTES_MAX};
@@ -43,7 +42,6 @@ const PROJECTS_MAX: usize = 100;
 /// The results of an attempt while its reports are read.
 #[derive(Default)]
 pub(super) struct Collector {
-    pub(super) evidence: Evidence,
     pub(super) projects: Vec<String>,
     /// The own time of each suite that has ended.
     pub(super) suite_times: Vec<Option<u64>>,
@@ -201,33 +199,24 @@ impl Collector {
     /// Notes what an entry shows about its suite and its runner, before it is added to its case.
     fn observe(&mut self, key: &str, entry: &Entry) {
         match entry.status {
-            CaseStatus::Failed => {
-                key.clone_into(&mut self.evidence.last_failure);
-                self.evidence.ran_after_failure = 0;
-                self.evidence.failed_reports += usize::from(self.evidence.last_failed_report != self.report);
-                self.evidence.last_failed_report = self.report;
-                self.evidence.abnormal.extend(entry.is_abnormal.then(|| key.to_owned()));
-            }
+            CaseStatus::Failed => {}
             CaseStatus::Skipped => {
                 self.suite.marked_todos += usize::from(entry.may_be_todo && entry.summary == "todo")
             }
             CaseStatus::Passed | CaseStatus::Flaky => {
-                self.evidence.ran_after_failure += 1;
                 if entry.may_be_todo && !self.cases.contains_key(key) {
                     self.suite.possible_todos.push(key.to_owned());
                 }
             }
         }
 
-        self.evidence.is_jest |= entry.is_jest;
-        if entry.runner == Runner::Pytest {
-            self.evidence.is_pytest = true;
-            if let Some(case) = self.cases.get_mut(key).filter(|case| case.has_passed && !case.has_failed) {
-                // Only the last entry says how it ended.
-                case.has_passed = false;
-                self.suite.repeated.insert(key.to_owned());
-                self.suite.repetitions += 1;
-            }
+        if entry.runner == Runner::Pytest
+            && let Some(case) = self.cases.get_mut(key).filter(|case| case.has_passed && !case.has_failed)
+        {
+            // Only the last entry says how it ended.
+            case.has_passed = false;
+            self.suite.repeated.insert(key.to_owned());
+            self.suite.repetitions += 1;
         }
         if let Some(project) = entry.project.clone().map(|project| self.mask.text(project))
             && self.projects.len() < PROJECTS_MAX
@@ -241,8 +230,6 @@ impl Collector {
     pub(super) fn end_suite(&mut self, declared: Option<usize>, listed: usize) -> usize {
         let OpenSuite { possible_todos, marked_todos, repeated, repetitions } =
             std::mem::take(&mut self.suite);
-        // pytest also counts subtests, which it does not list.
-        self.evidence.has_unlisted |= declared > Some(listed) && !self.evidence.is_pytest;
         let surplus = listed.saturating_sub(declared.unwrap_or(listed));
 
         // pytest counts a case that it was asked to run twice, but not a failure that it repeats.

@@ -148,7 +148,7 @@ impl Suites {
     }
 
     /// Whether the report has the default name of jest-junit.
-    pub(super) fn is_jest_report(&self) -> bool {
+    fn is_jest_report(&self) -> bool {
         self.open.first().is_some_and(|root| root.name == "jest tests")
     }
 

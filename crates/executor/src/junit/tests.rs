@@ -1,8 +1,7 @@
 //! Reports as the common runners write them, hostile reports, and their effect on an attempt.
 
 mod identity;
-mod quarantine;
-mod setup;
+mod outcomes;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_domain::execution::failure::FailureClass;
@@ -74,9 +73,9 @@ fn failure_of(
 ) -> Option<AttemptFailure> {
     let mut collector = Collector::new(Mask::default());
     collector.read("report.xml", report.as_bytes());
-    let evidence = std::mem::take(&mut collector.evidence);
     let items = RetryItems { given, ..RetryItems::default() };
-    match verdict::apply(&collector.finish(false), end, items, expectations, &evidence, &mut drop) {
+    match verdict::apply(&collector.finish(false), end, items, expectations, &Evidence::default(), &mut drop)
+    {
         AttemptEnd::Failed(failure) => Some(failure),
         _ => None,
     }

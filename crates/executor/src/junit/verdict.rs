@@ -1,4 +1,6 @@
 //! The effect of test results on an attempt: its outcome, its error and the items of its retry.
+//!
+//! Invariant: results can fail an attempt, but never make one succeed.
 
 use std::collections::BTreeSet;
 
@@ -6,17 +8,39 @@ use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
 use escapement_domain::test_history::{mark_as_cases, names_cases};
+use serde::{Deserialize, Serialize};
 
 use super::names::is_stand_in;
-use super::quarantine::{self, Evidence, Expectations, Selection};
+use super::observed::{Observed, Selection};
 use super::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
 use super::retries::{Retry, failed_in_setup};
 use crate::failure;
+use crate::test_plan::part::Coverage;
 
 /// Cases that an error names.
 const NAMED_MAX: usize = 3;
-const EXACT_WAY: &str =
-    "`escapement tests quarantined --for RUNNER` leaves them out, so that the exit code decides";
+const QUARANTINE_REMEDY: &str =
+    "; quarantined cases ran too: leave them out with `$(escapement tests quarantined --for RUNNER)`";
+
+/// What the cluster knows about an attempt's cases before it runs. All names are full names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Expectations {
+    /// The cases that are quarantined.
+    pub quarantined: Vec<String>,
+    /// The cases that ran in the last successful run or since. Empty if they are unknown.
+    pub expected: Vec<String>,
+    /// For a retry, the merged cases of the earlier attempts, also before a retry of the run. Empty if they are unknown.
+    pub earlier: Vec<CaseResult>,
+}
+
+/// What is known about an attempt beyond the results of its cases.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    pub(super) observed: Observed,
+    pub(super) coverage: Coverage,
+}
 
 /// What ran the tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,33 +98,16 @@ pub(super) fn apply(
     }
 
     let quarantine: BTreeSet<&str> = expectations.quarantined.iter().map(String::as_str).collect();
-    // A program that has selected its cases gets no excuse.
     let selection = evidence.observed.selection;
-    let mut failed = Vec::new();
-    let mut quarantined = Vec::new();
-    let mut caveat = "";
-    for case in results.cases.iter().filter(|case| case.status == CaseStatus::Failed) {
-        if selection.is_some() || !quarantine.contains(case.full_name()) {
-            failed.push(case.clone());
-        } else if evidence.abnormal.contains(case.full_name())
-            || is_stand_in(&case.name, case.message.as_deref())
-        {
-            note(format!("junit: quarantine does not excuse a crash or a failed hook: {}", case.full_name()));
-            caveat = "; quarantine does not excuse a crash, or a failed hook or fixture";
-            failed.push(case.clone());
-        } else {
-            quarantined.push(case.clone());
-        }
-    }
-    if !quarantined.is_empty() {
-        note(format!("junit: failed in quarantine: {}", shown(&quarantined)));
-    }
+    let mut failed =
+        Vec::from_iter(results.cases.iter().filter(|case| case.status == CaseStatus::Failed).cloned());
+
     // A retry of a run starts its steps without items, and must still repeat their failed cases.
     let all = mark_as_cases("[]");
     let due = items.given.or((!expectations.earlier.is_empty()).then_some(all.as_str()));
-    let mut unrepeated = unrepeated(results, due, &expectations.earlier, !quarantined.is_empty());
+    let mut unrepeated = unrepeated(results, due, &expectations.earlier);
     let has_own_skips = remove_own_skips(&mut unrepeated, results, &expectations.earlier);
-    // A quarantined case is among the items if its failure could not be excused.
+    // The runner may have been told to leave out a case that was quarantined since.
     let given = names_in(items.given);
     unrepeated.retain(|case| {
         !quarantine.contains(case.full_name())
@@ -119,8 +126,10 @@ pub(super) fn apply(
         _ if !failed.is_empty() => {
             // A retry that ran only the given cases says nothing about the size of the suite.
             let repeated = if is_narrowed(results, items.given) { "repeated " } else { "" };
+            let has_quarantined = failed.iter().any(|case| quarantine.contains(case.full_name()));
+            let remedy = if has_quarantined && selection.is_none() { QUARANTINE_REMEDY } else { "" };
             format!(
-                "{} of {} {repeated}test cases failed: {}{caveat}",
+                "{} of {} {repeated}test cases failed: {}{remedy}",
                 failed.len(),
                 counts.total(),
                 shown(&failed)
@@ -140,34 +149,9 @@ pub(super) fn apply(
             "the runner had stopped at a failure, and this retry ran only a part of the suite, so some cases may never have run"
                 .to_owned()
         }
-        None => {
-            let earlier = if items.given.is_some() { &expectations.earlier[..] } else { &[] };
-            if !quarantined.is_empty()
-                && let Some(objection) =
-                    quarantine::objection(&results.cases, earlier, &end, expectations, evidence)
-            {
-                note(format!("junit: quarantined cases have run with the others; {EXACT_WAY}"));
-                format!("quarantine does not excuse {}, because {objection}", shown(&quarantined))
-            } else if let Some(problem) = &evidence.coverage.problem {
-                problem.clone()
-            } else if !quarantined.is_empty() {
-                note(format!(
-                    "junit: the attempt succeeds, because all failed test cases are quarantined. That nothing else went wrong \
-                     was inferred from the report and the output; {EXACT_WAY}"
-                ));
-                return excused(end);
-            } else if counts.passed > 0
-                || !evidence.coverage.has_other_names
-                || !evidence.observed.found_no_tests(&end)
-            {
-                return end;
-            } else if let Some(doubt) = doubt_about_empty_part(counts, evidence) {
-                format!("this shard's part has no test case, and {doubt}")
-            } else {
-                note("junit: the attempt succeeds, because this shard's part has no test case to run".into());
-                return excused(end);
-            }
-        }
+        None if let Some(problem) = &evidence.coverage.problem => problem.clone(),
+        None if counts.total() == 0 && !may_be_empty(evidence) => "the report has no test case".to_owned(),
+        None => return end,
     };
     let mut ended = match end {
         AttemptEnd::Succeeded { result } => {
@@ -189,15 +173,9 @@ pub(super) fn apply(
     AttemptEnd::Failed(ended)
 }
 
-fn excused(end: AttemptEnd) -> AttemptEnd {
-    if let AttemptEnd::Failed(ended) = end { AttemptEnd::Succeeded { result: ended.result } } else { end }
-}
-
-/// Why a shard whose runner has found no test must still fail. A wrong filter leaves every shard without tests.
-fn doubt_about_empty_part(counts: CaseCounts, evidence: &Evidence) -> Option<&str> {
-    let unknown = "no recorded run shows that other shards have any; if they do, start a new run";
-    let is_unknown = counts.skipped == 0 && !evidence.coverage.has_other_cases;
-    evidence.observed.incomplete_reason.as_deref().or(is_unknown.then_some(unknown))
+/// Whether the suite's cases are known to run elsewhere. A wrong filter leaves every shard without cases.
+fn may_be_empty(Evidence { observed, coverage }: &Evidence) -> bool {
+    observed.is_idle || observed.selection == Some(Selection::OnlyQuarantined) || coverage.has_other_cases
 }
 
 /// Removes the cases that have now got past their setup and skipped themselves. Returns whether there are any, in a suite
@@ -218,7 +196,7 @@ fn remove_own_skips(
 
 /// The items for the retry of these cases. The empty list repeats all cases, and still requires a report.
 fn next_items(failed: &[CaseResult], evidence: &Evidence, note: &mut dyn FnMut(String)) -> String {
-    if evidence.has_stopped_early() {
+    if evidence.observed.has_stopped {
         note("junit: a retry repeats all cases, because the runner stops at a failure".into());
         return mark_as_cases("[]");
     }
@@ -266,22 +244,13 @@ fn is_empty_retry(results: &AttemptResults, given: Option<&str>) -> bool {
     given.is_some_and(|list| list != "[]") && !results.cases.iter().any(CaseResult::may_have_run)
 }
 
-/// The cases that the attempt should have repeated but did not run. `may_be_excused` says that an engine's exit status
-/// cannot be relied on to report them.
-fn unrepeated(
-    results: &AttemptResults,
-    given: Option<&str>,
-    earlier: &[CaseResult],
-    may_be_excused: bool,
-) -> Vec<CaseResult> {
+/// The cases that the attempt should have repeated but did not run.
+fn unrepeated(results: &AttemptResults, given: Option<&str>, earlier: &[CaseResult]) -> Vec<CaseResult> {
     let Some(list) = given else { return Vec::new() };
     let mut names = names_in(given);
     // An engine may name its items in a notation of its own.
     if !names_cases(list) && !results.cases.iter().any(|case| names.contains(&case.name)) {
-        if !may_be_excused {
-            return Vec::new();
-        }
-        names.clear();
+        return Vec::new();
     }
 
     let is_due = |case: &&CaseResult| {

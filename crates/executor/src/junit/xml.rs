@@ -32,32 +32,6 @@ const FILE_BYTES_MAX: usize = 500;
 /// The name of a case that has none.
 const UNNAMED_CASE: &str = "(unnamed)";
 
-/// How the `type` or `message` of a crash or of a hook's failure starts in pytest, Node.js, cargo-nextest and `CTest`.
-const ABNORMAL_CAUSES: [&str; 8] = [
-    "failed on setup",
-    "failed on teardown",
-    "worker 'gw",
-    "hookFailed",
-    "test abort",
-    "execution failure",
-    "SEGFAULT",
-    "Subprocess aborted",
-];
-/// What the text of such a failure contains in Jest, Playwright, unittest, pytest and Go.
-const ABNORMAL_TEXTS: [&str; 11] = [
-    "_callCircusHook",
-    "worker process exited unexpectedly",
-    "All\" hook",
-    "Each\" hook",
-    ", in setUp\n",
-    ", in tearDown\n",
-    ": in setUp\n",
-    ": in tearDown\n",
-    "  def setUp(",
-    "  def tearDown(",
-    "\npanic: ",
-];
-
 /// One `testcase` element, or a failure of a suite. Its texts are not masked.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -69,11 +43,8 @@ pub(super) struct Entry {
     pub(super) project: Option<String>,
     /// The file that it or its suite names.
     pub(super) file: Option<String>,
-    pub(super) is_jest: bool,
     /// Whether it is written as jest-junit writes a `todo`.
     pub(super) may_be_todo: bool,
-    /// Whether it crashed, or failed in a hook.
-    pub(super) is_abnormal: bool,
     /// Whether it is expected to fail, so that a failure does not count.
     is_todo: bool,
     pub(super) status: CaseStatus,
@@ -163,14 +134,11 @@ impl Document {
             Event::End(_) => {
                 let depth = self.depth;
                 let closed = self.case.take_if(|(at, _)| *at == depth);
-                if closed.as_ref().is_some_and(|(_, entry)| entry.is_interrupted()) {
-                    collector.evidence.is_interrupted = true;
-                } else if let Some((_, mut entry)) = closed {
+                if let Some((_, entry)) = closed.filter(|(_, entry)| !entry.is_interrupted()) {
                     if !std::mem::take(&mut self.is_in_suite_failure) {
                         self.suites.count_case();
                     }
                     self.suites.failures += usize::from(entry.status.has_failed() || entry.is_todo);
-                    entry.is_abnormal |= ABNORMAL_TEXTS.iter().any(|mark| entry.text.contains(mark));
                     collector.add(entry);
                 }
                 if let Some((declared, listed)) = self.suites.totals_at(depth) {
@@ -235,11 +203,6 @@ impl Document {
                     b"skipped" => Some(CaseStatus::Skipped),
                     _ => None,
                 };
-                if status == Some(CaseStatus::Failed) {
-                    let is_abnormal =
-                        |text: &String| ABNORMAL_CAUSES.iter().any(|cause| text.starts_with(cause));
-                    entry.is_abnormal |= attributes(element, ["type", "message"])?.iter().any(is_abnormal);
-                }
                 // Node.js reports the failure of a `todo` beside its `skipped`.
                 let is_todo = child == b"skipped" && attributes(element, ["type"])?[0] == "todo";
                 let is_first = entry.summary.is_empty() && entry.text.is_empty();
@@ -325,9 +288,7 @@ fn entry(element: &BytesStart<'_>, suites: &Suites) -> Result<Entry, String> {
         full_name: project.map(|project| format!("[{project}] > {full_name}")).unwrap_or(full_name),
         project: project.map(str::to_owned),
         file: file.filter(|file| file.len() <= FILE_BYTES_MAX).map(str::to_owned),
-        is_jest: suites.is_jest_report(),
         may_be_todo: time == "0" && suites.is_jest(class, own),
-        is_abnormal: false,
         name,
         runner: suites.runner(class),
         is_todo: false,
@@ -347,9 +308,7 @@ fn suite_failure(suite: &str, element: &BytesStart<'_>, suites: &Suites) -> Resu
         runner: Runner::UniqueNames,
         project: None,
         file: None,
-        is_jest: false,
         may_be_todo: false,
-        is_abnormal: true,
         is_todo: false,
         status: CaseStatus::Failed,
         duration_ms: None,

@@ -21,10 +21,8 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::Launch;
-use super::collectable::{Collectable, changed_at, path_of};
+use super::collectable::{Collectable, changed_at};
 use super::links::leads_to_kept;
-use super::setup_files::SetupFiles;
-use crate::junit::Setup;
 use crate::user::set_groups;
 
 /// Maximum directory entries that are examined for one attempt.
@@ -37,8 +35,6 @@ const LINK_SEARCH_DEPTH_MAX: usize = 128;
 pub(crate) struct Wanted {
     pub(crate) artifacts: Vec<String>,
     pub(crate) junit: Option<String>,
-    /// The commands that write the reports.
-    pub(crate) test_commands: Option<String>,
     pub(crate) bytes_max: u64,
     /// Whether the host allows a shell, with which a task could read any file itself.
     pub(crate) is_shell_allowed: bool,
@@ -51,8 +47,8 @@ pub(crate) enum Collected {
     File { path: String, bytes: u64, executable: bool, junit: bool },
     /// A symbolic link to another artifact.
     Link { path: String, target: String },
-    /// How the test runner is set up.
-    Setup(Setup),
+    /// The first path without wildcards in `artifacts` for which nothing was kept.
+    Missing(String),
     /// Something is not kept that the user may have expected.
     Notice(String),
     /// A file that matches cannot be kept.
@@ -100,15 +96,11 @@ impl WorkingDirectory {
     /// # Errors
     /// The node is gone, or a file failed after a part of it was sent. The node sees the stream end early.
     pub(super) fn send(self, launch: &Launch, wanted: &Wanted, node: &mut dyn Write) -> io::Result<()> {
-        match self.directory.and_then(|root| {
-            Ok((Collectable::of(launch, wanted, &root, self.started_at)?, path_of(&root), root))
-        }) {
-            Ok((rules, path, root)) => as_user(launch, || {
-                if let (Some(commands), Ok(path)) = (&wanted.test_commands, &path) {
-                    let files = SetupFiles { launch, root: path, rules: &rules };
-                    send(node, &Collected::Setup(files.search(commands)))?;
-                }
-
+        match self
+            .directory
+            .and_then(|root| Ok((Collectable::of(launch, wanted, &root, self.started_at)?, root)))
+        {
+            Ok((rules, root)) => as_user(launch, || {
                 let mut collector = Collector::new(&root, wanted, rules, node);
                 // Reports come first, so that they are kept even if other files exceed a limit.
                 let patterns = wanted.junit.iter().map(|text| (text, true));
@@ -116,6 +108,7 @@ impl WorkingDirectory {
                 match patterns
                     .try_for_each(|(text, junit)| collector.collect(text, junit))
                     .and_then(|()| collector.keep_links())
+                    .and_then(|()| collector.report_missing(&wanted.artifacts))
                 {
                     Ok(()) => Ok(()),
                     Err(Abort::Limit(error)) => send(collector.node, &Collected::Error(error)),
@@ -231,7 +224,7 @@ impl<'a> Collector<'a> {
         let start = pattern.start();
         let mut search = Search { pattern, junit, has_match: false, foreign: None };
         self.search(self.root, "", &start, &mut search)?;
-        if !search.has_match {
+        if !search.has_match && (junit || !search.pattern.is_literal()) {
             send(self.node, &Collected::Notice(format!("warning: `{text}` in {field} matches no file")))?;
         }
         if let Some((count, first)) = search.foreign {
@@ -399,6 +392,7 @@ impl<'a> Collector<'a> {
     /// Links come last, when it is known which files are kept.
     fn keep_links(&mut self) -> Result<(), Abort> {
         let (symlinks, mut entries) = (std::mem::take(&mut self.symlinks), self.sent.len());
+        let mut kept = Vec::new();
         for (path, target) in &symlinks {
             if !leads_to_kept(path, &symlinks, &self.sent) {
                 self.skip(
@@ -412,6 +406,20 @@ impl<'a> Collector<'a> {
             self.list_bytes += artifact::entry_bytes(path) + artifact::entry_bytes(target);
             self.check_list(entries)?;
             send(self.node, &Collected::Link { path: path.clone(), target: target.clone() })?;
+            kept.push(path.clone());
+        }
+        self.sent.extend(kept);
+        Ok(())
+    }
+
+    /// A path without wildcards names a file that the task relies on, whatever has kept it from being sent.
+    fn report_missing(&mut self, patterns: &[String]) -> Result<(), Abort> {
+        let is_missing = |text: &&String| {
+            ArtifactPattern::new(text)
+                .is_ok_and(|it| it.is_literal() && !self.sent.iter().any(|path| it.matches(path)))
+        };
+        if let Some(text) = patterns.iter().find(is_missing) {
+            send(self.node, &Collected::Missing(text.trim_end_matches('/').to_owned()))?;
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ pub(super) fn changed_at(found: &Metadata) -> (i64, i64) {
     (found.ctime(), found.ctime_nsec())
 }
 
-pub(super) fn path_of(directory: &OwnedFd) -> io::Result<PathBuf> {
+fn path_of(directory: &OwnedFd) -> io::Result<PathBuf> {
     std::fs::read_link(format!("/proc/self/fd/{}", directory.as_raw_fd()))
 }
 

@@ -200,7 +200,7 @@ fn file_messages(launch: &Launch, directory: &Path) -> impl Iterator<Item = Guar
     let report = text(Launch::failed_line(directory)).unwrap_or_default();
     let line = crate::script::failed_line(&report).map(GuardianMessage::FailedLine);
     let result = text(Launch::result(directory)).map(GuardianMessage::Result);
-    [items, line, crate::script::hidden_codes(&report), result].into_iter().flatten()
+    [items, line, result].into_iter().flatten()
 }
 
 /// The final message for a program that ended with this status.

@@ -146,6 +146,16 @@ fn the_beginning_of_a_value_is_masked_where_text_was_truncated() {
 }
 
 #[test]
+fn a_result_marks_the_values_that_were_masked_and_no_others() {
+    let result = Some(r#"{"url":"u:hunter22@db","stars":"***","by":{"hunter22":1}}"#.into());
+    let masked = r#"{"by":{"***":{"$masked":1}},"stars":"***","url":{"$masked":"u:***@db"}}"#;
+    assert_eq!(
+        Mask::of(["hunter22"]).finished(AttemptEnd::Succeeded { result }.into()).end,
+        AttemptEnd::Succeeded { result: Some(masked.into()) }
+    );
+}
+
+#[test]
 fn masked_json_stays_json() {
     let mask = Mask::of(["123456", "a&b ü", "{\"user\": \"ann\",\n \"pin\": 7}"]);
     for (text, expected) in [
@@ -155,7 +165,7 @@ fn masked_json_stays_json() {
         (r#"{ "z": 1.50, "a": "\u00fc" }"#, r#"{ "z": 1.50, "a": "\u00fc" }"#),
         ("not JSON: 123456", r#""not JSON: ***""#),
     ] {
-        assert_eq!(mask.json(text.into()), expected);
+        assert_eq!(mask.json(text.into(), |it| it), expected);
     }
 }
 

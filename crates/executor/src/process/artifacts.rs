@@ -105,7 +105,7 @@ pub(super) async fn prepare(
         };
     }
     if is_shard || order.action.junit().is_some() {
-        transcript.watch_runner();
+        transcript.watch_runner(&crate::junit::commands_of(&order.action));
     }
 
     let keeps_files = is_shard || program.wanted().is_some();
@@ -204,7 +204,7 @@ pub(super) async fn receive(
         before(deadline.as_mut(), guardian.read_line(&mut line)).await?;
         match serde_json::from_str(&line).map_err(|_| INTERRUPTED)? {
             Collected::End => return Ok(()),
-            Collected::Setup(setup) => files.note_setup(setup),
+            Collected::Missing(path) => files.missing = Some(path),
             Collected::Notice(notice) => files.note(notice),
             Collected::Error(error) => files.fail(&error),
             Collected::Link { path, target } => files.keep_link(&path, &target),

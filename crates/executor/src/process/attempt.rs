@@ -176,7 +176,6 @@ impl<'a> Attempt<'a> {
             transcript.system("the output pipes stayed open after the program exited");
         }
         transcript.finish();
-        written.note_skipped_work(&order.action, transcript);
         program.explain_exit(last.as_ref(), transcript);
         let items = written.retry_items(order);
         let mut finished =

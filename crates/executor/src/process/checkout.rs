@@ -10,7 +10,6 @@ use escapement_domain::task::action::Action;
 use escapement_domain::workflow::{CheckoutOptions, Workspace};
 use escapement_formats::json::shown;
 use parking_lot::Mutex;
-use rustix::fs::{Mode, OFlags};
 
 use super::workspace::Job;
 use crate::output::Transcript;
@@ -21,7 +20,8 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 const DIGITS_MIN: usize = 7;
 const SHA1_DIGITS: usize = 40;
 const SHA256_DIGITS: usize = 64;
-const POINTER_START: &[u8] = b"version https://git-lfs.github.com/spec/";
+/// The pathspec of the files that Git LFS stores.
+const LARGE_FILES: &str = ":(attr:filter=lfs)";
 
 /// A resolved ref.
 pub(super) struct Revision {
@@ -171,28 +171,34 @@ impl<'a> Checkout<'a> {
 
     async fn fetch_large_files(&self) -> Result<(), AttemptEnd> {
         let CheckoutOptions { lfs, submodules, .. } = self.options();
-        match lfs {
-            Some(true) => {
-                // The filters also turn the files of later commits into pointers, and the hook pushes their content.
-                self.git(&["lfs", "install", "--local"]).await?;
-                self.git(&["lfs", "pull"]).await?;
-                if submodules == Some(true) {
-                    let command = "git lfs install --local && git lfs pull";
-                    self.git(&["submodule", "--quiet", "foreach", "--recursive", command]).await?;
-                }
-            }
-            Some(false) => {}
-            None => {
-                let tracked = self.git(&["ls-files", "--", ":(attr:filter=lfs)"]).await?;
-                if let Some(first) = tracked.iter().find(|path| is_pointer(&self.files.join(path))) {
-                    self.job.transcript.system(format!(
-                        "warning: the files of Git LFS, such as `{}`, are only pointers; `workspace.lfs: true` fetches them",
-                        shown(first)
-                    ));
-                }
-            }
+        let has_submodules = submodules == Some(true);
+        let is_wanted = match lfs {
+            Some(is_wanted) => is_wanted,
+            None => self.has_large_files(has_submodules).await?,
+        };
+        if !is_wanted {
+            return Ok(());
+        }
+
+        // The filters also turn the files of later commits into pointers, and the hook pushes their content.
+        self.git(&["lfs", "install", "--local"]).await?;
+        self.git(&["lfs", "pull"]).await?;
+        if has_submodules {
+            self.in_submodules("git lfs install --local && git lfs pull").await?;
         }
         Ok(())
+    }
+
+    async fn has_large_files(&self, has_submodules: bool) -> Result<bool, AttemptEnd> {
+        let mut tracked = self.git(&["ls-files", "--", LARGE_FILES]).await?;
+        if has_submodules {
+            tracked.extend(self.in_submodules(&format!("git ls-files -- '{LARGE_FILES}'")).await?);
+        }
+        Ok(!tracked.is_empty())
+    }
+
+    async fn in_submodules(&self, command: &str) -> Result<Vec<String>, AttemptEnd> {
+        self.git(&["submodule", "--quiet", "foreach", "--recursive", command]).await
     }
 
     /// Explains why git could not sign in, from its errors and those of ssh.
@@ -214,7 +220,7 @@ impl<'a> Checkout<'a> {
         } else if has("Permission denied (") {
             "the server refused the keys of the job's user; `workspace.ssh_key` gives git another"
         } else if has("'lfs' is not a git command") {
-            "`workspace.lfs` needs git-lfs on the PATH of this host"
+            "the files of Git LFS need git-lfs on the PATH of this host; `workspace.lfs: false` leaves them as pointers"
         } else if self.job.context.rules.files.sandbox.as_ref().is_some_and(|sandbox| !sandbox.network) {
             "execution.sandbox of this host allows no network"
         } else {
@@ -259,15 +265,6 @@ impl<'a> Checkout<'a> {
             .job
             .fail(failure.class, format!("cannot check out {}: git {}: {cause}", self.url, arguments[0])))
     }
-}
-
-/// Whether a file has a pointer of Git LFS in place of its content.
-fn is_pointer(path: &Path) -> bool {
-    // The job's user may have replaced it with a link or a pipe.
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let mut start = [0; POINTER_START.len()];
-    rustix::fs::open(path, flags, Mode::empty()).and_then(|file| rustix::io::read(file, &mut start)).is_ok()
-        && start == POINTER_START
 }
 
 /// Finds a ref in the output of `ls-remote --symref`, which also has all refs that end in its name. A branch precedes a tag.

@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 
 use super::super::junit::{Engine, RetryItems};
@@ -63,7 +62,6 @@ impl Written {
                 let is_own = order.action.extension().uses.as_ref().is_none_or(|uses| uses.contains('/'));
                 self.failed_line = is_own.then_some(line);
             }
-            Some(GuardianMessage::HiddenCodes(pipeline, xargs)) => transcript.note_codes(&pipeline, xargs),
             last => return ControlFlow::Break(last),
         }
         ControlFlow::Continue(())
@@ -74,24 +72,6 @@ impl Written {
             given: order.retry_items.as_deref(),
             are_named_by_engine: self.failed_items.is_some(),
             engine: Engine::Program,
-        }
-    }
-
-    /// A quarantine excuses a failed test, but not the tests and commands that its failure has kept from running.
-    pub(super) fn note_skipped_work(&self, action: &Action, transcript: &Transcript) {
-        if action.junit().is_none() {
-            return;
-        }
-
-        if let Some(option) = crate::junit::fail_fast_option_in(&crate::junit::commands_of(action)) {
-            transcript
-                .note_stop(&format!("`{option}` stops the runner at its first failure; remove that option"));
-        }
-        if crate::junit::may_skip_commands(action, self.failed_line) {
-            transcript.note_incomplete(
-                "the commands after the runner did not run; move them to a later step, and give the runner the last \
-                 line of a `script`",
-            );
         }
     }
 

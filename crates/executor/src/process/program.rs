@@ -108,7 +108,6 @@ impl<'a> Program<'a> {
         (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {
             artifacts: artifacts.clone(),
             junit: junit.clone(),
-            test_commands: junit.as_ref().map(|_| crate::junit::commands_of(&self.order.action)),
             bytes_max,
             is_shell_allowed: self.rules.policy.allows_shell(),
         })
@@ -264,7 +263,7 @@ impl<'a> Program<'a> {
             if script.interpreter == InterpreterSource::Default {
                 launch.args.extend(script::BASH_OPTIONS.map(String::from));
             }
-            script::write(script, self.directory, seen_as, action.junit.is_some())?;
+            script::write(script, self.directory, seen_as)?;
             let mut file = Launch::script(seen_as);
             if let Some(workspace) = self.workspace.filter(|_| script::imports_beside_itself(&action.program))
             {

@@ -19,16 +19,11 @@ pub(super) fn find<'a>(reference: ValueReference<'_>, document: &'a Json) -> Res
     let whole = shown(reference.text());
     let path = reference.path().ok_or_else(|| format!("`{whole}` is not a valid reference"))?;
     let mut value = document;
-    let mut is_truncated = false;
+    reference.check_unaltered(document)?;
     for (depth, name) in path.iter().enumerate() {
-        is_truncated |= *name == "body" && value.field("truncated").is_some();
         value = child(value, name).ok_or_else(|| {
             let parent = shown(&path[..depth].join("."));
             let reason = match value {
-                Json::Text(_) if is_truncated => {
-                    ", which is text, because the response was too long for a result; fetch it in a script"
-                        .into()
-                }
                 Json::Object(fields) if (1..=LISTED_MAX).contains(&fields.len()) => {
                     let names: Vec<String> = fields.keys().map(|name| shown(name)).collect();
                     format!("; it has {}", names.join(", "))

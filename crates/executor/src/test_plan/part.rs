@@ -25,8 +25,7 @@ pub(crate) struct Part {
 pub(crate) struct Coverage {
     /// Why the shard must fail.
     pub(crate) problem: Option<String>,
-    /// Whether other shards have names, and whether those have recorded cases.
-    pub(crate) has_other_names: bool,
+    /// Whether the names of other shards have recorded cases.
     pub(crate) has_other_cases: bool,
 }
 
@@ -48,8 +47,7 @@ impl Part {
             });
         }
         // The runner may have been told to leave out a quarantined case.
-        let recorded = expectations.expected.iter().chain(&expectations.formerly);
-        for case in recorded.filter(|case| !expectations.quarantined.contains(case)) {
+        for case in expectations.expected.iter().filter(|case| !expectations.quarantined.contains(case)) {
             if let Some(name) = owners.of(case) {
                 names[name].has_recorded_cases = true;
             }
@@ -60,10 +58,6 @@ impl Part {
             }
         }
         Self { owners, names, knows_earlier: !expectations.earlier.is_empty() }
-    }
-
-    pub(super) fn contains(&self, full_name: &str) -> bool {
-        self.owners.of(full_name).is_some_and(|name| self.names[name].is_own)
     }
 
     /// The milliseconds of its names that the durations of their cases do not show: the rest of a suite's own time, which
@@ -128,7 +122,6 @@ impl Part {
             }
         }
 
-        coverage.has_other_names = others > 0;
         coverage.problem = if has_run && others == self.names.len() {
             Some("this shard got no tests, and ran some: a runner without names runs everything, so use `xargs -r`".into())
         } else if 2 * foreign.len() > others {

@@ -1,7 +1,7 @@
 //! Serves `escapement tests quarantined` to a running program.
 //!
 //! Every response is written before the program starts, and the script only prints one. It reports its call through a
-//! named pipe, because the program's exit code then stands as it is.
+//! named pipe, because the selection decides which cases a retry must repeat.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -32,8 +32,7 @@ impl Calls {
         };
         write_plugin(&expectations.quarantined, &write)?;
 
-        let known =
-            Vec::from_iter(expectations.expected.iter().chain(&expectations.formerly).map(String::as_str));
+        let known = Vec::from_iter(expectations.expected.iter().map(String::as_str));
         for (name, runner) in Runner::ALL {
             for (mode, is_only) in [("without", false), ("only", true)] {
                 let arguments = runner.arguments(&expectations.quarantined, &known, is_only, seen_as);

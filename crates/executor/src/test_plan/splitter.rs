@@ -83,7 +83,7 @@ pub(super) struct Division {
     pub(super) assigned: Option<Part>,
 }
 
-/// Divides a list, and narrows the plan's expectations to the part of the shard `index`, from 1.
+/// Divides a list for the shard `index`, from 1.
 pub(super) fn divide(
     list: &str,
     plan: &mut TestPlan,
@@ -124,11 +124,6 @@ pub(super) fn divide(
         plan.expectations.earlier.clear();
     }
     let assigned = Part::new(owners, &names, &is_own, &plan.expectations);
-    if count > 1 {
-        for cases in [&mut plan.expectations.expected, &mut plan.expectations.formerly] {
-            cases.retain(|case| assigned.contains(case));
-        }
-    }
 
     let mut part = String::new();
     let mut millis = 0;
@@ -246,7 +241,7 @@ impl Splitter {
     /// Notes what the program has asked `tests quarantined` for. Call it when the program has ended.
     pub(crate) fn note_selection(&mut self, transcript: &Transcript) {
         self.selection = self.calls.take().and_then(Calls::selection);
-        transcript.note_selection(self.selection);
+        transcript.note_selection(self.selection, self.is_idle());
     }
 
     /// Responds to calls until it is dropped.
@@ -301,16 +296,9 @@ impl Splitter {
         action: &Action,
         transcript: &Transcript,
     ) {
-        let mut expectations = std::mem::take(&mut self.plan.expectations);
-        let shard = shard_of(action);
-        if self.division.is_none() && shard.is_some_and(|(_, count)| count > 1) {
-            // Only the runner knows its part.
-            expectations.expected.clear();
-            expectations.formerly.clear();
-        }
-        files.expect(expectations);
+        files.expect(std::mem::take(&mut self.plan.expectations));
 
-        let Some(division) = self.division.as_mut().filter(|_| shard.is_some()) else { return };
+        let Some(division) = self.division.as_mut().filter(|_| shard_of(action).is_some()) else { return };
         files.part = division.assigned.take();
         if !artifact::fits(&[files.kept(), &[Artifact::link(RECEIPT_PATH, "-")]].concat()) {
             return files.fail("cannot keep the division of the tests: the attempt has too many artifacts");

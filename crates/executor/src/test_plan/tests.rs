@@ -50,16 +50,6 @@ fn each_name_is_in_one_shard_in_whatever_order_it_is_listed() {
 }
 
 #[test]
-fn a_shard_expects_only_the_cases_of_its_part() {
-    let durations = vec![("a::t".into(), 10), ("b::t".into(), 90), ("c::t".into(), 20)];
-    let mut plan = TestPlan { durations, ..TestPlan::default() };
-    plan.expectations.expected = ["a::t", "b::t", "c::t", "gone::t"].map(String::from).into();
-
-    assert_eq!(divide("c.py\nb.py\na.py", &mut plan, 2, 2).unwrap().part, "c.py\na.py\n");
-    assert_eq!(plan.expectations.expected, ["a::t", "c::t"]);
-}
-
-#[test]
 fn exchanges_repair_the_worst_case_of_the_greedy_division() {
     // Without them, the slowest shard takes 15. The best possible is 12.
     let weights = [7, 7, 6, 6, 5, 5, 4, 4, 4];

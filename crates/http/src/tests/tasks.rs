@@ -44,9 +44,17 @@ async fn a_task_is_returned_in_the_documented_shape() {
         "next_fire_at": "2026-03-02T01:00:00.000Z", "last_execution": null
     });
     // More fields would exceed the recursion limit of `json!`.
-    for field in
-        ["title", "workspace", "hosts", "lost_after", "offline", "per_key", "delete_after", "keep_executions"]
-    {
+    for field in [
+        "title",
+        "workspace",
+        "hosts",
+        "lost_after",
+        "offline",
+        "per_key",
+        "delete_after",
+        "keep_executions",
+        "keep_artifacts",
+    ] {
         expected[field] = json!(null);
     }
     assert_eq!(task, expected);

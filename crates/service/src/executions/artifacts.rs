@@ -13,6 +13,7 @@ use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::record::Hash;
+use escapement_domain::timestamp::Timestamp;
 use escapement_executor::retry_input;
 use escapement_formats::json::shown;
 use futures::stream::{self, BoxStream};
@@ -52,6 +53,8 @@ pub struct ArtifactView {
     pub node: NodeId,
     /// The attempt.
     pub key: ArtifactKey,
+    /// When it expires. Only a listing has it.
+    pub expires_at: Option<Timestamp>,
     /// The position of its first byte among those of the attempt.
     offset: u64,
     /// Its place in a listing.
@@ -133,6 +136,7 @@ impl ArtifactView {
                 matrix: None,
                 node,
                 key,
+                expires_at: None,
                 offset,
                 cursor,
             }
@@ -221,6 +225,7 @@ impl<'a> ExecutionService<'a> {
         let row = self.execution(caller, id).await?;
         let mut items: Vec<ArtifactView> = Vec::new();
         let mut files_of_call = 0;
+        let retention = self.gateway.copier.retention().map(|node| self.artifact_retention(node.artifacts));
 
         for member in &self.tree_of(&row, caller).await?.members {
             if !member.is_called {
@@ -240,6 +245,8 @@ impl<'a> ExecutionService<'a> {
                     if items.len() == query.limit {
                         return Ok(ArtifactPage { next: items.last().map(|last| last.cursor), items });
                     }
+                    let keep = retention.as_ref().map(|it| it.of_execution(&member.row)).transpose()?;
+                    view.expires_at = attempt.finished_at.zip(keep).map(|(at, keep)| at.plus(keep));
                     items.push(view);
                 }
             }

@@ -1,6 +1,7 @@
 //! Executions, their attempts and their output.
 
 pub mod artifact_exchange;
+pub mod artifact_retention;
 pub mod artifacts;
 pub mod bulk;
 mod bulk_batches;

@@ -239,10 +239,8 @@ fn add_history(plan: &mut TestPlan, history: &History, place: &Place, is_shard: 
                 case.outcome(*record)
                     .is_some_and(|it| matches!(it.status, CaseStatus::Passed | CaseStatus::Failed))
             };
-            match recent.iter().position(has_run) {
-                Some(0) => plan.expectations.expected.push(case.full_name.to_string()),
-                Some(_) => plan.expectations.formerly.push(case.full_name.to_string()),
-                None => {}
+            if recent.iter().any(has_run) {
+                plan.expectations.expected.push(case.full_name.to_string());
             }
         }
     }

@@ -5,6 +5,7 @@ use escapement_domain::event::{Event, RequeueCause};
 use escapement_domain::execution::state::Holder;
 use escapement_domain::extension::EventExtension;
 use escapement_domain::record::Record;
+use escapement_domain::task::sealed::Sealed;
 
 use super::edits::{alter, drop_all, duplicate_where, later};
 use super::{Alteration, assert_detected};
@@ -42,7 +43,14 @@ const TIMERS: [Alteration; 5] = [
     }),
 ];
 
-const WORKFLOWS: [Alteration; 3] = [
+const WORKFLOWS: [Alteration; 4] = [
+    ("watermark", "runs read values from results that were cut", |evidence| {
+        alter(evidence, |record| {
+            let Event::TaskCompleted { result: Some(result), .. } = &mut record.event else { return false };
+            *result = Sealed::in_clear(br#"{"last":{"$truncated":""}}"#.to_vec());
+            true
+        })
+    }),
     ("members", "an attempt starts without a member", |evidence| drop_all(evidence, is_assignment)),
     ("members", "a member is assigned while it is in use", |evidence| {
         duplicate_where(evidence, is_assignment)

@@ -2,10 +2,11 @@
 //!
 //! - *trigger-values*: a run has the values of its instant's schedule, or of the first trigger that its event matches.
 //! - *watermark*: a run starts with the last value that a successful run returned, and keeps it in retries. Backfills and
-//!   retries of older runs do not count. No two runs of a load overlap.
+//!   retries of older runs do not count. No two runs of a load overlap. A value that was cut is passed on as cut.
 
 use std::collections::BTreeMap;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::Occurrence;
@@ -20,12 +21,16 @@ use crate::workflows::LOAD_PERIOD_MS;
 
 /// The default of both parameters.
 const DEFAULT: i64 = -1;
+/// Stands for a value that was cut.
+const CUT: i64 = -2;
 
 #[derive(Default)]
 pub(super) struct LoadChecker {
     loads: BTreeMap<TaskId, Load>,
     /// The position of the trigger that each event matches.
     events: BTreeMap<CommandId, i64>,
+    /// The adopted format version.
+    format: u8,
 }
 
 #[derive(Default)]
@@ -49,7 +54,12 @@ struct Run {
 }
 
 fn number(object: Option<&Sealed>, name: &str) -> Option<i64> {
-    by_name(object).get(name)?.to_string().trim_end_matches(".0").parse().ok()
+    let value = by_name(object).remove(name)?;
+    if value.field("$truncated").is_some() {
+        return Some(CUT);
+    }
+    let number = value.field("n").unwrap_or(&value);
+    number.to_string().trim_end_matches(".0").parse().ok()
 }
 
 fn parameter(binding: Option<&Binding>, name: &str) -> Option<i64> {
@@ -64,6 +74,7 @@ impl LoadChecker {
             {
                 self.loads.insert(*task, Load::default());
             }
+            Event::FormatAdopted(version, _) => self.format = *version,
             Event::EventPublished { event, payload, .. } => {
                 self.events
                     .insert(*event, if number(Some(payload), FILTER_FIELD.0) == Some(0) { 2 } else { 3 });
@@ -72,7 +83,7 @@ impl LoadChecker {
         }
         let Some(load) = event.task().and_then(|task| self.loads.get_mut(&task)) else { return Ok(()) };
         let Some(id) = event.execution() else { return Ok(()) };
-        load.read(id, event)?;
+        load.read(id, event, self.format)?;
 
         let (Event::TaskScheduled { occurrence, binding, .. }
         | Event::TaskSkipped { occurrence, binding, .. }) = event
@@ -93,7 +104,7 @@ impl LoadChecker {
 }
 
 impl Load {
-    fn read(&mut self, id: ExecutionId, event: &Event) -> Checked {
+    fn read(&mut self, id: ExecutionId, event: &Event, format: u8) -> Checked {
         match event {
             Event::TaskScheduled { occurrence: Occurrence::Step { run, step: 0, .. }, .. } => {
                 self.sources.remove(run);
@@ -156,7 +167,8 @@ impl Load {
                 });
             }
             Event::TaskCompleted { .. } if self.last_started == Some(id) => {
-                self.watermark = run.returned.or(self.watermark)
+                let counts = |value: &i64| *value != CUT || Capability::AlteredValues.is_in(format);
+                self.watermark = run.returned.filter(counts).or(self.watermark);
             }
             _ => {}
         }

@@ -124,3 +124,12 @@ fn retries_and_backfills_wait_for_a_running_load() {
         finish(&mut world, since, r#"{"last":9}"#);
     }
 }
+
+#[test]
+fn a_result_that_was_cut_does_not_leave_the_watermark_where_it_was() {
+    let mut world = loaded();
+    start(&mut world);
+    finish(&mut world, 5, r#"{"$truncated":"{\"last\":6"}"#);
+    start(&mut world);
+    assert_eq!(world.only_open().parameters(), Some(r#"{"since":{"$truncated":null}}"#));
+}

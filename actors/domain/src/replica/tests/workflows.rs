@@ -1,5 +1,6 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
+mod altered_values;
 mod bounds;
 mod holds;
 mod joins;

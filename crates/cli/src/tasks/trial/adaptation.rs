@@ -27,13 +27,14 @@ use crate::tasks::files::setting::{Setting, SettingKind};
 use crate::tasks::files::{Definitions, Manifest};
 
 /// Fields that decide when a task starts, who is notified, and what outlives a node.
-const DROPPED_FIELDS: [&str; 13] = [
+const DROPPED_FIELDS: [&str; 14] = [
     "calendars",
     "deadline",
     "delete_after",
     "end_at",
     "jitter",
     "keep_executions",
+    "keep_artifacts",
     "lost_after",
     "max_runs",
     "misfire",

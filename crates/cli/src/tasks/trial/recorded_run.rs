@@ -23,9 +23,6 @@ use crate::executions::artifact::{download, listed_path};
 use crate::executions::execution_ref::ExecutionRef;
 use crate::tasks::task_run::has_ended;
 
-/// What a node stores in place of a secret.
-const MASK: &str = "***";
-
 /// A run in the cluster.
 pub(super) struct RecordedRun {
     client: Client,
@@ -93,11 +90,6 @@ impl RecordedRun {
                 ));
                 continue;
             }
-            if value.to_string().contains(MASK) {
-                self.warn(&format!(
-                    "a secret is masked as {MASK} in its parameter `{name}`; --param replaces it"
-                ));
-            }
             values.insert(name, value);
         }
     }
@@ -125,10 +117,6 @@ impl RecordedRun {
                 continue;
             }
 
-            let mut results = step.executions.iter().filter_map(|execution| execution.result.as_ref());
-            if results.any(|result| result.get().contains(MASK)) {
-                self.warn(&format!("a secret is masked as {MASK} in the result of `{name}`"));
-            }
             steps.insert((*name).to_owned(), step);
         }
 

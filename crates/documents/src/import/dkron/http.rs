@@ -62,24 +62,22 @@ fn headers(source: Entry<'_>) -> Headers {
     headers
 }
 
-/// Dkron sends the body as it is. A task does that only if its content type is not JSON.
+/// Dkron sends the body as it is.
 fn body(source: Entry<'_>, headers: &mut Headers) -> Option<Value> {
     let text = source.text()?;
     let declared = headers.get("content-type").map(|(_, value)| value.to_ascii_lowercase());
     let media_type = declared.as_deref().map(|value| value.split(';').next().unwrap_or(value).trim());
     let is_json =
         media_type.map(|name| matches!(name, "application/json" | "text/json") || name.ends_with("+json"));
-    match (is_json, serde_json::from_str::<Value>(text).ok().filter(|value| !value.is_null())) {
+    match (is_json, serde_json::from_str::<Value>(text).ok()) {
         (Some(false), _) => {}
-        (_, Some(value)) if !has_inexact_number(text) => return Some(value),
-        (Some(true), Some(_)) => {
-            headers.insert("content-type".into(), ("Content-Type".into(), "application/x-json".into()));
-            source.differs(
-                "has a number that would be rounded as JSON, so it is sent unchanged as `application/x-json`",
-            );
+        (_, Some(value)) if (value.is_object() || value.is_array()) && !has_inexact_number(text) => {
+            return Some(value);
         }
+        (_, Some(_)) => {}
         (Some(true), None) => {
-            source.differs("is not the JSON that its content type declares, and is sent as a JSON string");
+            headers.insert("content-type".into(), ("Content-Type".into(), "text/plain".into()));
+            source.differs("is not the JSON that its content type declares, and is sent as `text/plain`");
         }
         (None, _) => {
             headers.insert("content-type".into(), ("Content-Type".into(), "text/plain".into()));

@@ -63,11 +63,11 @@ fn an_http_body_is_sent_as_dkron_sends_it() {
     for (headers, body, expected_headers, expected_body) in [
         (r#"["X-A: b", "x-a: c"]"#, r#"{"n":1}"#, json!({ "x-a": "c" }), json!({ "n": 1 })),
         (r#"["Content-Type: text/csv"]"#, "1", json!({ "Content-Type": "text/csv" }), json!("1")),
-        ("[]", long, json!({ "Content-Type": "text/plain" }), json!(long)),
+        ("[]", long, Value::Null, json!(long)),
         (
             r#"["Content-Type: application/json"]"#,
             long,
-            json!({ "Content-Type": "application/x-json" }),
+            json!({ "Content-Type": "application/json" }),
             json!(long),
         ),
         ("[]", r#"["12345678901234567890123"]"#, Value::Null, json!(["12345678901234567890123"])),

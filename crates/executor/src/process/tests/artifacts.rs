@@ -151,6 +151,25 @@ async fn matching_files_are_kept_once_with_their_digests() {
 }
 
 #[tokio::test]
+async fn a_path_without_wildcards_must_have_a_file() {
+    for script in [":", "mkdir dump", "mkfifo dump"] {
+        let finished = Scenario::new().run(keeping(&["dump", "log"], &format!("echo > log; {script}"))).await;
+        assert!(error_of(&finished).contains("`dump` in artifacts has no file"), "{script}: {finished:?}");
+        assert_eq!(paths(&finished), ["log"]);
+    }
+    let linked = Scenario::new().run(keeping(&["dump*", "log", "last"], "echo > log; ln -s log last")).await;
+    assert_eq!(linked.end, exit(0));
+}
+
+#[tokio::test]
+async fn a_missing_artifact_does_not_hide_the_failed_cases() {
+    let script = "echo '<testsuite><testcase name=\"a\"><failure/></testcase></testsuite>' > r.xml; exit 1";
+    let action = ProcessAction { junit: Some("r.xml".into()), ..keeping(&["coverage"], script) };
+    let AttemptEnd::Failed(failure) = Scenario::new().run(action).await.end else { panic!("it succeeded") };
+    assert_eq!(failure.failed_items.as_deref().map(str::trim_end), Some(r#"["a"]"#));
+}
+
+#[tokio::test]
 async fn an_attempt_that_fails_or_times_out_keeps_its_files_and_its_error() {
     let failed =
         Scenario::new().run(keeping(&["log", "big"], "echo > log; truncate -s 2M big; exit 3")).await;

@@ -45,6 +45,11 @@ pub(crate) struct CopierState {
 }
 
 impl CopierState {
+    /// How long this node keeps files, once it runs.
+    pub(crate) fn retention(&self) -> Option<FileRetention> {
+        self.retention.get().copied()
+    }
+
     /// Notes the artifacts that an entry has recorded, and whether a tenant has arrived with its files.
     pub(crate) fn follow(&self, applied: &Applied) {
         for record in applied.records.iter().filter(|_| self.retention.get().is_some()) {

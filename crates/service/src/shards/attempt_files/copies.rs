@@ -16,6 +16,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{OutputOrigin, total_bytes, uploads_output};
+use crate::executions::artifact_retention::ArtifactRetention;
 use crate::read_models::{AttemptRow, ExecutionRow};
 use crate::shards::ShardService;
 use crate::tasks::uploads::{upload_key, uploads_of};
@@ -28,7 +29,7 @@ const FILES_PER_REQUEST: usize = 1_024;
 pub struct FileRetention {
     /// `execution.keep_output`.
     pub output: Span,
-    /// `execution.keep_artifacts`.
+    /// `execution.keep_artifacts`, for the tasks without a period of their own.
     pub artifacts: Span,
 }
 
@@ -74,6 +75,7 @@ impl File {
 pub(super) struct CopyCheck<'a> {
     service: ShardService<'a>,
     retention: FileRetention,
+    artifact_retention: ArtifactRetention,
     /// The members that respond.
     pub(super) nodes: Vec<NodeId>,
     /// Only the files that no node but this one has are copied.
@@ -89,7 +91,8 @@ impl<'a> CopyCheck<'a> {
         let outputs = &service.deps.outputs;
         let probe = async |node| outputs.extents(node, Vec::new(), false).await.map(|_| node);
         let nodes = join_all(outputs.nodes().into_iter().map(probe)).await.into_iter().flatten().collect();
-        Self { service, retention, nodes, leaving: None, damaged: None, copied: 0 }
+        let artifact_retention = service.execution_service().artifact_retention(retention.artifacts);
+        Self { service, retention, artifact_retention, nodes, leaving: None, damaged: None, copied: 0 }
     }
 
     /// Copies the files of these executions that only one node has.
@@ -149,7 +152,10 @@ impl<'a> CopyCheck<'a> {
         }
 
         let bytes = total_bytes(&attempt.artifacts);
-        if bytes > 0 && (is_kept(self.retention.artifacts) || self.is_in_open_run(row)) {
+        if bytes > 0
+            && (self.artifact_retention.of_execution(row).ok().is_none_or(is_kept)
+                || self.is_in_open_run(row))
+        {
             let copy = StoredFile::Artifacts(key, bytes);
             files.push(File { key, home: attempt.artifact_node().map(|node| (node, copy)), copy });
         }

@@ -249,13 +249,14 @@ impl ApplyContext<'_> {
         }
 
         let declared = task.definition.open_definition().map(|it| it.parameters).unwrap_or_default();
+        let refuses_altered = self.replica.supports(Capability::AlteredValues);
         let (mut values, mut bytes_left) = (std::collections::BTreeMap::new(), PARAMETER_VALUES_BYTES_MAX);
         for (name, text) in &call.parameters {
             if !declared.contains_key(name) {
                 return Err(format!("the called task has no parameter `{name}`"));
             }
             let mut value = Json::parse(text).unwrap_or_else(Json::null);
-            template::substitute(&mut value, &document, &mut bytes_left)
+            template::substitute(&mut value, &document, &mut bytes_left, refuses_altered)
                 .map_err(|error| self.unpassable(step, name, error))?;
             values.insert(name.clone(), value);
         }
@@ -268,6 +269,7 @@ impl ApplyContext<'_> {
             SubstitutionError::Missing(reference) => {
                 (format!("`{{{{{reference}}}}}` has no value"), Some(reference))
             }
+            SubstitutionError::Altered(error) => return error,
             SubstitutionError::TooLong => {
                 (format!("the values exceed {PARAMETER_VALUES_BYTES_MAX} bytes"), None)
             }

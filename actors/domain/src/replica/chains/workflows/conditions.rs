@@ -5,17 +5,27 @@
 
 use super::moves::position;
 use super::run::WorkflowRun;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::execution::state::Status;
 use crate::expression::Expression;
 use crate::extension::SkipReasonExtension;
-use crate::json::Json;
+use crate::json::{Alteration, Json};
 use crate::planted::{self, Bug, Defect};
+use crate::replica::Replica;
 use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::listening::has_values;
 use crate::task::trigger::AfterCondition;
 use crate::workflow::{PlannedStep, When};
+
+/// Checks that a step's `if` does not depend on a value that was masked or cut.
+fn check_condition(planned: &PlannedStep, values: &Json) -> Result<(), String> {
+    match &planned.step.extension.expression {
+        Some(expression) => expression.check_unaltered(values),
+        None => planned.step.condition.keys().try_for_each(|pointer| Alteration::check(values, pointer)),
+    }
+}
 
 impl WorkflowRun {
     pub(super) fn allows_failure(&self, step: usize) -> bool {
@@ -45,7 +55,12 @@ impl WorkflowRun {
     ///
     /// # Errors
     /// The reason why its expression has no value. The step then fails.
-    pub(super) fn reason_to_skip(&self, step: usize, values: &Json) -> Result<Option<SkipReason>, String> {
+    pub(super) fn reason_to_skip(
+        &self,
+        step: usize,
+        values: &Json,
+        replica: &Replica,
+    ) -> Result<Option<SkipReason>, String> {
         let planned = &self.plan.steps[step];
         if self.stops(planned) {
             return Ok(Some(SkipReason::RunStopped { since: Since }));
@@ -73,6 +88,9 @@ impl WorkflowRun {
             return Ok(Some(reason));
         }
 
+        if replica.supports(Capability::AlteredValues) {
+            check_condition(planned, values).map_err(|error| format!("if: {error}"))?;
+        }
         if let Some(expression) = &planned.step.extension.expression {
             let explanation = expression.refute(values).map_err(|error| format!("if: {error}"))?;
             let reason = explanation.map(|it| SkipReasonExtension::ExpressionFalse(it.into(), Since));

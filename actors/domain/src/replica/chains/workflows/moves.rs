@@ -199,7 +199,7 @@ impl Decider<'_, '_> {
             Ok(values) => values,
             Err(error) => return self.failed(step, None, error),
         };
-        match self.run.reason_to_skip(step, &values) {
+        match self.run.reason_to_skip(step, &values, self.context.replica) {
             Ok(None) => {}
             Ok(Some(reason)) => return vec![self.skipped(step, None, reason)],
             Err(error) => return self.failed(step, None, error),
@@ -217,6 +217,9 @@ impl Decider<'_, '_> {
         }
         if planned.step.wait().is_some() {
             return vec![self.scheduled(step, None, true)];
+        }
+        if let Err(error) = self.context.check_axes(planned, &values) {
+            return self.failed(step, None, error);
         }
         let matrix = match &planned.each_host {
             Some(hosts) => self.matrix_of_hosts(step, hosts),
@@ -303,7 +306,7 @@ impl Decider<'_, '_> {
                 Json::Object([("host".into(), Json::Text(host.to_string()))].into()),
             );
         }
-        match run.reason_to_skip(step, &values) {
+        match run.reason_to_skip(step, &values, self.context.replica) {
             // A call is never queued, so it cannot wait.
             Ok(None) if absence.is_some() && run.plan.steps[step].step.call().is_some() => {
                 let execution = self.identify(step, Some(item)).0;

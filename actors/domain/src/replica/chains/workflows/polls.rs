@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::capability::Capability;
 use crate::event::{AttemptEnded, Event, GiveUpCause};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
@@ -35,6 +36,11 @@ impl ApplyContext<'_> {
         let fatal = match &poll.fail_if {
             _ if compared.is_none() => {
                 Some(format!("`until` and `fail_if` compare more than {COMPARED_BYTES_MAX} bytes of values"))
+            }
+            _ if self.replica.supports(Capability::AlteredValues)
+                && let Err(error) = expressions.iter().try_for_each(|it| it.check_unaltered(&values)) =>
+            {
+                Some(format!("poll: {error}"))
             }
             Some(it) if it.evaluate(&values) == Ok(true) => {
                 Some(format!("`fail_if` holds: {}", it.explain(&values)))

@@ -7,7 +7,7 @@ use super::run::{StepState, WorkflowRun};
 use crate::capability::Capability;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::expression::Expression;
-use crate::json::{Json, quoted};
+use crate::json::{Alteration, Json, quoted};
 use crate::limits::{COMPARED_BYTES_MAX, READ_RESULTS_BYTES_MAX, RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
@@ -141,6 +141,19 @@ impl ApplyContext<'_> {
                  {COMPARED_BYTES_MAX} bytes of values; let an earlier step search the data and return the answer"
             )),
         }
+    }
+
+    /// Checks that a step's matrix takes no value that was masked or cut.
+    pub(super) fn check_axes(&self, planned: &PlannedStep, values: &Json) -> Result<(), String> {
+        if !self.replica.supports(Capability::AlteredValues) {
+            return Ok(());
+        }
+        planned.step.matrix.values().try_for_each(|axis| match axis {
+            Axis::From(pointer) => {
+                Alteration::check(values, pointer).map_err(|error| format!("matrix: {error}"))
+            }
+            Axis::Values(_) => Ok(()),
+        })
     }
 
     /// It reads the results of all steps that are referred to, and charges an estimate.
