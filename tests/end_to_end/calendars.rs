@@ -177,6 +177,8 @@ fn a_freeze_and_a_hold_outlast_an_unchanged_file() {
     let apply = |flags: &[&str]| {
         run_cli(&api, &[&["apply", "-f", "-"], flags].concat(), Some(&file.to_string())).expect(0)
     };
+    // The same apply enforces the calendar, and gives it to a task without a schedule.
+    run_cli(&api, &["apply", "-f", "-"], Some("calendars: [{name: freeze, days: [12-25]}]")).expect(0);
     apply(&[]);
     assert!(run_cli(&api, &["task", "run", "deploy"], None).expect(1).err.contains("`freeze`"));
     assert!(cli("task list").contains("frozen"));

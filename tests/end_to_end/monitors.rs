@@ -340,7 +340,8 @@ fn options_and_commands_that_do_not_apply_are_explained() {
         run_cli(&api, &[&["task", "create", options[1], "--monitor"], options].concat(), None).expect(0).err
     };
     assert!(warnings(&["--timeout", "300s"]).contains("warning: --timeout 5m is the default"));
-    assert!(warnings(&["--retry", "3"]).contains("warning: /retry: has no effect"));
+    let retried = run_cli(&api, &["task", "create", "retried", "--monitor", "--retry", "3"], None).expect(1);
+    assert!(retried.err.contains("is never retried"), "{retried:?}");
     assert!(!warnings(&["--timeout", "6m"]).contains("warning"));
     api.create(&noop("ordinary", &manual()));
     for verb in ["url", "show"] {

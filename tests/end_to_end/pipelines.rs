@@ -171,10 +171,10 @@ fn apply_shows_what_changes_and_warns_of_what_cannot_work() {
         format!(
             "hooks: [{{name: ci, verify: none, event: push}}]\ntasks:\n- name: release\n  trigger: {{type: event, name: push}}\n  steps:\n    \
              gate: {{approval: {{not_requester: true}}}}\n    \
-             undo: {{needs: [gate], when: failed, action: {{type: http, url: 'https://a.example/{path}', headers: {{Authorization: {token}}}}}}}\n"
+             undo: {{needs: [gate], action: {{type: http, url: 'https://a.example/{path}', headers: {{Authorization: {token}}}}}}}\n"
         )
     };
-    assert_has(&apply(&api, &tasks("old", "made-up-1"), &[], 0), &["can never run", "has no `sender`"]);
+    assert_has(&apply(&api, &tasks("old", "made-up-1"), &[], 0), &["has no `sender`"]);
     let report = apply(&api, &tasks("new", "made-up-2"), &["--dry-run"], 0);
     assert_has(&report, &["undo:", "url: https://a.example/old", "url: https://a.example/new"]);
     assert!(!report.contains("made-up") && !report.contains(" gate:\n"), "{report}");

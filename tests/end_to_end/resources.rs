@@ -100,11 +100,6 @@ fn each_run_keeps_one_member_of_a_pool_through_its_steps() {
     let refused = run_cli(&api, &["pool", "put", "staging", "--capacity", "3"], None).expect(1);
     assert!(refused.err.contains("number of its members"), "{refused:?}");
 
-    cli(&api, "pool put plain --capacity 1");
-    let file = "{name: other, resources: {plain: 1}, script: 'ls /srv/$ESCAPEMENT_RUN_MEMBER_PLAIN'}";
-    let applied = run_cli(&api, &["apply", "-f", "-"], Some(file)).expect(0);
-    assert!(format!("{applied:?}").contains("has no `members`"), "{applied:?}");
-
     cli(&api, "pool put a-b --members x");
     let refused = run_cli(&api, &["pool", "put", "a_b", "--members", "y"], None).expect(1);
     assert!(refused.err.contains("share the variable `ESCAPEMENT_RUN_MEMBER_A_B`"), "{refused:?}");

@@ -89,9 +89,8 @@ fn an_input_names_a_predecessor() {
     }
     let created = api.create(&deploy("ci~1build"));
     assert_eq!(created["inputs"]["/number"], format!("/tasks/{build}/result"));
-    assert!(!created.to_string().contains("always null"), "{created}");
     let misspelt = with(deploy("x"), json!({ "inputs": { "/n": "/tasks/ci~1build/reslt" } }));
-    assert!(api.create(&misspelt)["warnings"].to_string().contains("is always null"));
+    assert!(api.post("/api/scheduled-tasks/", &misspelt).expect(422).to_string().contains("is always null"));
     run(&api, &build);
     let execution = eventually("it follows", || executions(&api, &text(&created, "id")).pop());
     assert_eq!(await_status(&api, &text(&execution, "id"), "succeeded")["result"], json!({ "number": 42 }));

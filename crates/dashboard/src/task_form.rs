@@ -16,6 +16,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::tasks::task::Task;
 use escapement_security::Permission;
+use escapement_service::tasks::Occasion;
 use escapement_service::{ServiceError, TaskFilter, TaskView};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -185,9 +186,11 @@ impl<'a> Editor<'a> {
                 let names = service.task_service().names_in(caller, &[node]).await.map_err(errors_of)?;
                 service.task_service().validate_new(caller, node, "", &names).await
             }
-            Some(task) => {
-                service.task_service().check_replacement(caller, task, node).await.map_err(errors_of)
-            }
+            Some(task) => service
+                .task_service()
+                .check_replacement(caller, task, node, Occasion::Save)
+                .await
+                .map_err(errors_of),
         }
     }
 

@@ -135,6 +135,16 @@ impl Expression {
     /// literal list gives one entry for each element.
     #[must_use]
     pub fn comparisons(&self) -> Vec<(Vec<String>, Json)> {
+        self.compared_by(Operator::is_comparison)
+    }
+
+    /// The [comparisons](Self::comparisons) by `==`, `!=` and `in`.
+    #[must_use]
+    pub fn equalities(&self) -> Vec<(Vec<String>, Json)> {
+        self.compared_by(|operator| matches!(operator, Operator::Equal | Operator::NotEqual))
+    }
+
+    fn compared_by(&self, is_wanted: fn(Operator) -> bool) -> Vec<(Vec<String>, Json)> {
         let mut comparisons = Vec::new();
         for nodes in self.nodes.windows(3) {
             match nodes {
@@ -144,7 +154,7 @@ impl Expression {
                 }
                 [Node::Value(path), Node::Literal(literal), Node::Binary(operator)]
                 | [Node::Literal(literal), Node::Value(path), Node::Binary(operator)]
-                    if operator.is_comparison() =>
+                    if is_wanted(*operator) =>
                 {
                     comparisons.extend(Json::parse(literal).map(|literal| (names(path), literal)));
                 }

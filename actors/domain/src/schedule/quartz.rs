@@ -148,7 +148,7 @@ fn listed(unit: &impl TimeUnitSpec) -> Vec<u32> {
     unit.iter().collect()
 }
 
-/// Returns a warning if a crontab expression was probably written for Quartz: it combines `?`, which only
+/// Describes a crontab expression that may have been written for Quartz: it combines `?`, which only
 /// Quartz needs, with numeric weekdays, which Quartz counts from 1 for Sunday.
 #[must_use]
 pub fn looks_like_quartz(expression: &str) -> Option<String> {
@@ -162,7 +162,7 @@ pub fn looks_like_quartz(expression: &str) -> Option<String> {
     (numbers && tokens.contains(&"?")).then(|| {
         format!(
             "`?` suggests Quartz syntax, where 1 is Sunday, but `{weekday}` is read as in crontab, where 1 \
-             is Monday: use day names, such as MON-FRI, or set the syntax to `quartz`"
+             is Monday: set the syntax to `quartz`, or for crontab, write `*` in place of `?`"
         )
     })
 }

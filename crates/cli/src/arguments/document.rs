@@ -12,7 +12,6 @@ use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_documents::files::SourceFile;
-use escapement_documents::tasks::Lint;
 use escapement_documents::tasks::changed_fields;
 use escapement_formats::text;
 use escapement_responses::received::Task;
@@ -64,12 +63,9 @@ impl TaskFile {
 
         // JSON is read as such, whatever the file's name.
         let file = if json.is_some() { file.as_json() } else { file };
-        let mut loader = load_tasks(&file, variables)?;
+        let loader = load_tasks(&file, variables, json.as_ref())?;
         // JSON that needs no change is sent verbatim, which keeps every digit.
         let is_verbatim = matches!(&loader.found.tasks[..], [only] if Some(&only.task) == json.as_ref());
-        if is_verbatim {
-            loader.warnings.retain(|warning| warning.lint != Lint::Syntax);
-        }
         let mut tasks = loader.finish()?.tasks;
         if tasks.len() != 1 {
             let message = format!("{name} holds {} tasks, and one is expected", tasks.len());

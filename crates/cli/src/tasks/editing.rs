@@ -45,7 +45,7 @@ pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<A
         Failure::stopped(failure).advise(advice)
     };
     let loader =
-        load_tasks(&SourceFile::new(&file.display().to_string(), after), &VariableOptions::default());
+        load_tasks(&SourceFile::new(&file.display().to_string(), after), &VariableOptions::default(), None);
     let manifests = loader.and_then(Loader::finish).map_err(with_file_hint)?.tasks;
     let [changed] = &manifests[..] else {
         return Err(with_file_hint(Failure::stopped("one task is expected")));

@@ -23,7 +23,8 @@ fn parse_one(text: &str) -> Result<(Value, Origin, Syntax), (usize, String)> {
 /// # Errors
 /// The line of a syntax error, from 1, and its description.
 pub fn read_value(text: &str) -> Result<Value, (usize, String)> {
-    Ok(parse_one(text)?.0)
+    let (value, origin, syntax) = parse_one(text)?;
+    check_reading(syntax, &origin).map(|()| value)
 }
 
 /// Reads the YAML of one task in an editor, where it has neither variables nor files.
@@ -33,12 +34,14 @@ pub fn read_value(text: &str) -> Result<Value, (usize, String)> {
 pub fn read_task(text: &str) -> Result<Value, (usize, String)> {
     let (mut task, origin, syntax) = parse_one(text)?;
     // What cannot be filled in stays as it is, and validation reports it.
-    Reader::new(Environment::without_files()).expand(
-        &mut task,
-        &origin,
-        &mut FileScope { syntax, variables: None },
-    );
-    Ok(task)
+    let mut scope = FileScope { syntax, variables: None };
+    Reader::new(Environment::without_files()).expand(&mut task, &origin, &mut scope);
+    check_reading(scope.syntax, &origin).map(|()| task)
+}
+
+fn check_reading(syntax: Syntax, origin: &Origin) -> Result<(), (usize, String)> {
+    let first = syntax.misreadings(&origin.file).into_iter().next();
+    first.map_or(Ok(()), |(bytes, detail)| Err((origin.file.line_of(bytes.start), detail)))
 }
 
 /// The line, from 1, of the value at a JSON Pointer into such a text, or of its closest ancestor.

@@ -13,7 +13,7 @@ use super::reading::Environment;
 use super::syntax::{Syntax, parse};
 use super::variables::{Variables, references};
 use crate::icalendar;
-use crate::tasks::{Lint, Warning, is_step_file, step_file_errors};
+use crate::tasks::{is_step_file, step_file_errors};
 
 /// Maximum size of a script file: that of a request. The node has the exact limit.
 const SCRIPT_FILE_MIB_MAX: u64 = 1;
@@ -54,11 +54,10 @@ const JSON_FIELDS: [&str; 7] = ["body", "payload", "parameters", "filter", "if",
 pub(super) struct Expansion<'a> {
     pub(super) environment: &'a Environment,
     pub(super) origin: &'a Origin,
-    /// `None` if the file has no `vars`: references are then text.
+    /// `None` if the file has no `vars`: the compiler then refuses references.
     pub(super) variables: Option<&'a mut Variables>,
     pub(super) syntax: &'a mut Syntax,
     pub(super) errors: &'a mut Vec<String>,
-    pub(super) warnings: &'a mut Vec<Warning>,
     /// The pointers of the values whose reference or file could not be resolved.
     pub(super) unresolved: Vec<String>,
 }
@@ -153,10 +152,13 @@ impl Expansion<'_> {
     fn fill(&mut self, text: &str, pointer: &str, takes_text: bool) -> Result<Option<Value>, Option<String>> {
         let found = references(text);
         let Some(variables) = self.variables.as_mut().filter(|_| !found.is_empty()) else { return Ok(None) };
-        if let Some((bytes, _)) = found.iter().find(|(bytes, _)| text[..bytes.start].ends_with('$')) {
-            let text =
-                format!("the `$` before `{}` stays in the value; a reference has none", &text[bytes.clone()]);
-            self.warnings.extend(self.origin.warning(pointer, Lint::Syntax.warning(text)));
+        // `${{vars.price}}` is an amount, and `${{ vars.price }}` is the syntax of GitHub Actions.
+        let mut after_dollars = found.iter().filter(|(bytes, _)| text[..bytes.start].ends_with('$'));
+        if let Some((bytes, _)) = after_dollars.find(|(bytes, _)| text[bytes.clone()].contains(' ')) {
+            return Err(Some(format!(
+                "`{}` would keep the `$` before it; remove the `$`, or to keep it, the spaces in the braces",
+                shown(&text[bytes.clone()])
+            )));
         }
         let Some(variable) = variables.whole(text)? else {
             return Ok(Some(variables.substitute(text)?.into()));
@@ -170,11 +172,10 @@ impl Expansion<'_> {
             Some(written)
                 if variable.value.as_number().is_some_and(|number| number.to_string() != written) =>
             {
-                let text = format!(
-                    "`{text}` is {written}, which is read as the number {}; put it into quotes in `vars` if it is text",
+                return Err(Some(format!(
+                    "`{text}` is {written}, which is read as the number {}; write that, or put it into quotes in `vars` if it is text",
                     variable.value
-                );
-                self.warnings.extend(self.origin.warning(pointer, Lint::Syntax.warning(text)));
+                )));
             }
             _ => {}
         }
@@ -183,9 +184,10 @@ impl Expansion<'_> {
 
     fn script(&mut self, script: &mut Value, pointer: &str) {
         let spelling = script.as_str().zip(self.origin.spelling(pointer));
-        if spelling.is_some_and(|(text, (_, written))| has_joined_commands(text, written)) {
-            let text = "YAML joins these lines into one command; write `script: |` to keep them apart";
-            self.warnings.extend(self.origin.warning(pointer, Lint::Syntax.warning(text.into())));
+        if let Some((text, (line, written))) = spelling
+            && has_joined_commands(text, written)
+        {
+            self.syntax.joined_lines.push(line);
         }
 
         let mut source = "the script".to_owned();

@@ -46,6 +46,8 @@ pub struct Reader {
     pub settings: Vec<(String, Vec<(Value, Origin)>)>,
     /// The errors, each with its place.
     pub errors: Vec<String>,
+    /// The errors about values that parsing has changed. They do not apply to a text that is sent verbatim.
+    pub misreadings: Vec<String>,
     /// The warnings that no comment silences.
     pub warnings: Vec<Warning>,
     environment: Environment,
@@ -68,6 +70,7 @@ impl Reader {
             incomplete: Vec::new(),
             settings: Vec::new(),
             errors: Vec::new(),
+            misreadings: Vec::new(),
             warnings: Vec::new(),
             environment,
             overrides,
@@ -83,7 +86,7 @@ impl Reader {
         files: &[Arc<SourceFile>],
         assignments: &[(String, String)],
     ) -> Result<(), FileError> {
-        self.overrides = Overrides::read(files, assignments, &mut self.warnings)?;
+        self.overrides = Overrides::read(files, assignments, &mut self.errors, &mut self.warnings)?;
         Ok(())
     }
 
@@ -126,7 +129,7 @@ impl Reader {
             self.add_task(documents.remove(0), root.child("0"), &mut scope);
         }
         self.add_document(documents.into(), root, &mut scope);
-        scope.syntax.warn(file, &mut self.warnings);
+        scope.syntax.report(file, &mut self.misreadings, &mut self.warnings);
         self.warnings.extend(file.unknown_silences());
         Ok(())
     }
@@ -224,7 +227,6 @@ impl Reader {
             variables: scope.variables.as_mut(),
             syntax: &mut scope.syntax,
             errors: &mut self.errors,
-            warnings: &mut self.warnings,
             unresolved: Vec::new(),
         };
         expansion.expand(definition, "");

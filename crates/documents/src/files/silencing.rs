@@ -1,4 +1,4 @@
-//! The comments that silence warnings, such as `# escapement: ignore reference`.
+//! The comments that silence warnings, such as `# escapement: ignore unset-variable`.
 //!
 //! A comment covers the line that it ends, or else the next one, with all that is indented below that. At the top of a
 //! document it covers the whole document.

@@ -16,8 +16,8 @@ use crate::tasks::{Lint, Warning};
 
 /// The key under which the TOML crate stores an unquoted date.
 const TOML_DATE: &str = "$__toml_private_datetime";
-/// Maximum warnings of one kind for one file.
-const WARNINGS_MAX: usize = 20;
+/// Maximum errors of one kind for one file.
+const ERRORS_MAX: usize = 20;
 /// A float holds any decimal number with this many digits.
 const EXACT_DIGITS: usize = 15;
 
@@ -46,6 +46,8 @@ impl FileError {
 pub(super) struct Syntax {
     respelled: Vec<RespelledNumber>,
     tagged_lines: Vec<usize>,
+    /// The first lines of the scripts whose commands YAML has joined.
+    pub(super) joined_lines: Vec<usize>,
     /// The first key of a JSON text that replaces an earlier one.
     repeated_key: Option<JsonError>,
     /// The lines and texts of the numbers whose spelling was restored.
@@ -63,34 +65,51 @@ impl Syntax {
         text.to_owned()
     }
 
-    /// Adds the warnings about characters, tags and numbers that may be misread.
-    pub(super) fn warn(mut self, file: &SourceFile, warnings: &mut Vec<Warning>) {
+    /// The errors about keys, tags, numbers and scripts whose values parsing has changed, each with its bytes.
+    pub(super) fn misreadings(mut self, file: &SourceFile) -> Vec<(Range<usize>, String)> {
+        let mut found = Vec::new();
         if let Some(JsonError { line, column, detail, .. }) = &self.repeated_key {
             let at = file.byte_at(*line, 1) + column.saturating_sub(1);
-            let warning = Lint::Syntax.warning(format!("{detail}, and only its last value counts"));
-            warnings.extend(file.warning(at..at, Warning { is_strict: false, ..warning }));
+            found.push((at..at, format!("{detail}, and only its last value would count; remove one")));
         }
-
-        let mut warn = |bytes: Range<usize>, text: String| {
-            warnings.extend(file.warning(bytes, Lint::Syntax.warning(text)))
-        };
-        odd_character_at(file).into_iter().for_each(|(at, text)| warn(at..at, text));
-        for line in self.tagged_lines.iter().take(WARNINGS_MAX) {
-            let at = file.byte_at(*line, 1);
-            let text = "YAML reads a leading `!` as a tag, and drops that word; put the value into quotes";
-            warn(at..at, text.into());
+        for (lines, text) in [
+            (
+                &self.tagged_lines,
+                "YAML reads a leading `!` as a tag, and drops that word; put the value into quotes",
+            ),
+            (
+                &self.joined_lines,
+                "YAML joins these lines into one command; write `script: |`, and end a line that continues with `\\`",
+            ),
+        ] {
+            let starts = lines.iter().take(ERRORS_MAX).map(|line| file.byte_at(*line, 1));
+            found.extend(starts.map(|at| (at..at, text.to_owned())));
         }
 
         self.respelled.retain(|number| !self.kept.contains(&(number.line, number.written.clone())));
-        for RespelledNumber { line, written, read } in self.respelled.iter().take(WARNINGS_MAX) {
+        for RespelledNumber { line, written, read } in self.respelled.iter().take(ERRORS_MAX) {
             let line_start = file.byte_at(*line, 1);
             let start = line_start + file.text[line_start..].find(written).unwrap_or_default();
-            let text = format!("{written} is read as the number {read}; put it into quotes if it is text");
-            warn(start..start + written.len(), text);
+            let text = format!(
+                "{written} is read as the number {read}; write that, or put it into quotes if it is text"
+            );
+            found.push((start..start + written.len(), text));
         }
-        if let Some(number) = self.respelled.get(WARNINGS_MAX) {
+        if let Some(number) = self.respelled.get(ERRORS_MAX) {
             let at = file.byte_at(number.line, 1);
-            warn(at..at, format!("{} more such numbers, from here on", self.respelled.len() - WARNINGS_MAX));
+            found.push((
+                at..at,
+                format!("{} more such numbers, from here on", self.respelled.len() - ERRORS_MAX),
+            ));
+        }
+        found
+    }
+
+    /// Adds the messages about the [misreadings](Self::misreadings), and about a character that may be one.
+    pub(super) fn report(self, file: &SourceFile, errors: &mut Vec<String>, warnings: &mut Vec<Warning>) {
+        errors.extend(self.misreadings(file).into_iter().map(|(bytes, text)| file.message(bytes, &text)));
+        if let Some((at, text)) = odd_character_at(file) {
+            warnings.extend(file.warning(at..at, Lint::Syntax.warning(text)));
         }
     }
 }
@@ -131,7 +150,10 @@ pub(super) fn parse(file: &SourceFile) -> Result<(Vec<Value>, Syntax), FileError
         }
     };
     documents.retain(|document| !document.is_null());
-    Ok((documents, Syntax { respelled, tagged_lines, repeated_key, kept: BTreeSet::new() }))
+    Ok((
+        documents,
+        Syntax { respelled, tagged_lines, joined_lines: Vec::new(), repeated_key, kept: BTreeSet::new() },
+    ))
 }
 
 fn syntax_error(file: &SourceFile, at: Option<usize>, problem: &str, detail: &str) -> FileError {

@@ -19,7 +19,7 @@ fn load(name: &str, text: &str, assignments: &[(&str, &str)]) -> Reader {
 #[track_caller]
 fn tasks(name: &str, text: &str, assignments: &[(&str, &str)]) -> Vec<Value> {
     let loader = load(name, text, assignments);
-    assert_eq!((loader.errors, loader.warnings), (Vec::new(), Vec::new()));
+    assert_eq!((loader.errors, loader.misreadings, loader.warnings), (Vec::new(), Vec::new(), Vec::new()));
     loader.tasks.into_iter().map(|(task, _)| task).collect()
 }
 
@@ -40,24 +40,22 @@ fn tasks_are_read_in_each_form() {
 }
 
 #[test]
-fn a_repeated_key_in_json_gets_a_warning() {
-    let warnings = load("f.json", "{\"tasks\": [{\"name\": \"a\"}],\n\"tasks\": []}", &[]).warnings;
-    assert!(
-        matches!(&warnings[..], [only] if only.text.starts_with("f.json:2:") && only.text.contains("twice"))
-    );
+fn a_repeated_key_in_json_is_refused() {
+    let errors = load("f.json", "{\"tasks\": [{\"name\": \"a\"}],\n\"tasks\": []}", &[]).misreadings;
+    assert!(matches!(&errors[..], [only] if only.starts_with("f.json:2:") && only.contains("twice")));
 }
 
 #[test]
-fn lines_of_a_script_that_yaml_joins_get_a_warning() {
-    for (script, warnings) in [
+fn lines_of_a_script_that_yaml_joins_are_refused() {
+    for (script, errors) in [
         ("\n  echo a\n  false", 1),
         (">\n  echo a\n  false\n", 1),
         ("|\n  echo a\n  false\n", 0),
         (">-\n  curl\n  --fail h &&\n  true\n", 0),
     ] {
         assert_eq!(
-            load("f", &format!("name: a\nscript: {script}"), &[]).warnings.len(),
-            warnings,
+            load("f", &format!("name: a\nscript: {script}"), &[]).misreadings.len(),
+            errors,
             "{script}"
         );
     }
@@ -166,10 +164,15 @@ fn a_number_in_env_keeps_its_spelling() {
         assert_eq!(tasks(name, text, &[])[0]["env"], expected, "{name}");
     }
     assert!(
-        load("f", "name: a\npayload: {env: {A: 1.10}}", &[]).warnings[0]
-            .text
+        load("f", "name: a\npayload: {env: {A: 1.10}}", &[]).misreadings[0]
             .starts_with("f:2:20: 1.10 is read as")
     );
+}
+
+#[test]
+fn an_editor_refuses_a_value_that_yaml_changes() {
+    assert_eq!(read_value("a: 1\nversion: 1.10").map_err(|(line, _)| line), Err(2));
+    assert_eq!(read_task("name: a\ntitle: !important b").map_err(|(line, _)| line), Err(2));
 }
 
 #[test]

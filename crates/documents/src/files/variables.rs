@@ -70,6 +70,7 @@ impl Overrides {
     pub(super) fn read(
         files: &[Arc<SourceFile>],
         assignments: &[(String, String)],
+        errors: &mut Vec<String>,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, FileError> {
         let mut overrides = Self::default();
@@ -91,7 +92,7 @@ impl Overrides {
                     overrides.values.insert(name, variable);
                 }
             }
-            syntax.warn(file, warnings);
+            syntax.report(file, errors, warnings);
         }
 
         for (name, text) in assignments {

@@ -102,6 +102,7 @@ impl Conversion {
         let numbered = (2..).map(|number| format!("{name}-{number}"));
         let free = std::iter::once(name.clone()).chain(numbered).find(|name| !taken.contains(name.as_str()));
         task.definition["name"] = json!(free);
+        crate::tasks::escape_imported(&mut task.definition);
         self.tasks.push(task);
     }
 

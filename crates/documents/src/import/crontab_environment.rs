@@ -206,6 +206,7 @@ pub(super) fn add_jobs(jobs: Vec<Job>, conversion: &mut Conversion) {
         }
         // Cron jobs are recognised by their commands, because their generated names depend on the order of
         // imports.
+        crate::tasks::escape_imported(&mut task);
         conversion.tasks.push(ConvertedTask { at, definition: task, former_name: None });
     }
 }

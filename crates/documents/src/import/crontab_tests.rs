@@ -82,6 +82,14 @@ fn a_reference_to_a_secret_gets_a_warning() {
 }
 
 #[test]
+fn other_names_in_braces_stay_text() {
+    let found = read("@daily /a '{{ item.name }}' {{run.id}}\n", None);
+    assert_eq!(column(&found, "/action/shell"), json!(["/a '{{! item.name }}' {{!run.id}}"]));
+    let now = escapement_domain::timestamp::Timestamp(0);
+    assert_eq!(crate::import::validate_task(&found.tasks[0].definition, now), Ok(()));
+}
+
+#[test]
 fn a_step_that_exceeds_its_field_selects_the_first_value() {
     let found = read("*/90 1,2-9/48 */45 */13 */9 /bin/a\n", None);
     assert_eq!(column(&found, "/trigger/expression"), json!(["*/60 1,2-9/24 */31 */12 */7"]));

@@ -317,13 +317,6 @@ fn take_script(action: &mut domain::Action) -> (Option<String>, Vec<String>) {
     (Some(script.text), interpreter)
 }
 
-/// The document of an action with every text that it has when it runs, whichever fields actions gain.
-pub(super) fn document_with_inherited(action: &domain::Action) -> serde_json::Value {
-    let mut action = action.clone();
-    action.change_extension(|extension| extension.inherited.clear());
-    serde_json::to_value(Action::from(action)).unwrap_or_default()
-}
-
 impl Encode<domain::Action> for Action {
     fn encode(action: &domain::Action) -> impl Serialize {
         Self::from(action.clone())

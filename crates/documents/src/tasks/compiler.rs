@@ -2,7 +2,7 @@
 //!
 //! 1. Read each field, in its long or its short form. An invalid field is left out, or replaced with a placeholder.
 //! 2. Give the task's `env` and `workspace` to its actions.
-//! 3. Expand the short forms of references.
+//! 3. Expand the short forms of references, and the escapes of braces that are text.
 //! 4. Resolve names, and check the fields against each other.
 //!
 //! Invariant: an error hides only the checks that need its field, so a report has every mistake and no consequence of one.
@@ -18,9 +18,9 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 use super::action::is_placeholder;
 use super::{
     Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
-    http_call, inputs, no_occurrence_error, offline, parameter_kinds, parameters, predecessors, rates,
-    references, script_checks, step_references, task_env, trigger_settings, trigger_values, waiting,
-    watermarks, workspace, written_pointer,
+    http_call, inputs, literal_braces, mistakes, no_occurrence_error, offline, parameter_kinds, parameters,
+    predecessors, rates, references, script_checks, step_references, task_env, trigger_settings,
+    trigger_values, waiting, watermarks, workspace, written_pointer,
 };
 
 /// The result of all passes.
@@ -107,7 +107,8 @@ pub(super) fn compile(
         };
         let mut definition = distribute(body, &field, context, &mut errors);
         let unread = Unread::of(&errors, pointer);
-        references::expand(&mut definition, &field, &unread);
+        references::expand(&mut definition);
+        literal_braces::read(&mut definition, &field, &unread, &mut errors);
         resolve(&mut definition, &field, context, names, &unread, &mut errors);
         check_whole(&definition, &field, context, &unread, &mut errors);
         ValidatedTask { definition, state }
@@ -217,6 +218,7 @@ fn check_whole(
         &task.pointer_to("action"),
         errors,
     );
+    mistakes::check(definition, task, unread, errors);
 
     if errors.is_empty()
         && context.purpose == Purpose::Create

@@ -78,26 +78,39 @@ pub(super) fn take_filter(trigger: &mut Trigger) -> Option<Expression> {
     Expression::parse(&filter.remove(FILTER_KEY)?, &FILTER_ROOTS).ok()
 }
 
-/// Warns of a filter that compares a value with a pattern such as `refs/tags/v*`.
-pub(super) fn pattern_warning(definition: &Definition) -> Option<String> {
-    let place =
-        if matches!(definition.trigger, Trigger::Schedules { .. }) { "/trigger" } else { "/trigger/filter" };
-    definition.triggers().find_map(|(part, extension)| pattern_in(part, extension.filter.as_ref(), place))
+/// Refuses a filter that compares a value with a pattern such as `refs/tags/v*`.
+pub(super) fn check_patterns(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    let field = if matches!(definition.trigger, Trigger::Schedules { .. }) { "" } else { "/filter" };
+    for (part, extension) in definition.triggers() {
+        if let Some(detail) = pattern_in(part, extension.filter.as_ref()) {
+            errors.add(format!("{}/trigger{field}", task.pointer), detail);
+        }
+    }
 }
 
-fn pattern_in(trigger: &Trigger, expression: Option<&Expression>, place: &str) -> Option<String> {
+fn pattern_in(trigger: &Trigger, expression: Option<&Expression>) -> Option<String> {
     let Trigger::Event { filter, .. } = trigger else { return None };
-    let equalities = filter
+    let of_pointers = filter
         .iter()
         .filter_map(|(pointer, value)| steps(&format!("/event/payload{pointer}")).zip(Json::parse(value)));
+    // A `*` that is written as an escape sequence is meant literally.
+    let of_expression = expression.into_iter().flat_map(|expression| {
+        let is_verbatim =
+            |value: &Json| matches!(value, Json::Text(text) if expression.text().contains(text));
+        expression.equalities().into_iter().filter(move |(_, value)| is_verbatim(value))
+    });
 
-    let mut comparisons = equalities.chain(expression.into_iter().flat_map(Expression::comparisons));
-    comparisons.find_map(|(path, value)| {
+    of_pointers.chain(of_expression).find_map(|(path, value)| {
         let Json::Text(pattern) = value else { return None };
-        let advice = Expression::text_for_pattern(&path, &pattern)?;
-        let pattern = shown(&pattern);
+        if !pattern.contains('*') {
+            return None;
+        }
+        let advice = Expression::text_for_pattern(&path, &pattern)
+            .map_or_else(|| "leave out this comparison".to_owned(), |test| format!("use the expression `{test}`"));
         Some(format!(
-            "{place}: `*` is not a wildcard, so `{pattern}` matches only itself; use the expression `{advice}`"
+            "`*` is not a wildcard, so `{}` would match only itself; {advice}, or for a literal `*`, write `\\u002a` in an \
+             expression",
+            shown(&pattern)
         ))
     })
 }

@@ -4,10 +4,8 @@
 
 use escapement_domain::agent::Hosts;
 use escapement_domain::task::action::{self as domain, Action};
-use escapement_domain::template::value_references;
 use escapement_formats::container::is_kubernetes_name;
 use escapement_formats::json::{Field, ValidationErrors, raw};
-use escapement_security::references;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -67,11 +65,7 @@ fn passed_on(field: &Field<'_>, names: [&'static str; 2], errors: &mut Validatio
         fields.read(name, errors, |field, errors| field.object(errors).map(drop));
     }
     fields.finish("it", errors);
-    let text = field.node.canonical();
-    if !references(&text).is_empty() || !value_references(&text).is_empty() {
-        errors.add(&field.pointer, "cannot refer to secrets or values; use the action's `env` or `command`");
-    }
-    Some(text)
+    Some(field.node.canonical())
 }
 
 fn template(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {

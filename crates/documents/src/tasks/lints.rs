@@ -18,8 +18,6 @@ macro_rules! lints {
 lints! {
     Calendar = "calendar", true;
     Call = "call", true;
-    Condition = "condition", true;
-    CronSyntax = "cron-syntax", true;
     Deadline = "deadline", true;
     DroppedCatchUp = "dropped-catch-up", false;
     DroppedStart = "dropped-start", true;
@@ -31,20 +29,14 @@ lints! {
     Join = "join", false;
     MissingNotification = "missing-notification", true;
     MissingSecret = "missing-secret", true;
-    NeverWorks = "never-works", true;
-    NoEffect = "no-effect", true;
     NoOccurrence = "no-occurrence", true;
     OutdatedStep = "outdated-step", false;
     PlainCredential = "plain-credential", true;
     Program = "program", true;
-    Reference = "reference", true;
     Requester = "requester", true;
-    SharedWatermark = "shared-watermark", true;
     Syntax = "syntax", true;
     TimeZone = "time-zone", false;
     UnknownWarning = "unknown-warning", false;
-    UnreachableStep = "unreachable-step", true;
-    Wildcard = "wildcard", true;
 }
 
 impl Lint {
@@ -98,7 +90,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// The names in a line's comment such as `# escapement: ignore reference, syntax`. A reason may follow the last name.
+/// The names in a line's comment such as `# escapement: ignore join, syntax`. A reason may follow the last name.
 #[must_use]
 pub fn silenced_in(line: &str) -> Vec<&str> {
     let mut comments = line.split('#').skip(1).filter_map(|it| it.trim_start().strip_prefix("escapement:"));

@@ -64,15 +64,6 @@ pub(super) fn conflict_with_split(step: &Step, definition: &Definition) -> Optio
     Some(detail.into())
 }
 
-/// Only a warning, because a pool or the slots of the hosts may keep the shards apart.
-pub(super) fn split_warning(step: &Step) -> Option<&'static str> {
-    let Action::Process(process) = step.action()? else { return None };
-    let is_parallel = step.extension.split? > 1 && step.max_parallel != Some(1);
-    let directory = process.directory.as_ref()?;
-    (is_parallel && directory.starts_with('/') && !directory.contains("matrix.shard"))
-        .then_some("shards on one host share this `directory`, and may overwrite each other's reports; use `workspace: own`")
-}
-
 fn axis(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Axis> {
     if field.element_count() > 0 {
         return Some(Axis::Values(field.node.canonical()));

@@ -10,7 +10,7 @@ mod action;
 mod call;
 mod coincidence;
 mod compiler;
-mod condition_warnings;
+mod conditions;
 mod container;
 mod dates;
 mod definition;
@@ -23,9 +23,11 @@ mod inputs;
 mod joins;
 mod kubernetes;
 mod lints;
+mod literal_braces;
 mod manual_start;
 mod matrix;
 mod minimal;
+mod mistakes;
 mod names;
 mod offline;
 mod overlap_warning;
@@ -52,7 +54,6 @@ mod steps;
 mod task_env;
 #[cfg(test)]
 mod tests;
-mod text_warnings;
 mod trigger;
 mod trigger_settings;
 mod trigger_values;
@@ -80,12 +81,14 @@ pub use self::definition::labels;
 pub use self::enums::Kind;
 pub use self::enums::State;
 pub use self::http_call::url_error;
+pub(crate) use self::literal_braces::escape_imported;
 pub use self::manual_start::{
     BulkRunRequest, ManualStart, RunRequest, RunRequestExtension, bulk_run_values, host_terms, run_values,
 };
 pub use self::minimal::defaults;
 pub use self::minimal::minimal_steps;
 pub use self::minimal::{lift_finally, minimal_fields};
+pub use self::mistakes::errors_among_others;
 pub use self::names::WORKER_NAMES_ALLOWED;
 pub use self::names::calendars;
 pub use self::names::check_name;
@@ -104,6 +107,7 @@ pub(crate) use self::reusable::step_file_errors;
 pub use self::short_forms::{SCRIPT_FIELDS, written_pointer};
 pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};
+pub use self::trigger::relative_time_error;
 pub use self::warnings::warnings;
 pub use self::without_cluster::{validate_without_cluster, warnings_without_cluster};
 #[doc(hidden)]
@@ -112,8 +116,6 @@ pub use self::{
     dates::{business_calendar_pointer, unfit_calendars, zone_warning},
     joins::{date_errors, date_warnings},
     lints::{Lint, Warning, silenced_in},
-    parameter_kinds::artifact_warnings,
-    references::activation_warning,
     reusable::{is_file as is_step_file, new_step_versions},
     standard_steps::{StandardStep, standard_step, standard_steps},
     warnings::{named_warnings, warnings_of_document},
@@ -177,6 +179,8 @@ pub enum Purpose {
     Replace {
         /// The current time of its `once` trigger, which may have passed.
         once_at: Option<Timestamp>,
+        /// Whether the new definition is one that was stored earlier, as in a rollback or an undo.
+        is_restored: bool,
     },
 }
 
@@ -220,7 +224,11 @@ pub fn check_among(
     context: &ValidationContext<'_>,
     task_names: &TaskNames,
 ) -> Result<ValidatedTask, Vec<ValidationError>> {
-    compiler::compile(node, pointer, context, task_names).into_valid()
+    let mut compiled = compiler::compile(node, pointer, context, task_names);
+    if matches!(context.purpose, Purpose::Replace { is_restored: true, .. }) {
+        without_cluster::waive_later_refusals(&mut compiled, node, pointer, task_names, context.now);
+    }
+    compiled.into_valid()
 }
 
 /// Returns an error if a scheduled task has no future occurrence. Unscheduled tasks always pass. `place` is

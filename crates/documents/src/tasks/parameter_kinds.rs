@@ -10,13 +10,13 @@ use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::texts::{References, Text};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::template::value_references;
-use escapement_formats::json::{Field, ValidationErrors, shown};
+use escapement_formats::json::{Field, ValidationError, ValidationErrors, shown};
 use escapement_formats::pattern::ArtifactPattern;
 use escapement_security::credentials::base_reference;
 
+use super::placed_actions;
 use super::step_reads::{self, Read};
 use super::steps::placed_steps;
-use super::{Lint, Warning, placed_actions};
 
 const ONLY_ATTEMPTS: &str = "is secret, so it can stand only where `{{secrets.NAME}}` can";
 
@@ -86,23 +86,23 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
     }
 }
 
-/// Warns of each file whose path its predecessor, which `find` returns if it exists, never keeps.
-pub fn artifact_warnings(
+/// The errors for the files whose paths a predecessor, which `find` returns if it exists, never keeps.
+pub(super) fn artifact_errors(
     definition: &Definition,
     find: &dyn Fn(TaskId) -> Option<Definition>,
-) -> Vec<Warning> {
-    let warning = |(name, parameter): (&String, &Parameter)| {
+) -> Vec<ValidationError> {
+    let error = |(name, parameter): (&String, &Parameter)| {
         let (task, path) = artifact_source(parameter.from.as_deref()?)?;
         let predecessor = find(task.parse().ok()?).filter(|it| !may_keep(it, &path))?;
-        let advice = if predecessor.has_steps() { "; the path begins with the name of a step" } else { "" };
-        let text = format!(
-            "/parameters/{name}/from: `{}` is not among the `artifacts` of `{}`, so every run fails{advice}",
+        let advice = if predecessor.has_steps() { ", which begins with the name of a step" } else { "" };
+        let detail = format!(
+            "`{}` is not among the `artifacts` of `{}`, so every run would fail; add it there, or correct the path{advice}",
             shown(&path),
             predecessor.name
         );
-        Some(Warning { is_strict: false, ..Lint::NeverWorks.warning(text) })
+        Some(ValidationError { pointer: format!("/parameters/{name}/from"), detail })
     };
-    definition.parameters.iter().filter_map(warning).collect()
+    definition.parameters.iter().filter_map(error).collect()
 }
 
 fn may_keep(definition: &Definition, path: &str) -> bool {
@@ -110,8 +110,8 @@ fn may_keep(definition: &Definition, path: &str) -> bool {
         let (patterns, junit) = match action {
             Action::Process(it) => (&it.artifacts, &it.junit),
             Action::Container(it, _) => (&it.artifacts, &it.junit),
-            // A call can upload any file.
-            other => return matches!(other, Action::Http(_)),
+            // The target of a call and a worker can upload any file.
+            other => return matches!(other, Action::Http(_) | Action::Queue { .. }),
         };
         patterns
             .iter()
@@ -125,7 +125,7 @@ fn may_keep(definition: &Definition, path: &str) -> bool {
         [] => keeps(&definition.action, path) || definition.has_steps() && is_below(&definition.action, path),
         steps => steps.iter().any(|step| {
             path.split('/').next() == Some(&step.name)
-                && step.action().is_some_and(|action| is_below(action, path))
+                && (step.call().is_some() || step.action().is_some_and(|action| is_below(action, path)))
         }),
     }
 }

@@ -17,7 +17,6 @@ use serde_json::Value;
 use super::compiler::Unread;
 use super::parameter_commands;
 use super::references::is_member;
-use super::text_warnings::invalid_secret;
 
 /// The names that an action may refer to.
 pub(super) struct ReferenceScope<'a> {
@@ -29,7 +28,7 @@ pub(super) struct ReferenceScope<'a> {
     pub(super) has_unread_axes: bool,
     /// The steps that the step needs, directly or indirectly.
     pub(super) ancestors: Vec<&'a str>,
-    /// The names that may follow `run.`; none if that is text in this task.
+    /// The names that may follow `run.`; none if the task does not refer to its run.
     pub(super) run: &'a [&'a str],
     /// The pools of the task and of the step.
     pub(super) pools: Vec<&'a str>,
@@ -60,7 +59,7 @@ pub(super) fn check_action(
 }
 
 /// Calls `visit` with each string and key of a value, its pointer, and whether it is a key.
-pub(super) fn visit_texts(value: &Value, pointer: &str, visit: &mut dyn FnMut(&str, &str, bool)) {
+fn visit_texts(value: &Value, pointer: &str, visit: &mut dyn FnMut(&str, &str, bool)) {
     match value {
         Value::String(text) => visit(text, pointer, false),
         Value::Array(elements) => {
@@ -124,12 +123,6 @@ impl ReferenceScope<'_> {
 
     /// `fixed` describes the string if no value may stand in it.
     fn check_string(&self, text: &str, fixed: Option<&str>, place: &str, errors: &mut ValidationErrors) {
-        // A task in the older forms may mean it as text, and gets a warning.
-        if !self.run.is_empty()
-            && let Some(detail) = invalid_secret(text)
-        {
-            errors.add(place, detail);
-        }
         for (range, reference) in value_references(text).into_iter().chain(self.run_references(text)) {
             let checked = if let Some(what) = fixed {
                 Err(format!("a value cannot choose {what}: write it out"))

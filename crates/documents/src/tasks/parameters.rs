@@ -164,9 +164,8 @@ fn with_sample_run(default: &str) -> String {
     })
 }
 
-/// Warns of each parameter whose schema refuses the time that it gets.
-pub(super) fn time_warnings(definition: &Definition) -> Vec<String> {
-    let mut found = Vec::new();
+/// Refuses each parameter whose schema does not allow the time that it gets.
+pub(super) fn check_times(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     for (name, parameter) in &definition.parameters {
         let Some(from) = parameter.from.as_deref().filter(|from| [SCHEDULED_AT, "/event/at"].contains(from))
         else {
@@ -179,13 +178,13 @@ pub(super) fn time_warnings(definition: &Definition) -> Vec<String> {
         if ParameterSchema::cached(&parameter.schema)
             .is_ok_and(|it| it.check(&quoted(&at.to_string())).is_err())
         {
-            found.push(format!(
-                "/parameters/{name}/from: `{from}` is a time such as `{at}`, which this schema refuses, so every run fails; \
-                 for a date, write `default: \"{{{{run.date}}}}\"` in place of `from`"
-            ));
+            let detail = format!(
+                "`{from}` is a time such as `{at}`, which this schema refuses, so every run would fail; for a date, write \
+                 `default: \"{{{{run.date}}}}\"` in place of `from`"
+            );
+            errors.add(format!("{}/parameters/{name}/from", task.pointer), detail);
         }
     }
-    found
 }
 
 /// Checks that a task has the parameter that one of its fields names.

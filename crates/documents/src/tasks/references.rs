@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::compiler::Unread;
 use super::hosts::HOST_AXIS;
 use super::parameter_references::{ReferenceScope, check_action};
-use super::step_order;
 use super::steps::placed_steps;
+use super::{literal_braces, step_order};
 
 /// As a user writes the reference to the task's name.
 const WRITTEN_NAME: &str = "task.name";
@@ -66,24 +66,16 @@ fn rewrite(definition: &mut Definition, replacement: &mut dyn FnMut(&str, bool) 
     }
 }
 
-/// Whether the braces in a task's action are references. In the oldest forms of a task they are text.
-pub(super) fn has_values(definition: &Definition) -> bool {
-    definition.has_run_references() || definition.has_steps() || !definition.parameters.is_empty()
-}
-
-/// The first reference that needs the mark of a definition. In an action, `task.name` is a reference only where `run.id` is.
-fn first_to_mark(definition: &mut Definition) -> Option<String> {
+/// Whether a definition has a reference that is substituted only if it stores its zone.
+fn needs_offsets(definition: &mut Definition) -> bool {
     let has_run = definition.has_run_references();
-    let mut first = None;
+    let mut is_needed = false;
     rewrite(definition, &mut |inside, is_recorded| {
-        if recorded_name(inside).is_some_and(|name| is_recorded || name == TASK_NAME && has_run)
-            || is_member(inside) && !has_run
-        {
-            first.get_or_insert_with(|| reference(inside));
-        }
+        let is_of_run = inside.split(['.', '[']).next() == Some("run");
+        is_needed |= recorded_name(inside) == Some(TASK_NAME) || is_of_run && (is_recorded || !has_run);
         None
     });
-    first
+    is_needed
 }
 
 /// The first reference in a default, a title or a call to a value of the run whose name passes a test.
@@ -98,56 +90,24 @@ pub(super) fn first_recorded(definition: &mut Definition, test: fn(&str) -> bool
     first
 }
 
-/// Warns if a replacement substitutes a reference that is text in the stored definition.
-#[must_use]
-pub fn activation_warning(stored: &Definition, new: &Definition) -> Option<String> {
-    let is_activated = stored.extension.offsets.is_none() && new.extension.offsets.is_some();
-    let reference = is_activated.then(|| first_to_mark(&mut stored.clone()))??;
-    Some(format!("`{reference}` is text in the stored version, and gets its value in the new one"))
-}
-
-/// Expands indexes and the task's name, and marks a definition that needs the values of its run in the state.
-pub(super) fn expand(definition: &mut Definition, task: &Field<'_>, unread: &Unread) {
-    let mut has_any = false;
-    rewrite(definition, &mut |_, _| {
-        has_any = true;
-        None
-    });
-    if !has_any {
-        return;
+/// Expands indexes and the task's name, and marks a definition that refers to its run.
+pub(super) fn expand(definition: &mut Definition) {
+    if needs_offsets(definition) {
+        let offsets = ZoneOffsets::of(definition.clock());
+        definition.extension.change(|extension| extension.offsets = Some(offsets));
     }
-
-    let has_values = has_values(definition);
-    rewrite(definition, &mut |inside, is_recorded| {
+    rewrite(definition, &mut |inside, _| {
+        if inside == WRITTEN_NAME {
+            return Some(reference(&format!("run.{TASK_NAME}")));
+        }
         let is_value = ["parameters.", "matrix.", "steps."].iter().any(|root| inside.starts_with(root));
-        with_dotted_indexes(inside)
-            .filter(|_| is_value && (has_values || is_recorded))
-            .map(|it| reference(&it))
+        with_dotted_indexes(inside).filter(|_| is_value).map(|it| reference(&it))
     });
-    if first_to_mark(definition).is_none() {
-        return;
-    }
-
-    let mut marked = definition.clone();
-    let offsets = ZoneOffsets::of(definition.clock());
-    marked.extension.change(|extension| extension.offsets = Some(offsets));
-    rewrite(&mut marked, &mut |inside, _| {
-        (inside == WRITTEN_NAME).then(|| reference(&format!("run.{TASK_NAME}")))
-    });
-
-    // The mark makes references of all braces. A task in the older forms may have others that are valid only as text.
-    let is_valid = |definition: &mut Definition| {
-        let mut errors = ValidationErrors::default();
-        check(definition, task, unread, &mut errors);
-        errors.is_empty()
-    };
-    if is_valid(&mut marked) || !is_valid(definition) {
-        *definition = marked;
-    }
 }
 
-/// Reverses the expansion of the task's name.
+/// Writes the references and the other braces of a definition as its document has them.
 pub(super) fn shorten(definition: &mut Definition) {
+    literal_braces::print(definition);
     if definition.extension.offsets.is_some() {
         rewrite(definition, &mut |inside, _| {
             (recorded_name(inside) == Some(TASK_NAME)).then(|| reference(WRITTEN_NAME))

@@ -215,7 +215,8 @@ fn reference_errors(text: &str) -> Vec<String> {
         Some((range, variable))
     });
     let secrets = references(text).into_iter().map(|(range, _)| (range, None));
-    let mut found = Vec::from_iter(values.chain(secrets));
+    let others = braces::find(text).filter(|it| it.inside == "task.name" || it.inside.starts_with("vars."));
+    let mut found = Vec::from_iter(values.chain(secrets).chain(others.map(|it| (it.range, None))));
     found.sort_by_key(|(range, _)| range.start);
 
     let describe = |(range, variable): (Range<usize>, Option<String>)| {

@@ -5,6 +5,7 @@ mod containers;
 mod dates;
 mod events;
 mod hosts;
+mod mistakes;
 mod offline;
 mod parameters;
 mod programs;
@@ -262,7 +263,9 @@ fn a_past_time_is_rejected_unless_it_is_to_run_or_unchanged() {
     refused(&once(json!({})), "/trigger/at", "is in the past");
     accepted(&once(json!({ "if_past": "run" })));
     refused(&once(json!({ "if_past": "ignore" })), "/trigger/if_past", "allowed: refuse, run");
-    let replace = |once_at| checked(&once(json!({})), Purpose::Replace { once_at }, &ProgramsOffered::Any);
+    let replace = |once_at| {
+        checked(&once(json!({})), Purpose::Replace { once_at, is_restored: false }, &ProgramsOffered::Any)
+    };
     assert!(replace(Some(past)).is_ok(), "it was there before");
     assert!(replace(Some(NOW)).is_err());
     assert!(replace(None).is_err());
@@ -490,7 +493,7 @@ fn read_only_fields_are_ignored_and_unknown_fields_are_rejected() {
     check_field("/state", json!("finished"), "allowed: active, paused");
     let finished = checked(
         &with("/state", json!("finished")),
-        Purpose::Replace { once_at: None },
+        Purpose::Replace { once_at: None, is_restored: false },
         &ProgramsOffered::Any,
     );
     assert_eq!(finished.expect("accepted").state, None);

@@ -10,7 +10,9 @@ use escapement_domain::schedule::{DateRules, EXPRESSION_BYTES_MAX, LocalClock, R
 use escapement_domain::task::trigger as domain;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration;
-use escapement_formats::json::{self, Encode, Field, Fields, Node, Shape, ValidationErrors, request_body};
+use escapement_formats::json::{
+    self, Encode, Field, Fields, Node, Shape, ValidationError, ValidationErrors, request_body,
+};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -70,7 +72,7 @@ pub(crate) enum Trigger {
     },
     /// Once, at a given time.
     Once {
-        /// The time. A request may give it relative to now, as in `in 30m` or `+30m`.
+        /// The time. Except in `apply`, a request may give it relative to now, as in `in 30m` or `+30m`.
         at: String,
         /// What to do if the time has already passed. Default: `refuse`.
         #[serde(default)]
@@ -357,7 +359,7 @@ fn once(
     let may_be_past = match context.purpose {
         Purpose::Create => false,
         Purpose::CreateUnderKey => true,
-        Purpose::Replace { once_at } => once_at == Some(at),
+        Purpose::Replace { once_at, .. } => once_at == Some(at),
     };
     if at <= context.now && if_past == domain::IfPast::Refuse && is_if_past_valid && !may_be_past {
         let pointer = at_field.map_or_else(String::new, |field| field.pointer);
@@ -369,10 +371,26 @@ fn once(
     Some(domain::Trigger::Once { at, if_past })
 }
 
+fn delay_in(time: &str) -> Option<&str> {
+    time.strip_prefix("in ").or_else(|| time.strip_prefix('+'))
+}
+
+/// The error of a declared task whose `once` time is relative. `pointer` is its position in the document.
+#[must_use]
+pub fn relative_time_error(task: Node<'_>, pointer: &str) -> Option<ValidationError> {
+    delay_in(&task.field("trigger")?.field("at")?.string()?)?;
+    Some(ValidationError {
+        pointer: format!("{pointer}/trigger/at"),
+        detail: "a relative time would run the task again each time it is applied; write a time such as \
+                 `2030-01-31T08:00:00Z`, or use `escapement task create --at`"
+            .into(),
+    })
+}
+
 /// Reads a timestamp, or a duration from now.
 fn time(field: &Field<'_>, now: Timestamp, errors: &mut ValidationErrors) -> Option<Timestamp> {
     let text = field.node.string().unwrap_or_default();
-    let Some(delay) = text.strip_prefix("in ").or_else(|| text.strip_prefix('+')) else {
+    let Some(delay) = delay_in(&text) else {
         return field.instant(errors);
     };
     match duration::parse(delay) {

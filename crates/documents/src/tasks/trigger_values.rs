@@ -18,7 +18,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{Field, Shape, ValidationErrors};
 
 use super::expression::{FILTER_KEY, take_filter};
-use super::{coincidence, given_values};
+use super::{coincidence, given_values, literal_braces};
 
 const VALUES_KEY: &str = "parameters";
 const DATES_KEY: &str = "dates";
@@ -118,10 +118,14 @@ pub(super) fn read(
 
         match given_values(&definition.parameters, written) {
             Ok(None) => {}
-            Ok(values) => definition.extension.change(|extension| {
-                extension.triggers.resize(parts.len(), TriggerExtension::default());
-                extension.triggers[position].parameters = values;
-            }),
+            Ok(Some(values)) => {
+                let values =
+                    literal_braces::read_trigger_values(values, &part.pointer_to(VALUES_KEY), errors);
+                definition.extension.change(|extension| {
+                    extension.triggers.resize(parts.len(), TriggerExtension::default());
+                    extension.triggers[position].parameters = Some(values);
+                });
+            }
             Err(invalid) => {
                 for error in invalid {
                     errors.add(format!("{}{}", part.pointer, error.pointer), error.detail);

@@ -1,10 +1,10 @@
-//! Finds the steps of a workflow whose conditions contradict each other, so that they can never run.
+//! Refuses the steps of a workflow whose conditions contradict each other, so that they can never run.
 
 use std::collections::BTreeSet;
 
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::{Plan, Step, When};
-use escapement_formats::json::shown;
+use escapement_formats::json::{Field, ValidationErrors, shown};
 
 /// The comparisons that a step inherits, which bounds the work for a dense graph.
 const COMPARISONS_MAX: usize = 8;
@@ -45,16 +45,15 @@ fn contradict((pointer, value, is_equal): &Comparison, other: &Comparison) -> bo
     *pointer == other.0 && if *value == other.1 { *is_equal != other.2 } else { *is_equal && other.2 }
 }
 
-/// A warning for each step that can never run.
-pub(super) fn warnings(definition: &Definition) -> Vec<String> {
+pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let is_plain = |step: &Step| {
         step.when != When::Failed && step.condition.is_empty() && step.extension.expression.is_none()
     };
     if definition.action.steps().iter().all(is_plain) {
-        return Vec::new();
+        return;
     }
     let plan = Plan::of(definition);
-    let (mut all, mut warnings) = (Vec::<Premises>::new(), Vec::new());
+    let mut all = Vec::<Premises>::new();
     for planned in &plan.steps {
         let (step, mut own) = (&planned.step, Premises::default());
         let is_approval = |other: &usize| plan.steps[*other].step.approval().is_some();
@@ -97,6 +96,7 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
             own.succeeded.extend(&all[other].succeeded);
             own.unsuccessful.extend(all[other].unsuccessful.iter().cloned());
         }
+        let place = format!("{}/action/steps/{}", task.pointer, step.name);
         let mut conflicts =
             own.unsuccessful.iter().filter(|set| set.iter().all(|it| own.succeeded.contains(it)));
         if let Some(other) = conflicts.next().and_then(|set| set.first()) {
@@ -105,21 +105,22 @@ pub(super) fn warnings(definition: &Definition) -> Vec<String> {
                 match is_approval(other) {
                     true => "; only `finally` steps run after an approval that was not granted",
                     false if planned.needs.len() > 1 && is_strict => JOIN_ADVICE,
-                    false => "",
+                    false => "; change its `when` or its `if`",
                 },
             );
-            warnings.push(format!(
-                "/action/steps/{}: the step can never run, because `{name}` must both succeed and not succeed{advice}",
-                step.name
-            ));
+            errors.add(
+                place,
+                format!("the step can never run, because `{name}` must both succeed and not succeed{advice}"),
+            );
         } else if let Some(pointer) = differing {
-            warnings.push(format!(
-                "/action/steps/{}: the step can never run, because `{}` must have two different values{JOIN_ADVICE}",
-                step.name,
-                shown(&pointer)
-            ));
+            let pointer = shown(&pointer);
+            errors.add(
+                place,
+                format!(
+                    "the step can never run, because `{pointer}` must have two different values{JOIN_ADVICE}"
+                ),
+            );
         }
         all.push(own);
     }
-    warnings
 }

@@ -1,6 +1,7 @@
 //! Validates parameters that come `from: /previous/result/…`.
 
 use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::json::{Field, ValidationErrors, suggestion};
 
@@ -54,10 +55,24 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
     }
 }
 
-/// Warns that the runs for one region would continue where those for another have stopped.
-pub(super) fn warning(definition: &Definition) -> Option<String> {
-    let first = definition.values_of_trigger(0);
-    let is_shared =
-        definition.extension.reads_previous && definition.triggers().any(|(_, it)| it.parameters != first);
-    is_shared.then(|| "/trigger: its runs have different `parameters`, but share one `/previous/result`; if they load different data, use a task for each".to_owned())
+/// Refuses triggers with different values, because the runs for one region would continue where those for another have stopped.
+pub(super) fn check_triggers(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    if !definition.extension.reads_previous {
+        return;
+    }
+    let selections = Vec::from_iter(definition.triggers().map(|(_, trigger)| {
+        let given = by_name(trigger.parameters.as_ref());
+        // A trigger may set the watermark itself, to load everything again.
+        let others = definition.parameters.iter().filter(|(_, it)| it.previous_pointer().is_none());
+        Vec::from_iter(
+            others.map(|(name, it)| given.get(name).map(ToString::to_string).or(it.default.clone())),
+        )
+    }));
+    if selections.windows(2).any(|pair| pair[0] != pair[1]) {
+        errors.add(
+            task.pointer_to("trigger"),
+            "its runs have different `parameters`, but would share one `/previous/result`; use a task for each, or to share \
+             it, move each trigger to a task that has a `call` of this one",
+        );
+    }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{
     Compiled, ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, compiler,
-    predecessor_names, warnings,
+    definition_json, predecessor_names, warnings,
 };
 
 /// Validates a task that may exist already, so its times may be in the past.
@@ -27,6 +27,29 @@ pub fn validate_without_cluster(
 /// As [`validate_without_cluster`], and keeps what is known of an invalid task.
 #[must_use]
 pub fn compile_without_cluster(task: Node<'_>, names: &TaskNames, now: Timestamp) -> Compiled {
+    compile_at(task, "", names, now)
+}
+
+/// Removes the errors of a definition that was stored once, apart from those that its cluster or its author causes. The
+/// others are refusals that a later release has added.
+pub(super) fn waive_later_refusals(
+    compiled: &mut Compiled,
+    task: Node<'_>,
+    pointer: &str,
+    names: &TaskNames,
+    now: Timestamp,
+) {
+    // A field that could not be read is missing from the definition.
+    let is_whole = |read: &ValidatedTask| {
+        serde_json::from_str::<Value>(task.text()).is_ok_and(|it| it == definition_json(&read.definition))
+    };
+    if !compiled.errors.is_empty() && compiled.task.as_ref().is_some_and(is_whole) {
+        let everywhere = compile_at(task, pointer, names, now).errors;
+        compiled.errors.retain(|error| !everywhere.contains(error));
+    }
+}
+
+fn compile_at(task: Node<'_>, pointer: &str, names: &TaskNames, now: Timestamp) -> Compiled {
     let context = ValidationContext {
         now,
         purpose: Purpose::CreateUnderKey,
@@ -36,7 +59,7 @@ pub fn compile_without_cluster(task: Node<'_>, names: &TaskNames, now: Timestamp
         manages_cluster: true,
         audits: true,
     };
-    compiler::compile(task, "", &context, names)
+    compiler::compile(task, pointer, &context, names)
 }
 
 /// The errors of a task that do not follow from the values at some pointers, which could not be filled in.

@@ -48,6 +48,14 @@ async fn changes_are_applied_in_dependency_order() {
 }
 
 #[actix_web::test]
+async fn a_relative_time_can_be_created_but_not_applied() {
+    let api = Api::start();
+    let task = with(manual("migrate"), json!({ "trigger": { "type": "once", "at": "in 5m" } }));
+    assert_eq!(apply(&api, json!([task])).await.problem(422, "invalid"), ["/tasks/0/trigger/at"]);
+    api.create(task).await;
+}
+
+#[actix_web::test]
 async fn a_refusal_names_the_task_and_the_field_and_nothing_is_changed() {
     let api = Api::start();
     apply(&api, json!([manual("y1"), after("y2", &["y1"])])).await.expect(200);

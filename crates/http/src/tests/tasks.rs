@@ -77,10 +77,9 @@ async fn all_validation_errors_are_reported_at_once() {
 #[actix_web::test]
 async fn suspicious_input_is_accepted_with_a_warning() {
     let api = Api::start();
-    let trigger = json!({ "type": "cron", "expression": "0 0 12 ? * 2-6" });
-    let task = api.create(with(manual("noon"), json!({ "trigger": trigger }))).await;
+    let task = api.create(with(manual("noon"), json!({ "deadline": "12:00" }))).await;
     let warned =
-        |task: &Value| task["warnings"][0].as_str().is_some_and(|warning| warning.contains("quartz"));
+        |task: &Value| task["warnings"][0].as_str().is_some_and(|warning| warning.contains("is in UTC"));
     assert!(warned(&task), "{task}");
     let path = path_of(&task);
     let put = |task: &Value| api.send_as_admin(ApiRequest::of(Method::PUT, &path).json(task));

@@ -30,6 +30,7 @@ use crate::alerts::AnyAlertRule;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::limits::pools::PoolDefinition;
+use crate::tasks::Occasion;
 use crate::tasks::apply_order::ordered;
 
 impl<'a> ChangeService<'a> {
@@ -244,8 +245,11 @@ impl<'a> ChangeService<'a> {
         let Some(wanted) = wanted else { return Ok(TaskChangeRequest::Delete { task: id, version }) };
         let text = definition_json(&wanted.definition.open_definition()?).to_string();
         let node = json::parse(text.as_bytes()).map_err(|error| ServiceError::internal(error.to_string()))?;
-        let definition: Definition =
-            self.task_service().check_replacement_among(caller, &task, node, place, names).await?.definition;
+        let definition: Definition = self
+            .task_service()
+            .check_replacement_among(caller, &task, node, place, names, Occasion::Restore)
+            .await?
+            .definition;
         if lineage.is_some() {
             self.task_service().check_restoration(caller, &task.owner, &definition, place)?;
         }

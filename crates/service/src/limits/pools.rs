@@ -1,10 +1,9 @@
 //! The members of pools: their validation, and the operations that set and show them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{Lint, Warning};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -13,8 +12,6 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::run_values::member_variable;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, read_object, shown};
 use escapement_security::Permission;
 
@@ -170,27 +167,5 @@ impl<'a> LimitService<'a> {
             Some(PoolMembers { all: state.members().to_vec(), held: held.collect() })
         });
         found.unwrap_or_default()
-    }
-
-    /// Warns of scripts that read the member of a pool without members.
-    pub(crate) fn member_warnings(self, caller: &Caller, definition: &Definition) -> Vec<Warning> {
-        let of_steps = definition.action.steps().iter().flat_map(|step| step.resources.keys());
-        let pools = BTreeSet::from_iter(definition.resources.keys().chain(of_steps));
-        let is_read = |variable: &str| {
-            definition.action.leaves().filter_map(Action::script).any(|script| script.text.contains(variable))
-        };
-
-        let warning = |pool: &&String| {
-            let variable = Some(member_variable(pool)).filter(|variable| is_read(variable))?;
-            let pool_members = self.members(caller, &ConcurrencyLimit::Pool(pool.as_str().into()));
-            let text = format!(
-                "a script reads `{variable}`, which is not set while the pool `{pool}` has no `members`"
-            );
-            pool_members
-                .all
-                .is_empty()
-                .then(|| Warning { is_strict: false, ..Lint::NeverWorks.warning(text) })
-        };
-        pools.iter().filter_map(warning).collect()
     }
 }

@@ -196,11 +196,9 @@ impl<'a> SecretService<'a> {
         let tasks = self.task_service();
         let mut found = named_warnings(definition, Some((caller.tenant(), &self.process_rules.get())));
         found.extend(Lint::PlainCredential.each(plaintext_warnings_of(definition)));
-        found.extend(Lint::Calendar.each(tasks.calendar_warnings(caller, definition)));
         found.extend(Lint::Call.each(tasks.call_warnings(caller, definition)));
         found.extend(tasks.predecessor_warnings(caller, definition));
         found.extend(Lint::Join.each(self.date_service().warnings(caller, definition, planned)));
-        found.extend(self.limit_service().member_warnings(caller, definition));
         found.extend(Lint::Requester.each(tasks.requester_warning(caller, definition)));
         found.extend(
             Lint::Hosts

@@ -11,7 +11,7 @@ use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::parts;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
-    RequestedState, TaskDefinition, TaskNames, predecessor_names, written_name,
+    RequestedState, TaskDefinition, TaskNames, predecessor_names, relative_time_error, written_name,
 };
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
@@ -24,6 +24,7 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, r
 use escapement_security::Permission;
 use utoipa::ToSchema;
 
+use super::Occasion;
 use super::TaskService;
 use super::batch::{TaskChangeError, change_result};
 use super::by_name::already_matches;
@@ -166,6 +167,15 @@ impl<'a> TaskService<'a> {
             // Other requests share this thread.
             tokio::task::coop::consume_budget().await;
         }
+        let planned = crate::dates::planned_tasks(&items);
+        // A predecessor with an error is not among the planned tasks.
+        if errors.is_empty() {
+            let definitions =
+                items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
+            let mistakes = definitions
+                .flat_map(|(pointer, it)| self.mistakes_among_others(caller, it, &planned, pointer));
+            errors.extend(mistakes.take(ERRORS_MAX));
+        }
         errors.extend(secret_calls_among(&items).take(ERRORS_MAX - errors.len()));
         if !errors.is_empty() {
             return Err(ServiceError::Invalid { faults: errors }.into());
@@ -213,6 +223,9 @@ impl<'a> TaskService<'a> {
         deleted: &BTreeMap<TaskId, Arc<str>>,
     ) -> Result<Option<TaskChangeRequest>, ServiceError> {
         let Field { node, pointer } = written;
+        if let Some(error) = relative_time_error(*node, pointer) {
+            return Err(ServiceError::Invalid { faults: vec![error] });
+        }
         let name = written_name(*node).unwrap_or_default();
         let wrong_name = |detail: String| {
             let error = ValidationError { pointer: format!("{pointer}/name"), detail };
@@ -246,7 +259,8 @@ impl<'a> TaskService<'a> {
         if present.definition.name != name || !caller.reaches(&task) {
             return Err(overtaken());
         }
-        let checked = self.check_replacement_among(caller, &task, *node, pointer, names).await?;
+        let checked =
+            self.check_replacement_among(caller, &task, *node, pointer, names, Occasion::Save).await?;
         if already_matches(&checked, &present) {
             return Ok(None);
         }

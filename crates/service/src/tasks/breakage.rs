@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{
-    BREAKING_CHANGE, activation_warning, is_required_parameter, new_step_versions,
-};
+use escapement_documents::tasks::{BREAKING_CHANGE, is_required_parameter, new_step_versions};
 use escapement_domain::braces;
 use escapement_domain::execution::state::{Execution, Status};
 use escapement_domain::identifier::TaskId;
@@ -192,7 +190,6 @@ impl Check<'_> {
     fn warnings(&mut self, dependents: &Dependents, old: &Definition, new: &Definition) -> Vec<String> {
         let mut warnings = Vec::from_iter(dependents.queue_warning(old, new));
         warnings.extend(watermark_warning(old, new));
-        warnings.extend(activation_warning(old, new));
         let changed = changed_parameters(old, new);
         if changed.is_empty() {
             return warnings;

@@ -20,6 +20,7 @@ use escapement_domain::task::definition::Definition;
 use escapement_formats::json::{Node, ValidationError, shown};
 use escapement_security::Permission;
 
+use super::Occasion;
 use super::TaskService;
 use super::listing::{SCAN_BATCH, TaskFilter};
 use super::view::{TaskState, TaskView};
@@ -173,7 +174,7 @@ impl<'a> TaskService<'a> {
             return Err(ServiceError::Busy);
         }
         // If a task with this name was deleted within the last hour, its idempotency key is still in use.
-        let checked = self.check_named(&caller, name, node).await?;
+        let checked = self.check_named(&caller, name, node, Occasion::Save).await?;
         Ok((true, self.create_task(&caller, checked).await?))
     }
 
@@ -189,9 +190,17 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
     ) -> Result<PlannedTask, ServiceError> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
+        if let Some(error) = escapement_documents::tasks::relative_time_error(node, "") {
+            return Err(ServiceError::Invalid { faults: vec![error] });
+        }
         let (checked, present) = match self.task_named(caller, name).await {
-            Ok(id) => (self.check_replacement(caller, id, node).await?, Some(self.task(caller, id).await?)),
-            Err(ServiceError::NoTaskNamed { .. }) => (self.check_named(caller, name, node).await?, None),
+            Ok(id) => (
+                self.check_replacement(caller, id, node, Occasion::Plan).await?,
+                Some(self.task(caller, id).await?),
+            ),
+            Err(ServiceError::NoTaskNamed { .. }) => {
+                (self.check_named(caller, name, node, Occasion::Plan).await?, None)
+            }
             Err(error) => return Err(error),
         };
         let change = match &present {
@@ -221,7 +230,7 @@ impl<'a> TaskService<'a> {
         expected_version: Option<u32>,
         node: Node<'_>,
     ) -> Result<TaskView, ServiceError> {
-        let checked = self.check_replacement(caller, id, node).await?;
+        let checked = self.check_replacement(caller, id, node, Occasion::Save).await?;
         let present = self.task(caller, id).await?;
         same_name(&checked.definition.name, &present.definition.name)?;
         if already_matches(&checked, &present) && expected_version.is_none() {
@@ -240,7 +249,7 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
         seen: u64,
     ) -> Result<TaskView, ServiceError> {
-        let checked = self.check_named(caller, name, node).await?;
+        let checked = self.check_named(caller, name, node, Occasion::Save).await?;
         if self.deps.machine.supports(Capability::TaskBatches) {
             let task = self.fresh_task();
             let paused = checked.state == Some(RequestedState::Paused);
@@ -262,9 +271,11 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         name: &str,
         node: Node<'_>,
+        occasion: Occasion,
     ) -> Result<ValidatedTask, ServiceError> {
         let names = self.names_in(caller, &[node]).await?;
-        let checked = self.validate_new(caller, node, "", &names).await;
+        let checked = self.validate_new_among_changes(caller, node, "", &names).await;
+        let checked = checked.and_then(|it| self.check_among_others(caller, None, it, node, "", occasion));
         let checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
         same_name(&checked.definition.name, name)?;
         Ok(checked)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
-use escapement_documents::tasks::{Lint, TaskNames, Warning, artifact_warnings, zone_warning};
+use escapement_documents::tasks::{Lint, TaskNames, Warning, zone_warning};
 use escapement_domain::braces;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Way;
@@ -112,7 +112,7 @@ impl TaskService<'_> {
         })
     }
 
-    /// Warns if a task has its dates in another zone than a predecessor, or takes a file that it does not keep.
+    /// Warns if a task has its dates in another zone than a predecessor.
     pub(crate) fn predecessor_warnings(self, caller: &Caller, definition: &Definition) -> Vec<Warning> {
         let find = |id| {
             self.find_task(caller.tenant(), id)
@@ -121,7 +121,7 @@ impl TaskService<'_> {
                 .open_definition()
                 .ok()
         };
-        [Lint::TimeZone.each(zone_warning(definition, &find)), artifact_warnings(definition, &find)].concat()
+        Lint::TimeZone.each(zone_warning(definition, &find))
     }
 
     /// Whether a step is an approval that passes `test`, or leads to one through calls.

@@ -4,8 +4,8 @@ use std::borrow::{Borrow, Cow};
 
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
-    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, predecessor_names,
-    unfit_calendars,
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, errors_among_others,
+    predecessor_names, unfit_calendars,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -22,6 +22,17 @@ use crate::access::task_rights::OwnedTask;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::offloading::is_slow_definition;
+
+/// Why a definition is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// Somebody saves it.
+    Save,
+    /// An apply plans it. The same apply may change its calendars and its predecessors.
+    Plan,
+    /// A rollback or an undo restores it, so the refusals that were added since it was saved do not apply.
+    Restore,
+}
 
 impl<'a> TaskService<'a> {
     /// Validates a new task; `pointer` is its position in the document. With an idempotency key, a time in
@@ -52,7 +63,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let checked = self.validator(caller, creation(caller), pointer, names)(node)?;
         let checked = self.authorize_creation(caller, checked, node, pointer, names)?;
-        self.check_dates(caller, None, checked, node, pointer)
+        self.check_among_others(caller, None, checked, node, pointer, Occasion::Save)
     }
 
     /// Like [`TaskService::check_new_among`], on another thread if it can take long.
@@ -68,7 +79,7 @@ impl<'a> TaskService<'a> {
         names: &TaskNames,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let checked = self.validate_new_among_changes(caller, node, pointer, names).await?;
-        self.check_dates(caller, None, checked, node, pointer)
+        self.check_among_others(caller, None, checked, node, pointer, Occasion::Save)
     }
 
     /// Leaves out the checks against other tasks' dates, which need all changes of the request.
@@ -83,19 +94,40 @@ impl<'a> TaskService<'a> {
         self.authorize_creation(caller, checked, node, pointer, names)
     }
 
-    /// Checks a task that is saved by itself against those that share dates with it.
-    fn check_dates(
+    /// Checks a task that is saved by itself against its calendars, its predecessors, and the tasks that share dates with it.
+    pub(super) fn check_among_others(
         self,
         caller: &Caller,
         id: Option<TaskId>,
         checked: ValidatedTask,
         node: Node<'_>,
         pointer: &str,
+        occasion: Occasion,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect();
         let mut errors = self.date_service().errors(caller, id, &checked.definition, &planned, pointer);
+        if occasion == Occasion::Save {
+            errors.extend(self.mistakes_among_others(caller, &checked.definition, &planned, pointer));
+        }
         point_into(node, pointer, &mut errors);
         if errors.is_empty() { Ok(checked) } else { Err(errors) }
+    }
+
+    /// The calendars that have no effect on a task, and the files that its predecessors never keep.
+    pub(super) fn mistakes_among_others(
+        self,
+        caller: &Caller,
+        definition: &Definition,
+        planned: &crate::dates::PlannedTasks<'_>,
+        pointer: &str,
+    ) -> Vec<ValidationError> {
+        let mut errors = errors_among_others(
+            definition,
+            &|name| self.schedule_service().stored_calendar(caller, name),
+            &|id| self.date_service().planned_definition(caller, planned, id),
+        );
+        errors.iter_mut().for_each(|error| error.pointer.insert_str(0, pointer));
+        errors
     }
 
     fn authorize_creation(
@@ -210,12 +242,13 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         id: TaskId,
         node: Node<'_>,
+        occasion: Occasion,
     ) -> Result<ValidatedTask, ServiceError> {
         let task = self.require_task(caller, id).await?;
         caller.may_change_task(&task)?;
         let names = self.names_in(caller, &[node]).await?;
-        let checked = self.check_replacement_among(caller, &task, node, "", &names).await?;
-        self.check_dates(caller, Some(id), checked, node, "")
+        let checked = self.check_replacement_among(caller, &task, node, "", &names, occasion).await?;
+        self.check_among_others(caller, Some(id), checked, node, "", occasion)
             .map_err(|faults| ServiceError::Invalid { faults })
     }
 
@@ -227,16 +260,16 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
         pointer: &str,
         names: &TaskNames,
+        occasion: Occasion,
     ) -> Result<ValidatedTask, ServiceError> {
         let once_at = match task.rules.timing {
             Timing::Once { at, .. } => Some(at),
             Timing::Recurring | Timing::Unscheduled => None,
         };
+        let purpose = Purpose::Replace { once_at, is_restored: occasion == Occasion::Restore };
         let invalid = |faults| ServiceError::Invalid { faults };
-        let mut checked = self
-            .read_definition(caller, node, pointer, Purpose::Replace { once_at }, names)
-            .await
-            .map_err(invalid)?;
+        let mut checked =
+            self.read_definition(caller, node, pointer, purpose, names).await.map_err(invalid)?;
         // One grant must cover the task before and after, or the change could move it into somebody else's labels.
         let versions = [task.into(), OwnedTask::written(&task.owner, &checked.definition)];
         let acting = caller.acting_on(&versions, |principal| principal.may_change(&task.owner));

@@ -10,8 +10,6 @@ use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::start::{Hold, StartRequest};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::{Rules, Timing};
 use escapement_domain::task::state::{PauseTerms, Task};
 use escapement_formats::json::ValidationError;
 use serde::{Deserialize, Serialize};
@@ -133,19 +131,5 @@ impl<'a> TaskService<'a> {
                 _ => Ok(()),
             }
         })
-    }
-
-    /// Names the calendars that have no effect on a task.
-    pub(crate) fn calendar_warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
-        if definition.calendars.is_empty() || Rules::of(definition).timing != Timing::Unscheduled {
-            return Vec::new();
-        }
-        let warning = |(place, name): (usize, &String)| {
-            let view = self.schedule_service().find_calendar(caller.tenant(), name)?;
-            (!view.calendar.is_enforced()).then(|| {
-                format!("/calendars/{place}: `{name}` has no effect on a task without a schedule; give the calendar `enforce: true`")
-            })
-        };
-        definition.calendars.iter().enumerate().filter_map(warning).collect()
     }
 }

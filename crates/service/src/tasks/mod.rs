@@ -37,6 +37,7 @@ pub(crate) mod wait_reasons;
 mod waiting_jobs;
 
 pub use self::calls::call_mismatches;
+pub use self::checks::Occasion;
 
 crate::feature::feature_service! {
     /// Task definitions: creating, changing, listing and applying them.

@@ -26,6 +26,7 @@ use escapement_responses::schedules::explanation::{Explanation, Fires};
 use escapement_responses::tasks::task::{Task, UpcomingFire};
 use escapement_responses::workers::StartedExecutions;
 use escapement_service::schedules::occurrence_input::{PauseBody, pause_request};
+use escapement_service::tasks::Occasion;
 use escapement_service::tasks::redaction::conceal_event;
 use escapement_service::{Caller, TaskFilter, TaskState, TaskView};
 
@@ -211,7 +212,7 @@ pub(crate) async fn update(call: Call, body: Content) -> HandlerResult {
     let id = call.task()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
-    let checked = call.service.task_service().check_replacement(&caller, id, node).await?;
+    let checked = call.service.task_service().check_replacement(&caller, id, node, Occasion::Save).await?;
     let expected = expected_version(&call, &caller, id).await?;
     let task = call.service.task_service().update_task(&caller, id, expected, checked).await;
     let task = task.map_err(|error| error.pointing_into(node))?;

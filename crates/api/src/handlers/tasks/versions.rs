@@ -6,6 +6,7 @@ use escapement_formats::json;
 use escapement_responses::List;
 use escapement_responses::tasks::task::Task;
 use escapement_responses::tasks::version::{Rollback, TaskVersion};
+use escapement_service::tasks::Occasion;
 use escapement_service::{Caller, DefinitionVersion};
 
 use super::{HandlerResult, expected_version, task_response};
@@ -77,7 +78,8 @@ pub(crate) async fn roll_back(call: Call, body: Content) -> HandlerResult {
     let earlier = find_version(&call, &caller, version.map_err(Problem::invalid)?).await?;
     let text = definition_json(&earlier.definition).to_string();
     let tasks = call.service.task_service();
-    let checked = tasks.check_replacement(&caller, id, json::parse(text.as_bytes())?).await?;
+    let checked =
+        tasks.check_replacement(&caller, id, json::parse(text.as_bytes())?, Occasion::Restore).await?;
     let expected = expected_version(&call, &caller, id).await?;
     Ok(task_response(&call, HttpResponse::Ok(), tasks.update_task(&caller, id, expected, checked).await?))
 }

@@ -186,32 +186,27 @@ impl SettingsPlan {
                     && it.id.name == name
             })
         };
+        let becomes_enforced = |name: &str| {
+            self.steps.iter().any(|(it, change)| {
+                it.id.kind == SettingKind::Calendar
+                    && it.id.name == name
+                    && matches!(change, SettingChange::Replace(fields) if fields.iter().any(|it| it.field == "enforce" && it.after == true))
+            })
+        };
         if let Some(Value::Array(names)) = task.get_mut("calendars") {
-            names.retain(|name| !name.as_str().is_some_and(is_new));
+            names.retain(|name| !name.as_str().is_some_and(|name| is_new(name) || becomes_enforced(name)));
         }
         written::remove_business_days(&mut task, &is_new);
         written::remove_pools(&mut task, &|name| is_pending(SettingKind::Pool, name));
         task
     }
 
-    /// Whether a warning about a task concerns a pool, a notification or a calendar that is about to be written.
+    /// Whether a warning about a task concerns a notification that is about to be written.
     pub(crate) fn resolves(&self, task: &Value, warning: &str) -> bool {
-        let gets_members = |pool: &Setting| {
-            pool.id.kind == SettingKind::Pool
-                && !pool.body["members"][0].is_null()
-                && warning.contains(&format!("the pool `{}` has no `members`", pool.id.name))
-        };
-        if self.writes().any(gets_members) {
-            return true;
-        }
-
         let Some((pointer, _)) = warning.split_once(':') else { return false };
         let name = task.pointer(pointer).and_then(Value::as_str);
-        self.writes().filter(|setting| name == Some(&*setting.id.name)).any(|setting| match setting.id.kind {
-            SettingKind::Notification => pointer.starts_with("/notify/"),
-            SettingKind::Calendar => pointer.starts_with("/calendars/") && setting.body["enforce"] == true,
-            _ => false,
-        })
+        pointer.starts_with("/notify/")
+            && self.writes().any(|it| it.id.kind == SettingKind::Notification && name == Some(&*it.id.name))
     }
 
     /// Creates and replaces settings.

@@ -14,8 +14,9 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    Lint, TaskNames, Warning, artifact_warnings, compile_without_cluster, date_errors, date_warnings,
-    named_warnings, no_occurrence_error, predecessor_names, unfit_calendars, zone_warning,
+    Lint, TaskNames, Warning, compile_without_cluster, date_errors, date_warnings, errors_among_others,
+    named_warnings, no_occurrence_error, predecessor_names, relative_time_error, unfit_calendars,
+    zone_warning,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Hash;
@@ -113,6 +114,9 @@ impl CheckCommand {
         errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
         for (manifest, definition) in &valid.tasks {
             let mut unfit = unfit_calendars(definition, &|name| valid.calendar(name));
+            unfit.extend(errors_among_others(definition, &|name| valid.calendar(name), &|id| {
+                valid.definition(id)
+            }));
             // A cycle has been reported.
             unfit.extend(date_errors(None, definition, &|id| valid.definition(id), now));
             errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
@@ -211,7 +215,8 @@ impl<'a> Valid<'a> {
 
         let names = assumed_names(node);
         self.names.extend(names.keys().map(|name| (assumed_id(name), name.clone())));
-        let compiled = compile_without_cluster(node, &names, now);
+        let mut compiled = compile_without_cluster(node, &names, now);
+        compiled.errors.extend(relative_time_error(node, ""));
         if !compiled.errors.is_empty() {
             warnings.extend(manifest.shown_warnings(compiled.warnings()));
         }
@@ -234,7 +239,6 @@ impl<'a> Valid<'a> {
             let find = |id| self.definition(id);
             found.extend(Lint::Call.each(call_mismatches(definition, &find)));
             found.extend(Lint::TimeZone.each(zone_warning(definition, &find)));
-            found.extend(artifact_warnings(definition, &find));
             found.extend(Lint::Join.each(date_warnings(definition, &find, now)));
             let removed = removed_occurrences::warning(definition, &|name| self.calendar(name), now);
             found.extend(removed.map(|text| Warning { is_strict: false, ..Lint::Calendar.warning(text) }));

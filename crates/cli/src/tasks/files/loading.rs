@@ -64,10 +64,18 @@ pub fn load_files(paths: &[PathBuf], variables: &VariableOptions) -> Result<Defi
     Loader::of_paths(paths, variables)?.finish()
 }
 
-/// Reads the tasks in a text, named or not, for commands that take no settings.
-pub(crate) fn load_tasks(file: &Arc<SourceFile>, variables: &VariableOptions) -> Result<Loader, Failure> {
+/// Reads the tasks in a text, named or not, for commands that take no settings. `verbatim` is the text as JSON, if the
+/// command sends the text itself when its task needs no change.
+pub(crate) fn load_tasks(
+    file: &Arc<SourceFile>,
+    variables: &VariableOptions,
+    verbatim: Option<&serde_json::Value>,
+) -> Result<Loader, Failure> {
     let mut reader = reader(variables, true)?;
     reader.add_file(file).map_err(failure)?;
+    if matches!(&reader.tasks[..], [(only, _)] if Some(only) == verbatim) {
+        reader.misreadings.clear();
+    }
     let loader = Loader::of(reader);
 
     let Some(Setting { origin, id, .. }) = loader.found.settings.first() else { return Ok(loader) };
@@ -99,7 +107,8 @@ pub(crate) struct Loader {
 impl Loader {
     fn of(mut reader: Reader) -> Self {
         reader.finish();
-        let Reader { tasks, incomplete, settings, mut errors, mut warnings, .. } = reader;
+        let Reader { tasks, incomplete, settings, mut errors, misreadings, mut warnings, .. } = reader;
+        errors.extend(misreadings);
         let mut found = Definitions { lists_settings: !settings.is_empty(), ..Definitions::default() };
 
         for (key, items) in settings {
@@ -254,7 +263,10 @@ mod tests {
         let lines = ["a\n b\n\n", " a\nb", "a\r\nb", "---\n", "a: b # c", &"word ".repeat(40)];
         let task = json!({ "name": "a", "texts": texts, "lines": lines, "keys": { "<<": { "a": 1 }, "01": 1, "1": 2, "null": 3 } });
         let file = SourceFile::new("f", to_yaml(&task).expect("a text"));
-        assert_eq!(load_tasks(&file, &VariableOptions::default()).expect("valid").found.tasks[0].task, task);
+        assert_eq!(
+            load_tasks(&file, &VariableOptions::default(), None).expect("valid").found.tasks[0].task,
+            task
+        );
     }
 
     #[test]

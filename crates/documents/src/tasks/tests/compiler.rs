@@ -34,13 +34,10 @@ fn an_invalid_field_hides_no_other_mistake() {
             { "name": "convert", "memory": "2GB", "if": "steps.fech.result.count > 0", "script": "ls {{parameters.size}}" },
         ],
     });
-    let expected = "/env/WHO /name /parameters/size/default /parameters/size/required /steps/0/action/type /steps/1/if \
+    let expected = "/env/JOB /env/WHO /name /parameters/size/default /parameters/size/required /steps/0/action/type /steps/1/if \
                     /steps/1/memory /steps/1/script /trigger/expression";
     assert_eq!(pointers(&task).join(" "), expected);
     assert!(compiled(&task).errors.iter().any(|error| error.detail.ends_with("it belongs under `limits`")));
-    assert!(
-        matches!(&warned(&task)[..], [only] if only.contains("`{{task.title}}`") && only.ends_with("[reference]"))
-    );
 }
 
 #[test]
@@ -79,7 +76,7 @@ fn a_missing_name_or_an_impossible_order_hides_no_mistake_in_the_steps() {
 
 #[test]
 fn only_a_boolean_parameter_is_a_condition() {
-    for (condition, warnings) in [
+    for (condition, errors) in [
         ("parameters.n", 1),
         ("parameters.on && !parameters.n", 1),
         ("parameters.n || parameters.n > 1", 1),
@@ -87,7 +84,7 @@ fn only_a_boolean_parameter_is_a_condition() {
     ] {
         let parameters = json!({ "n": { "type": "integer" }, "on": { "type": "boolean" } });
         let task = json!({ "name": "job", "parameters": parameters, "steps": { "a": { "script": "ls", "if": condition } } });
-        assert_eq!((pointers(&task).len(), warned(&task).len()), (0, warnings), "{condition}");
+        assert_eq!(pointers(&task), vec!["/steps/a/if"; errors], "{condition}");
     }
 }
 
@@ -102,25 +99,13 @@ fn every_bad_reference_is_reported() {
             { "name": "b", "env": { "A": "{{parameters.x}} {{parameters.y}}" }, "script": "ls {{run.id}}\nls {{secrets.z}}" },
         ],
     });
-    let expected = "/steps/0/call/inputs /steps/1/env/A /steps/1/env/A /steps/1/script /steps/1/script";
+    let expected =
+        "/steps/0/call/inputs /steps/1/env/A /steps/1/env/A /steps/1/script /steps/1/script /title /title";
     assert_eq!(pointers(&task).join(" "), expected);
-    assert_eq!(warned(&task).len(), 2);
 
     let trigger = json!({ "type": "interval", "every": "1h", "parameters": { "day": "{{run.date}}" } });
     let task = json!({ "name": "job", "trigger": trigger, "parameters": { "day": {} }, "script": "ls" });
-    assert!(warned(&task)[0].contains("stays text in the values of a trigger"));
-}
-
-#[test]
-fn saving_an_older_task_warns_if_its_text_becomes_a_reference() {
-    let new = definition(&json!({ "name": "job", "script": "ls", "title": "{{run.date}}" }));
-    let mut stored = new.clone();
-    assert_eq!(activation_warning(&stored, &new), None);
-
-    stored.extension.change(|extension| extension.offsets = None);
-    assert!(activation_warning(&stored, &new).expect("a warning").starts_with("`{{run.date}}` is text"));
-    stored.title = None;
-    assert_eq!(activation_warning(&stored, &new), None);
+    assert_eq!(pointers(&task), ["/trigger/parameters"]);
 }
 
 #[test]
@@ -182,7 +167,7 @@ fn a_spelling_with_one_meaning_is_the_same_as_its_long_form() {
 fn references_to_the_run_mark_a_definition_and_are_printed_as_written() {
     let call = json!({ "type": "http", "url": "https://example.com/{{task.name}}" });
     for fields in [
-        json!({ "action": call, "env": {} }),
+        json!({ "action": call }),
         json!({ "script": "ls", "title": "{{task.name}} {{run.date}}" }),
         json!({ "script": "ls", "parameters": { "day": { "type": "string", "format": "date", "default": "{{run.date}}" } } }),
         json!({ "steps": { "a": { "call": { "task": "other", "parameters": { "day": "{{run.date}}" } } } } }),
@@ -199,24 +184,12 @@ fn references_to_the_run_mark_a_definition_and_are_printed_as_written() {
 
     let unmarked = json!({ "name": "job", "script": "ls", "env": { "DAY": "{{run.date}}" } });
     assert_eq!(definition(&unmarked).extension.offsets, None);
-
-    // Where `{{run.id}}` is text, so is the task's name.
-    let text = json!({ "name": "job", "action": call });
-    assert_eq!(definition(&text).extension.offsets, None);
-    assert!(warned(&text)[0].contains("add `env: {}`"));
-
-    // Its other braces are valid only as text.
-    let older = json!({ "name": "job", "title": "{{task.name}}", "action": { "type": "http", "url": "https://a/{{run.x}}" } });
-    assert_eq!(definition(&older).extension.offsets, None);
-    assert_eq!(warned(&older).len(), 2);
 }
 
 #[test]
 fn what_is_valid_and_cannot_do_what_was_meant_gets_a_warning() {
     let each = json!({ "names": ["north", "south"], "run": "each" });
     let undo = json!([{ "name": "a", "script": "ls" }, { "name": "b", "when": "failed", "script": "ls" }]);
-    let day =
-        |format: &str| json!({ "day": { "type": "string", "format": format, "from": "/scheduled_at" } });
     for (fields, expected) in [
         (json!({ "hosts": each, "steps": undo }), Some("[failure-handler]")),
         (
@@ -224,9 +197,6 @@ fn what_is_valid_and_cannot_do_what_was_meant_gets_a_warning() {
             Some("[host-names]"),
         ),
         (json!({ "hosts": { "names": ["web-2", "web-10"], "run": "each" }, "script": "ls" }), None),
-        (json!({ "parameters": day("date"), "script": "ls" }), Some("[never-works]")),
-        (json!({ "parameters": day("date-time"), "script": "ls" }), None),
-        (json!({ "env": { "A": "{{ item.name | upper }}" }, "script": "ls" }), Some("[reference]")),
         (json!({ "env": { "A": "{{.Id}} {{json .Config.Env}}" }, "script": "ls '{{item.name}}'" }), None),
     ] {
         let mut task = fields.clone();

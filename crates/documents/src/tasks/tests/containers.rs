@@ -66,7 +66,8 @@ fn a_job_needs_hosts_and_cannot_have_what_its_task_decides() {
     for (spec, pointer, detail) in [
         (json!({ "restartPolicy": "OnFailure" }), "/spec/restartPolicy", "`retry`"),
         (json!({ "containers": [{ "image": "a" }] }), "/spec/containers/0/image", "the action's `image`"),
-        (json!({ "hostname": "{{secrets.a}}" }), "", "cannot refer to secrets"),
+        (json!({ "hostname": "{{secrets.a}}" }), "", "takes no secrets"),
+        (json!({ "hostname": "{{id_token:a}}" }), "", "takes no secrets"),
     ] {
         refused(
             &job(json!({ "template": { "spec": spec } })),

@@ -54,17 +54,16 @@ fn a_filter_reads_only_its_event() {
 }
 
 #[test]
-fn a_pattern_in_a_filter_gets_a_warning_with_its_expression() {
-    let warning = |filter: Value| expression::pattern_warning(&accepted(&listening(filter)));
+fn a_pattern_in_a_filter_is_refused_with_its_expression() {
     for (filter, advice) in [
         (json!({ "/ref": "refs/tags/v*" }), "`event.payload.ref.startsWith('refs/tags/v')`"),
         (json!({ "/files/0": "**.csv" }), "`event.payload.files[0].endsWith('.csv')`"),
         (json!("event.payload.ref in ['main', '*fix*']"), "`event.payload.ref.contains('fix')`"),
+        (json!({ "/ref": "main", "/scope": "*" }), r"write `\u002a`"),
     ] {
-        let found = warning(filter).expect(advice);
-        assert!(found.ends_with(advice), "{found}");
+        refused(&listening(filter), "/trigger/filter", advice);
     }
-    assert_eq!(warning(json!({ "/ref": "main", "/scope": "*" })), None);
+    accepted(&listening(json!(r"event.payload.scope == 'v\u002a' || event.payload.scope.endsWith('*')")));
 }
 
 #[test]

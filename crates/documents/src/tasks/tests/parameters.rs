@@ -88,7 +88,7 @@ fn an_invalid_reference_is_refused() {
     for changes in [
         call("https://{{parameters.database}}.example/", &json!({})),
         call("https://u:{{parameters.due}}@h/{{parameters.database}}", &secret),
-        json!({ "parameters": {}, "action": { "type": "process", "shell": "echo {{parameters.text}}" } }),
+        json!({ "parameters": {}, "action": { "type": "process", "shell": "echo {{!parameters.text}}" } }),
         json!({ "steps": { "a": step(json!([]), ""), "b": step(json!(["a"]), "{{steps.a.result.x}}") } }),
     ] {
         dump(&changes).expect("valid");

@@ -171,7 +171,7 @@ fn the_options_of_a_checkout_survive_an_export() {
 }
 
 #[test]
-fn a_file_that_its_predecessor_never_keeps_gets_a_warning() {
+fn a_file_that_its_predecessor_never_keeps_is_refused() {
     let keeping = json!({ "script": "true", "artifacts": ["*.json", "dist"] });
     let flow = definition(&json!({ "name": "p", "steps": { "fetch": keeping } }));
     let plain = definition(&json!({ "name": "p", "script": "true", "artifacts": ["*.json"] }));
@@ -189,7 +189,11 @@ fn a_file_that_its_predecessor_never_keeps_gets_a_warning() {
         let task = definition(
             &json!({ "name": "s", "trigger": trigger, "parameters": { "f": file }, "script": "true" }),
         );
-        assert_eq!(artifact_warnings(&task, &|_| Some(predecessor.clone())).is_empty(), is_kept, "{path}");
+        assert_eq!(
+            errors_among_others(&task, &|_| None, &|_| Some(predecessor.clone())).is_empty(),
+            is_kept,
+            "{path}"
+        );
     }
 }
 

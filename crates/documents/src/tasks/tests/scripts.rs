@@ -239,40 +239,6 @@ fn values_that_would_not_arrive_as_they_were_meant_are_refused() {
 }
 
 #[test]
-fn text_that_looks_like_a_reference_gets_a_warning() {
-    for (line, expected) in [
-        ("echo {{secrets.keys/a}}", "name of a secret"),
-        ("echo {{secret.x}}", "`{{secrets.x}}`?"),
-        ("echo {{params.x}}", "`{{parameters.x}}`?"),
-        ("echo {{parameters.x}}", "stays text"),
-        ("echo {{run.date}}", "`env: {}`"),
-    ] {
-        let found = warned(&shell(line));
-        assert!(
-            found.len() == 1 && found[0].starts_with("/action/shell: ") && found[0].contains(expected),
-            "{found:?}"
-        );
-    }
-    let dollar = warned(&script("ls", json!({ "env": { "A": "${{ secrets.x }}" } })));
-    assert!(dollar[0].starts_with("/action/env/A: the `$`"), "{dollar:?}");
-
-    for (text, fields, expected) in [
-        ("ls {{ execution.id }}", json!({}), "`{{run.id}}`, in `env`"),
-        ("ls", json!({ "env": { "DAY": "{{ ds }}" } }), "`{{run.date}}`"),
-        ("ls", json!({ "env": { "A": "{{ secret('a') }}" } }), "`{{secrets.NAME}}`"),
-        ("ls", json!({ "env": { "A": "{{ prev.result.id }}" } }), "`from: /previous/result/NAME`"),
-        (
-            "ls",
-            json!({ "parameters": { "month": { "type": "string", "default": "{{run.url}}" } } }),
-            "month/default",
-        ),
-    ] {
-        let found = warned(&script(text, fields));
-        assert!(found.len() == 1 && found[0].contains(expected), "{text}: {found:?}");
-    }
-}
-
-#[test]
 fn only_equal_scripts_share_a_breaker() {
     let target = |text| escapement_domain::task::claims::target(&accepted(&script(text, json!({}))).action);
     assert_eq!(&*target("abc"), "script:ba7816bf8f01");

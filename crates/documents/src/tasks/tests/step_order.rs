@@ -1,4 +1,4 @@
-//! Lists of steps, joins, expressions, `exclude`, and the warnings about conditions.
+//! Lists of steps, joins, expressions, `exclude`, and conditions that cannot be meant.
 
 use super::*;
 
@@ -86,7 +86,7 @@ fn a_crashed_check_cannot_waive_an_approval() {
 }
 
 #[test]
-fn what_can_never_hold_or_run_gets_a_warning() {
+fn what_can_never_hold_or_run_is_refused() {
     let when = |condition: Value| json!({ "script": "ls", "if": condition });
     let target = |value: &str| when(json!({ "/parameters/target": value }));
     let after = |needs: Value| json!({ "script": "ls", "needs": needs });
@@ -112,7 +112,12 @@ fn what_can_never_hold_or_run_gets_a_warning() {
         ),
         (json!({ "a": approval(json!("!parameters.dry")), "b": after(json!("a")) }), "`b` is skipped too"),
     ] {
-        let found = warned(steps);
-        assert!(found.len() == 1 && found[0].contains(expected), "{expected}: {found:?}");
+        let found = checked(&workflow(steps), Purpose::Create, &ProgramsOffered::Any).expect_err(expected);
+        assert!(found.len() == 1 && found[0].detail.contains(expected), "{expected}: {found:?}");
     }
+
+    let mut skipped_too = after(json!("a"));
+    skipped_too["if"] = "!parameters.dry".into();
+    accepted(&workflow(json!({ "a": approval(json!("!parameters.dry")), "b": skipped_too })));
+    accepted(&workflow(json!({ "a": when(json!("parameters.target > 'q'")) })));
 }

@@ -126,12 +126,17 @@ fn a_wait_names_the_earlier_run_whose_call_is_frozen() {
 }
 
 #[test]
-fn a_calendar_without_an_effect_or_a_zone_gets_a_warning() {
+fn a_task_refuses_a_calendar_without_an_effect_and_a_calendar_warns_of_losing_it() {
     let api = Client::start();
     let put = |calendar: Value| api.send("PUT", "/api/calendars/freeze", Some(&calendar.to_string()));
     put(json!({ "days": ["12-24"] })).expect(201);
-    let task = api.create(&deploy(json!({ "type": "timer" })));
-    assert!(task["warnings"].to_string().contains("/calendars/0"), "{task}");
+    let task = deploy(json!({ "type": "timer" }));
+    for (path, body) in [("", &task), ("apply", &json!({ "tasks": [task] }))] {
+        let problem = api.post(&format!("/api/scheduled-tasks/{path}"), body).expect(422).to_string();
+        assert!(problem.contains("/calendars/0") && problem.contains("`enforce: true`"), "{problem}");
+    }
+    put(freeze(0)).expect(200);
+    api.create(&task);
 
     assert!(
         put(json!({ "days": ["12-25"] })).expect(200)["warnings"].to_string().contains("`enforce: true`")

@@ -1,0 +1,128 @@
+//! Refuses conditions that never hold, and approvals whose condition would skip the rest of the run.
+
+use escapement_domain::json::Json;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::workflow::{Step, When};
+use escapement_formats::json::{Field, ValidationErrors, shown, suggestion};
+
+use super::compiler::Unread;
+use super::step_reads::{self, Source};
+use super::steps::placed_steps;
+
+pub(super) fn check(
+    definition: &Definition,
+    task: &Field<'_>,
+    unread: &Unread,
+    errors: &mut ValidationErrors,
+) {
+    let steps = definition.action.steps();
+    for (place, step) in placed_steps(task, steps) {
+        let equalities = step.extension.expression.as_ref().map(|expression| expression.equalities());
+        let mut reads = step_reads::of(step).into_iter().filter(|read| read.source != Source::Waiting);
+        let mismatch = reads.find_map(|read| {
+            let compared = (read.path, read.compared?);
+            let is_equality =
+                read.source == Source::Pointer || equalities.iter().flatten().any(|it| *it == compared);
+            mismatch(definition, &compared.0, &compared.1, is_equality)
+        });
+        let skipping = if unread.has(&["if", "when", "needs"]) { None } else { of_approval(step, steps) };
+        for detail in [mismatch, non_boolean(definition, step), skipping].into_iter().flatten() {
+            errors.add(format!("{place}/if"), detail);
+        }
+
+        for axis in ["exclude", "include"].into_iter().filter(|axis| step.matrix.contains_key(*axis)) {
+            errors.add(
+                format!("{place}/matrix/{axis}"),
+                format!(
+                    "`{axis}` would be an axis; to remove combinations, write `exclude` beside `matrix`, or else rename the axis"
+                ),
+            );
+        }
+    }
+}
+
+/// Describes a parameter of another type that a step's expression uses as a boolean.
+fn non_boolean(definition: &Definition, step: &Step) -> Option<String> {
+    step.extension.expression.as_ref()?.boolean_paths().iter().find_map(|path| {
+        let [root, name] = &path[..] else { return None };
+        let schema = Json::parse(&definition.parameters.get(name).filter(|_| root == "parameters")?.schema)?;
+        let Json::Text(kind) = schema.field("type")? else { return None };
+        (kind != "boolean").then(|| {
+            format!(
+                "`{name}` has the type {kind}, and only a boolean is true or false; compare it with a value"
+            )
+        })
+    })
+}
+
+/// Describes a comparison of a parameter with a value that its schema rules out.
+fn mismatch(definition: &Definition, path: &[String], value: &Json, is_equality: bool) -> Option<String> {
+    let [root, name] = path else { return None };
+    let parameter =
+        definition.parameters.get(name).filter(|_| root == "parameters" && *value != Json::null())?;
+    let schema = Json::parse(&parameter.schema)?;
+    let written = shown(&value.to_string()).replace("\\\"", "\"");
+
+    let kinds: &[&str] = match value {
+        Json::Text(_) => &["string"],
+        Json::List(_) => &["array"],
+        Json::Object(_) => &["object"],
+        Json::Plain(text) if text == "true" || text == "false" => &["boolean"],
+        Json::Plain(_) => &["number", "integer"],
+    };
+    if let Some(Json::Text(kind)) = schema.field("type")
+        && !kinds.contains(&kind.as_str())
+    {
+        let advice = match value {
+            Json::List(_) => {
+                format!("; for one of several values, write `if: parameters.{name} in [\"a\", \"b\"]`")
+            }
+            Json::Text(_) => "; write the value without quotes".to_owned(),
+            _ => String::new(),
+        };
+        return Some(format!("`{name}` has the type {kind}, so it never equals {written}{advice}"));
+    }
+
+    let Json::List(allowed) = schema.field("enum")? else { return None };
+    if !is_equality || allowed.contains(value) {
+        return None;
+    }
+    let advice = match value {
+        Json::Text(text) => {
+            let texts =
+                allowed.iter().filter_map(|it| if let Json::Text(text) = it { Some(&**text) } else { None });
+            suggestion(text, &Vec::from_iter(texts))
+        }
+        // `1` equals `1.0`.
+        Json::Plain(number) => {
+            let number = number.parse::<f64>().ok()?;
+            if allowed.iter().any(|it| it.to_string().parse() == Ok(number)) {
+                return None;
+            }
+            "compare it with one of those values".to_owned()
+        }
+        Json::List(_) | Json::Object(_) => return None,
+    };
+    Some(format!("`{name}` never equals {written}, which is not in its `enum`; {advice}"))
+}
+
+fn of_approval(step: &Step, steps: &[Step]) -> Option<String> {
+    let has_expression = step.extension.expression.is_some();
+    step.approval().filter(|_| has_expression || !step.condition.is_empty())?;
+
+    let mut followers = steps.iter().filter(|other| !other.is_finally && other.needs.contains(&step.name));
+    // A step with the same condition is meant to be skipped with it.
+    let shares_condition = |other: &Step| {
+        other.condition == step.condition && other.extension.expression == step.extension.expression
+    };
+    let runs_anyway =
+        |other: &Step| has_expression && (other.extension.is_join || other.when == When::Always);
+    let skipped = followers
+        .find(|other| other.when != When::Failed && !shares_condition(other) && !runs_anyway(other))?;
+    let remedy = if has_expression { "" } else { "write this `if` as an expression, and " };
+    Some(format!(
+        "when this is false, `{0}` is skipped too, and the run succeeds; to run it without the approval, {remedy}give `{0}` \
+         `when: none_failed`; to skip both, give `{0}` the same `if`",
+        skipped.name
+    ))
+}
