@@ -183,18 +183,35 @@ fn the_cluster_s_state_is_shown() {
 }
 
 #[test]
-fn apply_warns_of_a_call_only_if_the_files_leave_it_wrong() {
+fn apply_refuses_a_call_only_if_the_files_leave_it_wrong() {
     let development = Development::start();
     let apply = |declared: &str, passed: &str| {
         let file = format!(
             "tasks:\n- {{name: a, script: ls, parameters: {{{declared}: {{type: string}}}}}}\n\
              - {{name: b, steps: {{s: {{call: {{task: a, parameters: {{{passed}: v}}}}}}}}}}"
         );
-        let printed = run_cli(&development.api(), &["apply", "-f", "-"], Some(&file)).expect(0).err;
-        ["no such parameter", "needs a value"].map(|warning| printed.contains(warning))
+        run_cli(&development.api(), &["apply", "-f", "-"], Some(&file))
     };
 
-    apply("old", "old");
-    assert_eq!(apply("new", "new"), [false, false]);
-    assert_eq!(apply("new", "typo"), [true, true]);
+    apply("old", "old").expect(0);
+    apply("new", "new").expect(0);
+    let refused = apply("new", "typo").expect(1).err;
+    assert!(refused.contains("no such parameter") && refused.contains("needs a value"), "{refused}");
+}
+
+#[test]
+fn every_apply_gives_the_warnings_of_check() {
+    let development = Development::start();
+    let file = "calendars: [{name: bank, days: [Sat, Sun]}]\ntasks:\n\
+        - {name: close, script: ls, calendars: [bank], trigger: {type: cron, expression: '0 6 1 * *', timezone: Asia/Tokyo}}\n\
+        - {name: report, script: ls, trigger: {type: after, tasks: [close]}}\n";
+    let warnings = |arguments: &[&str]| {
+        let printed = run_cli(&development.api(), arguments, Some(file)).expect(0).err;
+        Vec::from_iter(printed.lines().filter(|line| line.starts_with("warning: ")).map(str::to_owned))
+    };
+
+    let of_check = warnings(&["check", "-"]);
+    assert_eq!(of_check.len(), 2, "{of_check:?}");
+    assert_eq!(warnings(&["apply", "-f", "-"]), of_check, "the first apply");
+    assert_eq!(warnings(&["apply", "-f", "-"]), of_check, "the second apply");
 }

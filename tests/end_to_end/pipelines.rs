@@ -164,22 +164,33 @@ fn a_matrix_of_calls_names_its_failed_items() {
 }
 
 #[test]
-fn apply_shows_what_changes_and_warns_of_what_cannot_work() {
+fn apply_shows_what_changes_without_credentials() {
     let development = Development::start();
     let api = development.api();
     let tasks = |path: &str, token: &str| {
         format!(
-            "hooks: [{{name: ci, verify: none, event: push}}]\ntasks:\n- name: release\n  trigger: {{type: event, name: push}}\n  steps:\n    \
-             gate: {{approval: {{not_requester: true}}}}\n    \
-             undo: {{needs: [gate], action: {{type: http, url: 'https://a.example/{path}', headers: {{Authorization: {token}}}}}}}\n"
+            "name: release\nsteps:\n  gate: {{approval: {{}}}}\n  \
+             ship: {{needs: [gate], action: {{type: http, url: 'https://a.example/{path}', headers: {{Authorization: {token}}}}}}}\n"
         )
     };
-    assert_has(&apply(&api, &tasks("old", "made-up-1"), &[], 0), &["has no `sender`"]);
+    apply(&api, &tasks("old", "made-up-1"), &[], 0);
     let report = apply(&api, &tasks("new", "made-up-2"), &["--dry-run"], 0);
-    assert_has(&report, &["undo:", "url: https://a.example/old", "url: https://a.example/new"]);
+    assert_has(&report, &["ship:", "url: https://a.example/old", "url: https://a.example/new"]);
     assert!(!report.contains("made-up") && !report.contains(" gate:\n"), "{report}");
-    let caller = "{name: outer, trigger: {type: event, name: push}, steps: {inner: {call: {task: release}}}}";
-    assert_has(&apply(&api, caller, &[], 0), &["steps/inner", "has no `sender`"]);
+}
+
+#[test]
+fn one_apply_adds_not_requester_with_the_sender_and_the_notification_that_the_task_needs() {
+    let development = Development::start();
+    let api = development.api();
+    let hook = |sender: &str| format!("hooks: [{{name: ci, verify: none, event: push{sender}}}]\n");
+    let rest = "notifications: [{name: ops, channel: {type: event, event: problem}}]\ntasks:\n\
+        - {name: release, notify: [ops], trigger: {type: event, name: push}, steps: {gate: {approval: {not_requester: true}}}}";
+
+    apply(&api, &hook(""), &[], 0);
+    assert_has(&apply(&api, &(hook("") + rest), &[], 1), &["nothing was changed", "has no `sender`"]);
+    apply(&api, &(hook(", sender: /user") + rest), &["--dry-run"], 0);
+    apply(&api, &(hook(", sender: /user") + rest), &[], 0);
 }
 
 #[test]

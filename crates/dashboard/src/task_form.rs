@@ -273,7 +273,7 @@ impl<'a> Editor<'a> {
         let visitor = self.visitor;
         let checked = self.check(&draft).await.ok();
         let mut warnings = checked.as_ref().map_or_else(Vec::new, |checked| {
-            visitor.call.service.secret_service().warnings(&visitor.caller, &checked.definition)
+            visitor.call.service.task_service().warnings(&visitor.caller, &checked.definition)
         });
         if self.hidden.contains_key("from") && draft.document.to_string().contains("***") {
             warnings.push("Credentials that are shown as `***` were not copied. Enter them again.".into());

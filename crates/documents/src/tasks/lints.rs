@@ -17,7 +17,6 @@ macro_rules! lints {
 
 lints! {
     Calendar = "calendar", true;
-    Call = "call", true;
     Deadline = "deadline", true;
     DroppedCatchUp = "dropped-catch-up", false;
     DroppedStart = "dropped-start", true;
@@ -27,13 +26,11 @@ lints! {
     Hosts = "hosts", true;
     IgnoredFailure = "ignored-failure", true;
     Join = "join", false;
-    MissingNotification = "missing-notification", true;
     MissingSecret = "missing-secret", true;
     NoOccurrence = "no-occurrence", true;
     OutdatedStep = "outdated-step", false;
     PlainCredential = "plain-credential", true;
     Program = "program", true;
-    Requester = "requester", true;
     Syntax = "syntax", true;
     TimeZone = "time-zone", false;
     UnknownWarning = "unknown-warning", false;

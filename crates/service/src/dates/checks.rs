@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
-use escapement_documents::tasks::{date_errors, date_warnings};
+use escapement_documents::tasks::date_errors;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::json::ValidationError;
@@ -100,14 +100,5 @@ impl DateService<'_> {
             }
             dependents
         })
-    }
-
-    pub(crate) fn warnings(
-        self,
-        caller: &Caller,
-        definition: &Definition,
-        planned: &PlannedTasks<'_>,
-    ) -> Vec<String> {
-        date_warnings(definition, &|id| self.planned_definition(caller, planned, id), self.now())
     }
 }

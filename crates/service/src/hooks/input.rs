@@ -114,15 +114,6 @@ pub fn may_publish(pattern: &str, event: &str) -> bool {
     }
 }
 
-/// The warning for an approval with `not_requester` in a task that a hook without `sender` starts.
-#[must_use]
-pub fn blind_approval(step: &str, hook: &str) -> String {
-    format!(
-        "/action/steps/{step}: despite `not_requester`, the author of a delivery can approve it, because the hook `{hook}` \
-         has no `sender`; set one, such as `/sender/login`"
-    )
-}
-
 fn sender(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let pointer = field.line(POINTER_BYTES_MAX, errors)?;
     if escapement_domain::json::steps(&pointer).is_none() {

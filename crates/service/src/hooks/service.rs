@@ -76,6 +76,16 @@ impl<'a> HookService<'a> {
         let verify = definition.verification().ok_or_else(|| invalid("/verify", "unknown value"))?;
         self.require(Capability::Hooks, "hooks").await?;
         self.barrier().await?;
+        if definition.sender.is_none()
+            && let Some(task) = self.task_service().task_needing_sender(caller, &definition.event).await
+        {
+            let detail = format!(
+                "`sender` is required, because the hook starts `{task}`, whose approval has `not_requester`; name the \
+                 field with the author of a delivery, such as `/sender/login`"
+            );
+            return Err(invalid("/sender", detail));
+        }
+
         let before = self.find(caller, name);
         let old = before.as_ref().map(|stored| self.credentials(caller.tenant(), name, stored));
         // A new URL must not be issued just because this node lacks a master key that the others may have.

@@ -5,31 +5,23 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_actors::machine::Machine;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{Lint, named_warnings};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::StoredSecret;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::security::{SecretScope, SecurityRequest};
-use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::SecretSource;
 use escapement_formats::json::ValidationError;
-use escapement_security::{Permission, Vault, secrets_named};
+use escapement_security::{Permission, Vault};
 use serde_json::json;
 
 use super::SecretService;
 use crate::access::input::secret_name;
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
-use crate::tasks::hosts::host_warnings;
-use crate::tasks::redaction::{plaintext_warnings_of, texts_with_secrets};
 use crate::tasks::secret_values::KEY_PREFIX;
-
-/// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be
-/// long.
-const MISSING_SECRET_WARNINGS_MAX: usize = 20;
 
 /// A secret's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,52 +172,7 @@ impl<'a> SecretService<'a> {
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }
 
-    /// Returns warnings about a definition.
-    #[must_use]
-    pub fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
-        self.warnings_among(caller, definition, &crate::dates::PlannedTasks::new())
-    }
-
-    /// The same, for one of the definitions that a request writes together.
-    pub(crate) fn warnings_among(
-        self,
-        caller: &Caller,
-        definition: &Definition,
-        planned: &crate::dates::PlannedTasks<'_>,
-    ) -> Vec<String> {
-        let tasks = self.task_service();
-        let mut found = named_warnings(definition, Some((caller.tenant(), &self.process_rules.get())));
-        found.extend(Lint::PlainCredential.each(plaintext_warnings_of(definition)));
-        found.extend(Lint::Call.each(tasks.call_warnings(caller, definition)));
-        found.extend(tasks.predecessor_warnings(caller, definition));
-        found.extend(Lint::Join.each(self.date_service().warnings(caller, definition, planned)));
-        found.extend(Lint::Requester.each(tasks.requester_warning(caller, definition)));
-        found.extend(
-            Lint::Hosts
-                .each(self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica))),
-        );
-
-        let most = found.len() + MISSING_SECRET_WARNINGS_MAX;
-        for (pointer, text) in texts_with_secrets(&definition.action) {
-            for name in secrets_named(&text) {
-                if found.len() < most && self.find_secret(caller, name).is_none() {
-                    found.push(Lint::MissingSecret.warning(format!(
-                        "{pointer}: there is no secret `{name}` yet; no attempt can start without it"
-                    )));
-                }
-            }
-        }
-        for (place, name) in definition.notify.iter().enumerate() {
-            if !self.notification_service().has_notification(caller.tenant(), name) {
-                found.push(Lint::MissingNotification.warning(format!(
-                    "/notify/{place}: there is no notification `{name}` yet, so nobody will be notified"
-                )));
-            }
-        }
-        found.iter().map(ToString::to_string).collect()
-    }
-
-    fn find_secret(self, caller: &Caller, name: &str) -> Option<SecretView> {
+    pub(crate) fn find_secret(self, caller: &Caller, name: &str) -> Option<SecretView> {
         self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
             Some(SecretView::of(&name.into(), replica.security().secret(tenant, name)?))

@@ -28,7 +28,6 @@ use super::Occasion;
 use super::TaskService;
 use super::batch::{TaskChangeError, change_result};
 use super::by_name::already_matches;
-use super::calls::secret_calls_among;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -121,7 +120,7 @@ impl<'a> TaskService<'a> {
         let mut warnings = Vec::new();
         let planned = crate::dates::planned_tasks(&changes.items);
         for definition in changes.items.iter().filter_map(|(_, change)| change.definition()) {
-            let found = self.secret_service().warnings_among(caller, definition, &planned).into_iter();
+            let found = self.warnings_among(caller, definition, &planned).into_iter();
             warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
         }
         for (_, change) in &changes.items {
@@ -167,16 +166,13 @@ impl<'a> TaskService<'a> {
             // Other requests share this thread.
             tokio::task::coop::consume_budget().await;
         }
-        let planned = crate::dates::planned_tasks(&items);
-        // A predecessor with an error is not among the planned tasks.
+        // An invalid task is not among the planned ones, so the others would be compared with its stored version.
         if errors.is_empty() {
-            let definitions =
-                items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
-            let mistakes = definitions
-                .flat_map(|(pointer, it)| self.mistakes_among_others(caller, it, &planned, pointer));
-            errors.extend(mistakes.take(ERRORS_MAX));
+            let planned = crate::dates::planned_tasks(&items);
+            let written = items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
+            let found = written.flat_map(|(pointer, it)| self.relation_errors(caller, it, &planned, pointer));
+            errors.extend(found.take(ERRORS_MAX));
         }
-        errors.extend(secret_calls_among(&items).take(ERRORS_MAX - errors.len()));
         if !errors.is_empty() {
             return Err(ServiceError::Invalid { faults: errors }.into());
         }

@@ -178,7 +178,7 @@ impl<'a> TaskService<'a> {
         Ok((true, self.create_task(&caller, checked).await?))
     }
 
-    /// A dry run of [`TaskService::put_task_named`].
+    /// A dry run of [`TaskService::put_task_named`], without the checks of the task's relations.
     ///
     /// # Errors
     /// The same as for a real put.
@@ -215,7 +215,7 @@ impl<'a> TaskService<'a> {
             (None, Some(present)) => present.state == TaskState::Paused,
             (None, None) => false,
         };
-        let mut warnings = self.secret_service().warnings(caller, &checked.definition);
+        let mut warnings = self.warnings(caller, &checked.definition);
         if let Some(present) = present.filter(|_| matches!(change, PlannedChange::Replace)) {
             warnings.extend(self.breakage(caller, present.id, &checked.definition).await);
         }

@@ -4,8 +4,8 @@ use std::borrow::{Borrow, Cow};
 
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
-    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, errors_among_others,
-    predecessor_names, unfit_calendars,
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, predecessor_names,
+    unfit_calendars,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -28,7 +28,7 @@ use crate::offloading::is_slow_definition;
 pub enum Occasion {
     /// Somebody saves it.
     Save,
-    /// An apply plans it. The same apply may change its calendars and its predecessors.
+    /// An apply plans it. The same apply may change the tasks and settings that it uses.
     Plan,
     /// A rollback or an undo restores it, so the refusals that were added since it was saved do not apply.
     Restore,
@@ -82,7 +82,7 @@ impl<'a> TaskService<'a> {
         self.check_among_others(caller, None, checked, node, pointer, Occasion::Save)
     }
 
-    /// Leaves out the checks against other tasks' dates, which need all changes of the request.
+    /// Leaves out the checks against other tasks and settings, which need all changes of the request.
     pub(super) async fn validate_new_among_changes(
         self,
         caller: &Caller,
@@ -94,7 +94,7 @@ impl<'a> TaskService<'a> {
         self.authorize_creation(caller, checked, node, pointer, names)
     }
 
-    /// Checks a task that is saved by itself against its calendars, its predecessors, and the tasks that share dates with it.
+    /// Checks a task that is saved by itself against the stored tasks and settings.
     pub(super) fn check_among_others(
         self,
         caller: &Caller,
@@ -107,27 +107,10 @@ impl<'a> TaskService<'a> {
         let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect();
         let mut errors = self.date_service().errors(caller, id, &checked.definition, &planned, pointer);
         if occasion == Occasion::Save {
-            errors.extend(self.mistakes_among_others(caller, &checked.definition, &planned, pointer));
+            errors.extend(self.relation_errors(caller, &checked.definition, &planned, pointer));
         }
         point_into(node, pointer, &mut errors);
         if errors.is_empty() { Ok(checked) } else { Err(errors) }
-    }
-
-    /// The calendars that have no effect on a task, and the files that its predecessors never keep.
-    pub(super) fn mistakes_among_others(
-        self,
-        caller: &Caller,
-        definition: &Definition,
-        planned: &crate::dates::PlannedTasks<'_>,
-        pointer: &str,
-    ) -> Vec<ValidationError> {
-        let mut errors = errors_among_others(
-            definition,
-            &|name| self.schedule_service().stored_calendar(caller, name),
-            &|id| self.date_service().planned_definition(caller, planned, id),
-        );
-        errors.iter_mut().for_each(|error| error.pointer.insert_str(0, pointer));
-        errors
     }
 
     fn authorize_creation(

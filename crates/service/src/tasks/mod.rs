@@ -25,6 +25,8 @@ mod owners;
 pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;
+mod relations;
+mod removed_occurrences;
 pub(crate) mod secret_values;
 pub(crate) mod service;
 pub mod short_form;
@@ -35,9 +37,11 @@ pub(crate) mod versions;
 pub mod view;
 pub(crate) mod wait_reasons;
 mod waiting_jobs;
+mod warnings;
 
-pub use self::calls::call_mismatches;
 pub use self::checks::Occasion;
+pub use self::relations::{AnonymousHook, relation_errors};
+pub use self::warnings::definition_warnings;
 
 crate::feature::feature_service! {
     /// Task definitions: creating, changing, listing and applying them.

@@ -266,7 +266,7 @@ impl<'a> TaskService<'a> {
     /// The view of a task that was just written, with warnings.
     pub(crate) fn view_with_warnings(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         let view = self.view(caller, id)?;
-        Ok(TaskView { warnings: self.secret_service().warnings(caller, &view.definition), ..view })
+        Ok(TaskView { warnings: self.warnings(caller, &view.definition), ..view })
     }
 
     fn view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {

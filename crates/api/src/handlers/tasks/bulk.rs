@@ -35,6 +35,7 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
     let caller = call.writer(Some(node))?;
     let (place, items) = items_of(node)?;
     let names = call.service.task_service().names_in(&caller, &items).await?;
+    let mut warnings = vec![Vec::new(); items.len()];
     let outcomes = if atomic {
         let mut checked = Vec::with_capacity(items.len());
         let mut errors = Vec::new();
@@ -45,7 +46,10 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
                 .validate_new(&caller, item, &format!("{place}/{index}"), &names)
                 .await
             {
-                Ok(task) => checked.push(task),
+                Ok(task) => {
+                    warnings[index] = call.service.task_service().warnings(&caller, &task.definition);
+                    checked.push(task);
+                }
                 Err(found) => errors.extend(found.into_iter().take(ERRORS_MAX - errors.len())),
             }
             yield_now().await;
@@ -59,8 +63,11 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
     } else {
         let mut errors_left = ERRORS_MAX;
         let mut checked = Vec::with_capacity(items.len());
-        for item in items {
+        for (index, item) in items.into_iter().enumerate() {
             let task = call.service.task_service().validate_new(&caller, item, "", &names).await;
+            if let Ok(task) = &task {
+                warnings[index] = call.service.task_service().warnings(&caller, &task.definition);
+            }
             checked.push(task.map_err(|mut errors| {
                 // Beyond the limit, each invalid item still gets one reason.
                 errors.truncate(errors_left.max(1));
@@ -72,12 +79,13 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         }
         call.service.task_service().create_tasks(&caller, checked).await?
     };
-    let items = outcomes.into_iter().enumerate().map(|(index, outcome)| item_result(index, outcome));
+    let items = outcomes.into_iter().zip(warnings).enumerate();
+    let items = items.map(|(index, (outcome, warnings))| item_result(index, outcome, warnings));
     Ok(HttpResponse::Ok().json(BulkResult::from(items.collect::<Vec<_>>())))
 }
 
 /// Describes one task's outcome as the response that a single request would have returned.
-fn item_result(index: usize, outcome: BulkOutcome) -> BulkItemResult {
+fn item_result(index: usize, outcome: BulkOutcome, warnings: Vec<String>) -> BulkItemResult {
     let problem = match outcome {
         BulkOutcome::Created(task) => {
             return BulkItemResult {
@@ -88,6 +96,7 @@ fn item_result(index: usize, outcome: BulkOutcome) -> BulkItemResult {
                 code: None,
                 detail: None,
                 errors: Vec::new(),
+                warnings,
             };
         }
         BulkOutcome::Invalid(errors) => Problem::from(ServiceError::Invalid { faults: errors }),
@@ -101,6 +110,7 @@ fn item_result(index: usize, outcome: BulkOutcome) -> BulkItemResult {
         code: Some(problem.code().to_owned()),
         detail: Some(problem.detail().to_owned()),
         errors: problem.errors().to_vec(),
+        warnings: Vec::new(),
     }
 }
 

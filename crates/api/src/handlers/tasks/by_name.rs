@@ -78,7 +78,8 @@ pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
     Ok(task_response(&call, put_response(is_new, format!("/api/scheduled-tasks/{}", task.id)), task))
 }
 
-/// Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing.
+/// Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing. The task is not
+/// compared with the tasks and settings that it uses, which the same deployment may change; a dry run of `apply_tasks` does that.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/by-name/{name}/plan", operation_id = "plan_task_by_name", tag = "tasks",
     params(("name" = String, Path, description = "The task's name; encode `/` as `%2F`")),

@@ -18,7 +18,7 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::files::Origin;
-use escapement_documents::tasks::BREAKING_CHANGE;
+use escapement_documents::tasks::{BREAKING_CHANGE, Lint, Warning};
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::OpenEnum;
@@ -27,16 +27,13 @@ use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
 use super::apply_order::{missing_task, sort_by_dependency};
-use super::apply_report::{
-    locate, note_kept_pauses, note_past_starts, note_unchecked, print_changes, warn_of_blind_approvals,
-};
+use super::apply_report::{locate, note_kept_pauses, note_past_starts, note_unchecked, print_changes};
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
-use super::call_warnings::is_resolved;
-use super::check::note_warnings_of_refused;
+use super::check::findings;
 use super::export_portability::{
-    correct_warnings, depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors,
-    with_other_tasks, without_other_tasks,
+    depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
+    without_other_tasks,
 };
 use super::manifest::{Definitions, Manifest};
 use super::refusals::located_failure;
@@ -247,7 +244,6 @@ async fn apply_all(
     }
     note_kept_pauses(tasks);
     note_past_starts(tasks);
-    warn_of_blind_approvals(&plan);
     if options.dry_run {
         note_unchecked(settings);
     }
@@ -273,6 +269,10 @@ async fn plan_all(
     known: &mut TaskIdCache<'_>,
 ) -> Result<Plan, Failure> {
     let client = known.client;
+    let (errors_of_files, warnings) = findings(&input);
+    warnings.iter().for_each(|warning| note(&format!("warning: {}", warning.text)));
+    let shown = warnings.into_iter().map(|warning| warning.text).collect();
+
     let mut settings = SettingsPlan::new(&input, prunes_settings, client).await?;
     let mut manifests = input.tasks;
     for Manifest { origin, name, task } in
@@ -290,9 +290,11 @@ async fn plan_all(
             )));
         }
     }
-    let (tasks, errors) = plan(sort_by_dependency(manifests)?, &settings, known).await?;
+    let (tasks, errors) = plan(sort_by_dependency(manifests)?, &shown, known).await?;
     settings.errors.extend(errors);
     reject(&settings.errors)?;
+    // The node has seen one task at a time, without the other tasks and the settings of the files.
+    reject(&errors_of_files)?;
     let deleted_tasks = match &options.prune {
         Some(label) => {
             to_prune(label, &tasks.iter().map(|step| &*step.manifest.name).collect(), client).await?
@@ -446,14 +448,14 @@ async fn present(client: &Client, name: &str) -> Result<Option<WithJson<Task>>, 
     }
 }
 
-/// Has the node validate each task and plan its change. Also returns the validation errors.
+/// Has the node validate each task and plan its change. Also returns the validation errors. Prints the node's
+/// warnings, except those that are `shown` already.
 async fn plan(
     manifests: Vec<Manifest>,
-    settings: &SettingsPlan,
+    shown: &BTreeSet<String>,
     known: &mut TaskIdCache<'_>,
 ) -> Result<(Vec<PlannedChange>, Vec<String>), Failure> {
     let names: BTreeSet<String> = manifests.iter().map(|manifest| manifest.name.clone()).collect();
-    let parameters = manifests.iter().map(|it| (it.name.clone(), it.task["parameters"].clone())).collect();
     let mut steps = Vec::with_capacity(manifests.len());
     let mut errors = Vec::new();
     let mut is_forbidden = false;
@@ -477,13 +479,17 @@ async fn plan(
             Ok(response) => {
                 let mut planned: TaskPlan<Value> = response.parse()?;
                 if follows_new {
-                    correct_warnings(&mut planned.warnings, &planned.task, task);
+                    // The node has seen a substitute, whose trigger and calls differ.
+                    let needs_node =
+                        |it: Warning| [Lint::Hosts, Lint::MissingSecret, Lint::Program].contains(&it.lint);
+                    planned.warnings.retain(|it| Warning::parse(it).is_none_or(needs_node));
                 }
                 let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
                 let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
-                planned.warnings.retain(|it| !settings.resolves(task, it) && !is_resolved(it, &parameters));
                 for warning in manifest.located_warnings(&planned.warnings) {
-                    note(&format!("warning: {warning}"));
+                    if !shown.contains(&warning) {
+                        note(&format!("warning: {warning}"));
+                    }
                 }
                 let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
                 let change = match planned.change {
@@ -500,7 +506,6 @@ async fn plan(
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {
                 is_forbidden |= problem.status == 403;
-                note_warnings_of_refused(&manifest);
                 errors.push(manifest.refusal(&problem));
             }
             Err(failure) => return Err(failure),

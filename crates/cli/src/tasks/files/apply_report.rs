@@ -7,19 +7,16 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::Lint;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::yaml;
-use escapement_service::hooks::input::{blind_approval, may_publish};
 use serde_json::{Value, json};
 
 use super::action_difference::{action_difference, concealed, env_difference};
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
-use super::export_portability::steps_of;
 use super::manifest::Manifest;
-use super::setting::{Setting, SettingId, SettingKind};
+use super::setting::SettingId;
 use super::setting_credentials::sends_mail;
 
 pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -119,32 +116,6 @@ pub(crate) fn note_kept_pauses(tasks: &[PlannedChange]) {
             note(&visible(&format!("note: {rule}: {}", names.join(", "))));
         }
     }
-}
-
-/// Warns of `not_requester` behind a hook that this input creates or changes. The node has checked against the stored ones.
-pub(crate) fn warn_of_blind_approvals(plan: &Plan) {
-    for step in &plan.tasks {
-        let found = Lint::Requester.each(blind_approvals(&step.manifest.task, &mut plan.settings.writes()));
-        for warning in step.manifest.shown_warnings(found) {
-            note(&format!("warning: {}", warning.text));
-        }
-    }
-}
-
-/// A warning for each of these hooks that starts the task and defeats its `not_requester`.
-pub(super) fn blind_approvals(task: &Value, settings: &mut dyn Iterator<Item = &Setting>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let approval = steps_of(task).find(|(_, step)| step["approval"]["not_requester"] == true);
-    let Some((step, _)) = approval else { return warnings };
-    let trigger = task["trigger"].get("schedules").unwrap_or(&task["trigger"]);
-    let parts = trigger.as_array().map_or(std::slice::from_ref(trigger), Vec::as_slice);
-    for hook in settings.filter(|it| it.id.kind == SettingKind::Hook && it.body["sender"].is_null()) {
-        let Some(published) = hook.body["event"].as_str() else { continue };
-        if parts.iter().any(|part| part["name"].as_str().is_some_and(|event| may_publish(published, event))) {
-            warnings.push(blind_approval(step, &hook.id.name));
-        }
-    }
-    warnings
 }
 
 /// Formats an error with the place that its JSON Pointer into the request refers to.

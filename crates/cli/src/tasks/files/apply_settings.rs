@@ -196,17 +196,22 @@ impl SettingsPlan {
         if let Some(Value::Array(names)) = task.get_mut("calendars") {
             names.retain(|name| !name.as_str().is_some_and(|name| is_new(name) || becomes_enforced(name)));
         }
+        if let Some(Value::Array(names)) = task.get_mut("notify") {
+            names.retain(|name| {
+                !name.as_str().is_some_and(|name| is_pending(SettingKind::Notification, name))
+            });
+        }
+        // A stored hook may be about to get the `sender` that `not_requester` needs.
+        if self.writes().any(|setting| setting.id.kind == SettingKind::Hook) {
+            written::change_steps(&mut task, &|step| {
+                if let Some(Value::Object(approval)) = step.get_mut("approval") {
+                    approval.remove("not_requester");
+                }
+            });
+        }
         written::remove_business_days(&mut task, &is_new);
         written::remove_pools(&mut task, &|name| is_pending(SettingKind::Pool, name));
         task
-    }
-
-    /// Whether a warning about a task concerns a notification that is about to be written.
-    pub(crate) fn resolves(&self, task: &Value, warning: &str) -> bool {
-        let Some((pointer, _)) = warning.split_once(':') else { return false };
-        let name = task.pointer(pointer).and_then(Value::as_str);
-        pointer.starts_with("/notify/")
-            && self.writes().any(|it| it.id.kind == SettingKind::Notification && name == Some(&*it.id.name))
     }
 
     /// Creates and replaces settings.

@@ -14,9 +14,8 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    Lint, TaskNames, Warning, compile_without_cluster, date_errors, date_warnings, errors_among_others,
-    named_warnings, no_occurrence_error, predecessor_names, relative_time_error, unfit_calendars,
-    zone_warning,
+    Lint, TaskNames, Warning, compile_without_cluster, date_errors, no_occurrence_error, predecessor_names,
+    relative_time_error, unfit_calendars,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Hash;
@@ -27,17 +26,15 @@ use escapement_domain::task::plan::Timetable;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json;
 use escapement_service::schedules::describe_definition;
-use escapement_service::tasks::call_mismatches;
-use escapement_service::tasks::redaction::plaintext_warnings_of;
+use escapement_service::tasks::{AnonymousHook, definition_warnings, relation_errors};
 use serde_json::{Value, json};
 
 use super::apply_order::sort_by_dependency;
-use super::apply_report::blind_approvals;
 use super::apply_settings::oversized_shares;
 use super::export_portability::fit_to_cluster;
 use super::loading::Loader;
-use super::setting::Setting;
-use super::{Manifest, VariableOptions, removed_occurrences};
+use super::setting::{Setting, SettingKind};
+use super::{Definitions, Manifest, VariableOptions};
 
 /// How many of a schedule's next times are shown.
 const NEXT_TIMES: usize = 3;
@@ -85,6 +82,7 @@ struct Valid<'a> {
     /// The name behind each id that stands in for a task of the cluster.
     names: BTreeMap<TaskId, String>,
     calendars: BTreeMap<&'a str, Arc<Calendar>>,
+    anonymous_hooks: Vec<AnonymousHook>,
 }
 
 impl CheckCommand {
@@ -103,25 +101,7 @@ impl CheckCommand {
             fit_to_cluster(&mut manifest.task, None);
         }
 
-        let mut valid = Valid::default();
-        for setting in &found.settings {
-            valid.add_setting(setting, &mut errors);
-        }
-        for manifest in &found.tasks {
-            valid.add_task(manifest, now, &mut errors, &mut warnings);
-        }
-        errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
-        errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
-        for (manifest, definition) in &valid.tasks {
-            let mut unfit = unfit_calendars(definition, &|name| valid.calendar(name));
-            unfit.extend(errors_among_others(definition, &|name| valid.calendar(name), &|id| {
-                valid.definition(id)
-            }));
-            // A cycle has been reported.
-            unfit.extend(date_errors(None, definition, &|id| valid.definition(id), now));
-            errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
-        }
-        valid.add_warnings(&found.settings, now, &mut warnings);
+        let valid = Valid::of(&found, now, &mut errors, &mut warnings);
 
         let is_fatal = |warning: &Warning| {
             self.strict.is_some_and(|which| warning.is_strict || which == Strictness::All)
@@ -168,17 +148,55 @@ fn assumed_names(task: json::Node<'_>) -> TaskNames {
     predecessor_names(task).into_iter().map(|name| (name.clone(), vec![assumed_id(&name)])).collect()
 }
 
-/// Prints the warnings about a task that a node has refused. The refusal has only its errors.
-pub(super) fn note_warnings_of_refused(manifest: &Manifest) {
-    let text = manifest.task.to_string();
-    let Ok(node) = json::parse(text.as_bytes()) else { return };
-    let compiled = compile_without_cluster(node, &assumed_names(node), system::now());
-    for warning in manifest.shown_warnings(compiled.warnings()) {
-        note(&format!("warning: {}", warning.text));
+/// The errors and the warnings that `check` gives for the input of `apply`.
+pub(super) fn findings(input: &Definitions) -> (Vec<String>, Vec<Warning>) {
+    let mut input = input.clone();
+    for manifest in &mut input.tasks {
+        fit_to_cluster(&mut manifest.task, None);
     }
+    let mut errors = Vec::new();
+    let mut warnings = Vec::new();
+    Valid::of(&input, system::now(), &mut errors, &mut warnings);
+    (errors, warnings)
 }
 
 impl<'a> Valid<'a> {
+    /// Validates each definition, and then checks them against each other.
+    fn of(
+        found: &'a Definitions,
+        now: Timestamp,
+        errors: &mut Vec<String>,
+        warnings: &mut Vec<Warning>,
+    ) -> Self {
+        let mut valid = Self::default();
+        for setting in &found.settings {
+            valid.add_setting(setting, errors);
+        }
+        for manifest in &found.tasks {
+            valid.add_task(manifest, now, errors, warnings);
+        }
+        errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
+        errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
+
+        let find_task = |id| valid.definition(id);
+        let find_calendar = |name: &str| valid.calendar(name);
+        for (manifest, definition) in &valid.tasks {
+            let mut unfit = unfit_calendars(definition, &find_calendar);
+            // A cycle has been reported.
+            unfit.extend(date_errors(None, definition, &find_task, now));
+            unfit.extend(relation_errors(definition, &find_task, &find_calendar, &valid.anonymous_hooks));
+            errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
+
+            let mut found = definition_warnings(definition, None, &find_task, &find_calendar, now);
+            // Only a warning, because `apply` accepts it for a task that exists.
+            found.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
+                format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
+            })));
+            warnings.extend(manifest.shown_warnings(found));
+        }
+        valid
+    }
+
     fn calendar(&self, name: &str) -> Option<Arc<Calendar>> {
         self.calendars.get(name).cloned()
     }
@@ -192,6 +210,9 @@ impl<'a> Valid<'a> {
             errors.extend(found.iter().map(|error| setting.error(&error.pointer, &error.detail)));
         } else if let Some(calendar) = setting.calendar() {
             self.calendars.insert(&setting.id.name, calendar);
+        } else if setting.id.kind == SettingKind::Hook && setting.body["sender"].is_null() {
+            let event = setting.body["event"].as_str().unwrap_or_default().to_owned();
+            self.anonymous_hooks.push(AnonymousHook { name: setting.id.name.clone(), event });
         }
     }
 
@@ -229,25 +250,6 @@ impl<'a> Valid<'a> {
                 found.sort_by_cached_key(|error| manifest.origin.start_of(&error.pointer));
                 errors.extend(found.iter().map(|error| manifest.error(&error.pointer, &error.detail)))
             }
-        }
-    }
-
-    fn add_warnings(&self, settings: &[Setting], now: Timestamp, warnings: &mut Vec<Warning>) {
-        for (manifest, definition) in &self.tasks {
-            let mut found = named_warnings(definition, None);
-            found.extend(Lint::PlainCredential.each(plaintext_warnings_of(definition)));
-            let find = |id| self.definition(id);
-            found.extend(Lint::Call.each(call_mismatches(definition, &find)));
-            found.extend(Lint::TimeZone.each(zone_warning(definition, &find)));
-            found.extend(Lint::Join.each(date_warnings(definition, &find, now)));
-            let removed = removed_occurrences::warning(definition, &|name| self.calendar(name), now);
-            found.extend(removed.map(|text| Warning { is_strict: false, ..Lint::Calendar.warning(text) }));
-            found.extend(Lint::Requester.each(blind_approvals(&manifest.task, &mut settings.iter())));
-            // Only a warning, because `apply` accepts it for a task that exists.
-            found.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
-                format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
-            })));
-            warnings.extend(manifest.shown_warnings(found));
         }
     }
 

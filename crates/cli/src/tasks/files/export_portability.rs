@@ -3,7 +3,6 @@
 
 pub(crate) use escapement_documents::tasks::written::{STEP_LISTS, change_steps, steps_of};
 use escapement_documents::tasks::written::{rename_task_of_step, task_of_step};
-use escapement_documents::tasks::{Lint, SKIPPED_STEP_WARNING};
 use escapement_formats::json::escaped;
 use serde_json::{Value, json};
 
@@ -90,20 +89,6 @@ pub(crate) fn without_other_tasks(task: &Value) -> Value {
         }
     });
     task
-}
-
-/// Corrects the warnings of a node that has `planned` the task [without other tasks](without_other_tasks), and so without its trigger.
-pub(super) fn correct_warnings(warnings: &mut Vec<String>, planned: &Value, task: &Value) {
-    let trigger = &task["trigger"];
-    if trigger["type"] != "after" {
-        return;
-    }
-    if trigger["by"].is_null() && planned["overlap"] == "skip" {
-        warnings.push(Lint::DroppedStart.warning(SKIPPED_STEP_WARNING.into()).to_string());
-    }
-    if !trigger["by"].is_null() || !trigger["timezone"].is_null() {
-        warnings.retain(|it| !(it.starts_with("/deadline") && it.contains("is in UTC")));
-    }
 }
 
 /// Reverses [`without_other_tasks`] in the document that the node has planned.

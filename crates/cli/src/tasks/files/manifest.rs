@@ -46,7 +46,7 @@ pub struct Manifest {
 }
 
 /// The contents of one or more files.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Definitions {
     /// The tasks, in the order of the files.

@@ -11,13 +11,13 @@ use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::{
-    TaskNames, definition_json, named_warnings, predecessor_names, validate_without_cluster, written,
-    written_pointer,
+    TaskNames, definition_json, predecessor_names, validate_without_cluster, written, written_pointer,
 };
 use escapement_domain::expression::Expression;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::json;
+use escapement_service::tasks::definition_warnings;
 use serde_json::{Value, json};
 
 use crate::tasks::files::apply_order::sort_by_dependency;
@@ -72,7 +72,8 @@ impl TrialTask {
             invalid(errors.iter().map(|error| manifest.error(&error.pointer, &error.detail)).collect())
         })?;
         let definition = checked.definition;
-        for warning in manifest.shown_warnings(named_warnings(&definition, None)) {
+        let warnings = definition_warnings(&definition, None, &|_| None, &|_| None, system::now());
+        for warning in manifest.shown_warnings(warnings) {
             note(&format!("warning: {}", warning.text));
         }
 

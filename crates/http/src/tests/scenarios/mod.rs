@@ -23,6 +23,7 @@ mod narrowing;
 mod occurrences;
 mod overlap;
 mod owners;
+mod relations;
 mod rights;
 mod schedules;
 mod scopes;

@@ -1,11 +1,10 @@
 //! Names the occurrences that a calendar removes from a rare schedule. Each is a month without its run.
 
+use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::{FindCalendar, Roll};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::timestamp::{Span, Timestamp};
-
-use super::assumed_id;
 
 const EXAMINED: usize = 24;
 const NAMED_MAX: usize = 4;
@@ -14,6 +13,17 @@ const RARE_GAP: Span = Span::hours(27 * 24);
 
 pub(super) fn warning(definition: &Definition, find: FindCalendar<'_>, now: Timestamp) -> Option<String> {
     definition.calendar_names().first()?;
+    // With `H` in a field of the day, the days depend on the id, which a new task does not have yet.
+    let found = warning_for(TaskId(1), definition, find, now)?;
+    (warning_for(TaskId(u128::MAX), definition, find, now)? == found).then_some(found)
+}
+
+fn warning_for(
+    id: TaskId,
+    definition: &Definition,
+    find: FindCalendar<'_>,
+    now: Timestamp,
+) -> Option<String> {
     let rules = Vec::from_iter(definition.date_rules().into_iter().map(|rules| rules.business_days));
     let dropping = match &rules[..] {
         [Some(rule)] if rule.roll == Roll::Skip => Some(rule.calendar.as_str()),
@@ -22,7 +32,7 @@ pub(super) fn warning(definition: &Definition, find: FindCalendar<'_>, now: Time
 
     // Without that calendar, the timetable still has the occurrences that it drops.
     let others = |name: &str| find(name).filter(|_| Some(name) != dropping);
-    let timetable = Timetable::with_calendars(definition, assumed_id(&definition.name), now, &others).ok()?;
+    let timetable = Timetable::with_calendars(definition, id, now, &others).ok()?;
     let instants = std::iter::successors(timetable.next_after(now), |at| timetable.next_after(*at));
     let instants = Vec::from_iter(instants.take(EXAMINED));
     if instants.windows(2).any(|pair| pair[1].since(pair[0]) < RARE_GAP) {
@@ -56,9 +66,9 @@ mod tests {
 
     use escapement_documents::tasks::{TaskNames, validate_without_cluster};
     use escapement_formats::json::parse;
-    use escapement_service::schedules::calendar_input::calendar;
 
     use super::*;
+    use crate::schedules::calendar_input::calendar;
 
     #[test]
     fn a_month_is_named_unless_its_occurrence_rolls() {

@@ -1,0 +1,157 @@
+//! Checks a definition that is being saved against other tasks and against settings.
+//!
+//! These checks come after those of the definition itself, because they need every change of the request. An undo
+//! restores earlier definitions, and does not make them.
+
+use std::collections::BTreeSet;
+
+use escapement_documents::tasks::errors_among_others;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::replica::bloom_index::BloomQuery;
+use escapement_domain::schedule::FindCalendar;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::listening::Listening;
+use escapement_domain::workflow::{Approval, Step};
+use escapement_formats::json::ValidationError;
+
+use super::TaskService;
+use super::calls::{call_errors, placed_calls};
+use super::listing::SCAN_BATCH;
+use crate::caller::Caller;
+use crate::dates::PlannedTasks;
+use crate::hooks::input::may_publish;
+
+/// Returns a task's definition, if it exists.
+type FindTask<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;
+
+/// A hook without `sender`, whose deliveries have no requester.
+#[derive(Debug)]
+pub struct AnonymousHook {
+    /// Its name.
+    pub name: String,
+    /// The event that it publishes, which may have a placeholder.
+    pub event: String,
+}
+
+/// The errors of a definition among the tasks, calendars and hooks of its files or its cluster.
+pub fn relation_errors(
+    definition: &Definition,
+    find: FindTask<'_>,
+    find_calendar: FindCalendar<'_>,
+    hooks: &[AnonymousHook],
+) -> Vec<ValidationError> {
+    let mut errors = errors_among_others(definition, find_calendar, find);
+    errors.extend(call_errors(definition, find));
+    errors.extend(hooks.iter().filter_map(|hook| {
+        let step = step_defeated_by(&hook.event, definition, find)?;
+        let detail = format!(
+            "despite `not_requester`, the author of a delivery could approve it, because the hook `{}` has no `sender`; \
+             set one, such as `/sender/login`",
+            hook.name
+        );
+        Some(ValidationError { pointer: format!("/action/steps/{}", step.name), detail })
+    }));
+    errors
+}
+
+/// The step whose `not_requester` would exclude nobody if a hook without `sender` published this event.
+fn step_defeated_by<'d>(event: &str, definition: &'d Definition, find: FindTask<'_>) -> Option<&'d Step> {
+    Listening::of(definition)?.all().find(|listening| may_publish(event, &listening.name))?;
+    definition.action.steps().iter().find(|step| leads_to_approval(step, |it| it.not_requester, find))
+}
+
+fn leads_to_approval(step: &Step, test: fn(&Approval) -> bool, find: FindTask<'_>) -> bool {
+    let mut pending = Vec::from_iter(step.call().map(|call| call.task));
+    let mut seen = BTreeSet::new();
+    while let Some(id) = pending.pop() {
+        let Some(called) = seen.insert(id).then(|| find(id)).flatten() else { continue };
+        if called.action.steps().iter().filter_map(Step::approval).any(test) {
+            return true;
+        }
+        pending.extend(placed_calls(&called).map(|(_, call)| call.task));
+    }
+    step.approval().is_some_and(test)
+}
+
+impl TaskService<'_> {
+    /// The errors of the definition at `pointer`, with the tasks as they will be after the `planned` changes.
+    pub(super) fn relation_errors(
+        self,
+        caller: &Caller,
+        definition: &Definition,
+        planned: &PlannedTasks<'_>,
+        pointer: &str,
+    ) -> Vec<ValidationError> {
+        let find = |id| match planned.get(&id) {
+            Some(definition) => definition.cloned(),
+            None => self.stored_definition(caller, id),
+        };
+        let has_steps = !definition.action.steps().is_empty();
+        let hooks = if has_steps { self.anonymous_hooks(caller) } else { Vec::new() };
+        let find_calendar = |name: &str| self.schedule_service().stored_calendar(caller, name);
+        let mut errors = relation_errors(definition, &find, &find_calendar, &hooks);
+
+        for (place, name) in definition.notify.iter().enumerate() {
+            if !self.notification_service().has_notification(caller.tenant(), name) {
+                let detail = format!(
+                    "there is no notification `{name}`, so nobody would be notified; declare it under `notifications:` in \
+                     the file, or run `escapement notification put {name}` first"
+                );
+                errors.push(ValidationError { pointer: format!("/notify/{place}"), detail });
+            }
+        }
+        errors.iter_mut().for_each(|error| error.pointer.insert_str(0, pointer));
+        errors
+    }
+
+    /// Whether a step is an approval that passes `test`, or leads to one through calls.
+    #[must_use]
+    pub fn leads_to_approval(self, caller: &Caller, step: &Step, test: fn(&Approval) -> bool) -> bool {
+        leads_to_approval(step, test, &|id| self.stored_definition(caller, id))
+    }
+
+    /// The name of a task whose `not_requester` a hook would defeat if it published this event without `sender`.
+    pub(crate) async fn task_needing_sender(self, caller: &Caller, event: &str) -> Option<String> {
+        let mut after = None;
+        loop {
+            let mut started = Vec::new();
+            after = self.deps.machine.read(|replica| {
+                let tenant = replica.tenant_number(caller.tenant())?;
+                replica.scan_candidates(tenant, after, &BloomQuery::default(), SCAN_BATCH, |task| {
+                    let mut events = task.rules.listens.iter().flat_map(|listens| listens.all());
+                    if events.any(|listening| may_publish(event, &listening.name)) {
+                        started.push(task.id);
+                    }
+                    true
+                })
+            });
+
+            let find = |id| self.stored_definition(caller, id);
+            for definition in started.into_iter().filter_map(find) {
+                if step_defeated_by(event, &definition, &find).is_some() {
+                    return Some(definition.name);
+                }
+            }
+            after?;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn stored_definition(self, caller: &Caller, id: TaskId) -> Option<Definition> {
+        self.find_task(caller.tenant(), id)?.definition.open_definition().ok()
+    }
+
+    fn anonymous_hooks(self, caller: &Caller) -> Vec<AnonymousHook> {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            let hooks = tenant.into_iter().flat_map(|tenant| replica.hooks().of(tenant));
+            let anonymous = hooks.filter(|(_, stored)| stored.hook.sender.is_none());
+            anonymous
+                .map(|(name, stored)| AnonymousHook {
+                    name: name.to_string(),
+                    event: stored.hook.event.to_string(),
+                })
+                .collect()
+        })
+    }
+}
