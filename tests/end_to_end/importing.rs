@@ -108,6 +108,28 @@ fn import_file(api: &Api, format: &str, path: &std::path::Path, text: &str, opti
     run_cli(api, &[&arguments[..], options].concat(), None).expect(0).err
 }
 
+/// Writes a file whose import is refused. Returns the error.
+fn refused_import(api: &Api, format: &str, path: &std::path::Path, text: &str) -> String {
+    fs::write(path, text).expect("written");
+    run_cli(api, &["import", format, path.to_str().expect("UTF-8"), "--apply"], None).expect(1).err
+}
+
+#[test]
+fn an_edited_crontab_is_refused_until_the_old_task_is_deleted() {
+    let development = Development::start();
+    let api = development.api();
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("jobs");
+    import_file(&api, "crontab", &path, "0 1 1 1 * /bin/echo old\n", &[]);
+
+    let edited = "0 1 1 1 * /bin/echo new\n";
+    assert!(refused_import(&api, "crontab", &path, edited).contains("beside the task `echo`"));
+    assert_versions(&api, &[("echo", 1)]);
+    run_cli(&api, &["task", "delete", "echo", "--yes"], None).expect(0);
+    import_file(&api, "crontab", &path, edited, &[]);
+    assert_versions(&api, &[("echo", 1)]);
+}
+
 fn assert_versions(api: &Api, expected: &[(&str, u64)]) {
     let mut found = names_and_versions(api).as_array().expect("a list").clone();
     found.sort_by_key(|task| task[0].as_str().map(str::to_owned));
@@ -129,13 +151,13 @@ fn cron_jobs_of_other_files_labels_and_prefixes_stay_separate() {
         import("one", "one", &["--label", "host=a"]);
         import("one", "one", &["--label", "host=b"]);
     }
-    assert!(import("two", "two", &["--label", "host=a"]).contains("separate task named `echo-3`"));
-    import("two", "edited", &["--label", "host=a"]);
+    import("two", "two", &["--label", "host=c"]);
+    import("two", "edited", &["--label", "host=c"]);
     assert_versions(&api, &[("echo", 1), ("echo-2", 1), ("echo-3", 2), ("web10-echo", 1), ("web1echo", 1)]);
 }
 
 #[test]
-fn a_timer_keeps_an_unrelated_namesake_and_reports_a_lost_trigger() {
+fn a_timer_is_refused_beside_an_active_namesake_or_the_task_of_a_lost_trigger() {
     let development = Development::start();
     let api = development.api();
     let action = json!({ "type": "process", "shell": "/bin/echo" });
@@ -143,11 +165,15 @@ fn a_timer_keeps_an_unrelated_namesake_and_reports_a_lost_trigger() {
     let directory = tempfile::tempdir().expect("a directory");
     fs::write(directory.path().join("report.service"), "[Service]\nExecStart=/bin/echo a\n")
         .expect("written");
-    let import = |text: &str| import_file(&api, "systemd", &directory.path().join("report.timer"), text, &[]);
-    assert!(import("[Timer]\nOnCalendar=yearly\nOnCalendar=monthly\n").contains("named `report-3`"));
-    let messages = import("[Timer]\nOnCalendar=yearly\n");
-    let is_reported = |line: &str| line.starts_with("warning") && line.ends_with("delete report-2");
-    assert!(messages.lines().any(is_reported), "{messages}");
+    let path = directory.path().join("report.timer");
+    let both = "[Timer]\nOnCalendar=yearly\nOnCalendar=monthly\n";
+    assert!(refused_import(&api, "systemd", &path, both).contains("beside the task `report`"));
+    run_cli(&api, &["task", "pause", "report"], None).expect(0);
+    assert!(import_file(&api, "systemd", &path, both, &[]).contains("named `report-3`"));
+    assert!(
+        refused_import(&api, "systemd", &path, "[Timer]\nOnCalendar=yearly\n")
+            .contains("the task `report-2`")
+    );
     assert_versions(&api, &[("report", 1), ("report-2", 1), ("report-3", 1)]);
 }
 

@@ -388,8 +388,17 @@ impl Source {
         }
     }
 
-    /// Prints and removes the notes. With `--strict`, fails if something was not converted.
+    /// Prints and removes the notes. Fails if one is a refusal or, with `--strict`, if something was not converted.
     fn report_notes(&self, conversion: &mut Conversion) -> Result<(), Failure> {
+        let refusals = conversion.notes.iter().filter(|remark| remark.kind == NoteKind::Refused);
+        let refusals = Vec::from_iter(refusals.map(|remark| visible(&remark.to_string())));
+        if !refusals.is_empty() {
+            return Err(Failure::stopped(format!("nothing was imported:\n{}", refusals.join("\n"))).advise(
+                "if a task is replaced, run `escapement task delete TASK` or `task pause TASK`, and import again; \
+                 if it is another job, import with another --prefix",
+            ));
+        }
+
         let mut warnings = 0;
         for remark in conversion.notes.drain(..) {
             let is_warning = remark.kind == NoteKind::NotConverted;

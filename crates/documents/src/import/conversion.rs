@@ -52,6 +52,8 @@ pub enum NoteKind {
     NotConverted,
     /// The job was converted, and there is something to know or to set up.
     Advice,
+    /// The job would run beside an active task that it may replace. The import fails.
+    Refused,
 }
 
 /// A remark about a place in the input.
@@ -109,6 +111,11 @@ impl Conversion {
     /// Records that something was left out or behaves differently.
     pub fn not_converted(&mut self, at: &Location, text: impl fmt::Display) {
         self.notes.push(Note { at: at.clone(), kind: NoteKind::NotConverted, text: text.to_string() });
+    }
+
+    /// Records that the import cannot be applied.
+    pub(super) fn refuse(&mut self, at: &Location, text: String) {
+        self.notes.push(Note { at: at.clone(), kind: NoteKind::Refused, text });
     }
 
     /// Names a character of a line that only looks like syntax: in the line's warning, or else in a note.

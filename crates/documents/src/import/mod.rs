@@ -19,6 +19,7 @@ mod kubernetes;
 mod naming;
 mod origin;
 mod recognition;
+mod replacements;
 mod robfig;
 mod source_tree;
 mod source_yaml;

@@ -40,7 +40,17 @@ pub struct ImportScope<'a> {
 impl ImportScope<'_> {
     /// The value of [`JOB`] for the job with this name.
     pub(super) fn job_label(&self, name: &str) -> String {
-        label_value(&format!("{}:{}", self.format, if self.format == "crontab" { self.prefix } else { name }))
+        label_value(&format!("{}:{}", self.format, if self.is_cron() { self.prefix } else { name }))
+    }
+
+    pub(super) fn is_cron(&self) -> bool {
+        self.format == "crontab"
+    }
+
+    /// Whether an import with this format and prefix can have written this value of [`JOB`].
+    pub(super) fn may_have_recorded(&self, job: &str) -> bool {
+        let start = self.job_label(self.prefix);
+        if self.is_cron() { job == start } else { job.starts_with(&start) }
     }
 
     fn label_names(&self) -> String {
@@ -102,6 +112,10 @@ fn label_value(text: &str) -> String {
 
 fn label<'a>(task: &'a Value, name: &str) -> Option<&'a str> {
     task["labels"][name].as_str()
+}
+
+pub(super) fn is_active(task: &Value) -> bool {
+    task["state"] != "paused" && task["state"] != "finished"
 }
 
 pub(super) fn recorded_job(task: &Value) -> Option<&str> {

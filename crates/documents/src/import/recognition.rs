@@ -1,7 +1,7 @@
 //! Matches imported jobs to the tasks of a cluster, so that another import updates them.
 //!
 //! Invariant: a job replaces a task only if their recorded origin or their work shows that they are the same
-//! job. In doubt, the job gets an unused name and a note.
+//! job. In doubt, the job gets an unused name, and the import is [refused](super::replacements) while the other task is active.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,8 +13,8 @@ use super::crontab_scripts::run_parts_directory;
 use super::crontab_shell::{WAIT, base_name};
 use super::naming::{UniqueNames, stem};
 use super::origin::{
-    ImportScope, is_former_import, is_same_file, is_same_work, loose_variables, recorded_file, recorded_job,
-    variables,
+    ImportScope, is_active, is_former_import, is_same_file, is_same_work, loose_variables, recorded_file,
+    recorded_job, variables,
 };
 use super::{Conversion, ConvertedTask, Location};
 
@@ -112,7 +112,9 @@ impl Conversion {
 
     /// Gives each cron job the name of its task in `present`, or else an unused name.
     pub fn match_by_command(&mut self, present: &[Value], scope: &ImportScope<'_>) {
+        let wanted = self.names();
         self.match_commands(present, &|task, job| is_same_cron_job(task, job, scope));
+        self.refuse_replacements(&wanted, present, scope);
     }
 
     /// `is_same` decides whether a task that runs a job's command is that job.
@@ -146,7 +148,7 @@ impl Conversion {
             let claimed: BTreeSet<&str> = matches.iter().flatten().map(|task| name(task)).collect();
             unclaimed.retain(|task| !claimed.contains(name(task)));
         }
-        let kept: BTreeMap<&str, &Value> = unclaimed.iter().map(|task| (name(task), *task)).collect_tree();
+        let kept: BTreeSet<&str> = unclaimed.iter().map(|task| name(task)).collect();
         let twins: BTreeMap<String, &str> =
             unclaimed.iter().filter_map(|task| Some((loose_command(task)?, name(task)))).collect_tree();
         let mut unique = UniqueNames::besides(present.iter().map(name));
@@ -168,10 +170,8 @@ impl Conversion {
                     "`{twin}` runs the same command, but its file, prefix, labels, variables or schedule differ: \
                      it is kept, and this job is a separate task named `{given}`"
                 ));
-            } else if let Some(other) = kept.get(wanted) {
-                let is_replaced = is_same_file(other, &task.definition) && is_same(other, &task.definition);
-                let advice = format!("; it is no longer in this file: escapement task delete {wanted}");
-                note(format!("{}{}", name_taken(wanted, &given), if is_replaced { &advice } else { "" }));
+            } else if kept.contains(wanted) {
+                note(name_taken(wanted, &given));
             }
             names.push(given);
         }
@@ -179,6 +179,7 @@ impl Conversion {
             self.advise(&at, text);
         }
         self.rename(names);
+        unclaimed.retain(|task| is_active(task));
         self.report_double_runs(&unclaimed);
     }
 
@@ -200,10 +201,10 @@ impl Conversion {
             notes.extend(by_run_parts.or_else(by_script).map(|found| (task.at.clone(), found)));
         }
         for (at, (directory, other)) in notes {
-            let text = format!(
-                "scripts in {directory} run twice, because the task `{other}` also runs them: delete one or the other"
+            self.refuse(
+                &at,
+                format!("scripts in {directory} would run twice, because the task `{other}` also runs them"),
             );
-            self.not_converted(&at, text);
         }
     }
 
@@ -276,11 +277,12 @@ impl Conversion {
         for (at, text) in notes {
             self.advise(&at, text);
         }
-        let is_left = |task: &&Value| {
-            !claimed.contains(name(task)) && task["state"] != "paused" && scope.includes(task)
-        };
+        let is_left =
+            |task: &&Value| !claimed.contains(name(task)) && is_active(task) && scope.includes(task);
         self.report_lost_triggers(&claims, &present.iter().filter(is_left).collect::<Vec<_>>());
+        let wanted = self.names();
         self.rename(names);
+        self.refuse_replacements(&wanted, present, scope);
     }
 
     /// Reports the numbered tasks that an earlier import made for triggers that a timer no longer has.
@@ -294,14 +296,14 @@ impl Conversion {
             };
             for copy in others.iter().filter(|other| is_copy(other)).map(|other| name(other)) {
                 let text = format!(
-                    "`{copy}` is no longer in the input, but still runs besides `{}`: escapement task delete {copy}",
+                    "the task `{copy}` is no longer in the input, and would run beside `{}`",
                     name(same)
                 );
                 notes.push((task.at.clone(), text));
             }
         }
         for (at, text) in notes {
-            self.not_converted(&at, text);
+            self.refuse(&at, text);
         }
     }
 
@@ -384,7 +386,7 @@ fn command(task: &Value) -> Option<Value> {
 
 /// The text of a crontab line after its schedule, without the characters that release 0.1.0 read differently.
 /// That release may also have taken the user for a part of the command.
-fn loose_command(task: &Value) -> Option<String> {
+pub(super) fn loose_command(task: &Value) -> Option<String> {
     let line = line(task)?;
     let line = line.strip_prefix(FORMER_LINE_START).unwrap_or(&line);
     let line = line.strip_suffix(WAIT).unwrap_or(line).trim_end_matches('&');
