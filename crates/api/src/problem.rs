@@ -377,6 +377,15 @@ impl From<ServiceError> for Problem {
                 ..Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
             },
             ServiceError::Invalid { faults: field_errors } => Self::invalid(field_errors),
+            ServiceError::ForceRequired { ref losses } => Self {
+                errors: losses.iter().cloned().map(FieldError::from).collect(),
+                ..Self::new(
+                    StatusCode::CONFLICT,
+                    "force_required",
+                    "Force required",
+                    format!("{error}: wait until they have run, cancel them, or set `force`"),
+                )
+            },
             ServiceError::Rejected(rejection) => rejection.into(),
             ServiceError::Approval(error) => error.into(),
             ServiceError::NoLeader => Self::transient(

@@ -128,6 +128,9 @@ impl Problem {
             409 if self.code == "key_conflict" => {
                 "cancel the waiting job with `escapement execution cancel ID`, or use its values or another key"
             }
+            409 if self.code == "force_required" => {
+                "wait until those timers and jobs have run, or cancel them; to make the change regardless, add --force"
+            }
             409 => return self.conflict_advice(),
             412 => {
                 "it was changed concurrently: `show` it, merge the changes, and update with its new version"

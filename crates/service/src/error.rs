@@ -94,6 +94,12 @@ pub enum ServiceError {
         /// All validation errors, at least one.
         faults: Vec<ValidationError>,
     },
+    /// The changes would drop timers or jobs, or one of their values. Wait for those, or force the changes.
+    #[error("the changes would drop pending timers, unfinished jobs, or values that these have")]
+    ForceRequired {
+        /// What each change would drop, at the pointer of the change.
+        losses: Vec<ValidationError>,
+    },
     /// The state machine rejected the request, and the rejection is committed. Do not retry unchanged.
     #[error(transparent)]
     Rejected(Rejection),

@@ -104,7 +104,7 @@ def test_sync_does_not_lose_pending_timers_unless_forced(cluster):
     assert forced.deleted == ["pending.job"] and "pending timers" in forced.warnings[0]
 
 
-def test_sync_warns_of_changes_that_break_waiting_jobs(cluster, caplog):
+def test_sync_breaks_waiting_jobs_only_if_forced(cluster, caplog):
     def release(**functions):
         app = App("waiting")
         for name, function in functions.items():
@@ -116,6 +116,8 @@ def test_sync_warns_of_changes_that_break_waiting_jobs(cluster, caplog):
     old.tasks["waiting.refund"].run(cents=100)
     old.tasks["waiting.pruned"].run()
     for dry_run in (True, False):
+        with pytest.raises(SyncError, match=r"waiting\.refund: the parameter `cents`"):
+            release(refund=lambda ctx, amount=0: None, pruned=nothing).sync(dry_run=dry_run)
         caplog.clear()
         warnings = release(refund=lambda ctx, amount=0: None).sync(dry_run=dry_run, force=True).warnings
         assert "cents" in str(warnings) and "waiting.pruned" in str(warnings)
@@ -235,6 +237,17 @@ def test_a_bulk_start_is_split_into_requests_and_can_be_resumed(client):
     assert started[:1000] == rejected.value.started
     assert client.get_execution(started[1000]["id"], consistency="linearizable")["parameters"] == {"n": 1000}
     assert client.get_queue("bulk", consistency="linearizable")["waiting"] == 1001
+
+
+def test_run_and_run_many_with_one_idempotency_key_start_one_job(client):
+    @App("once").task()
+    def job(ctx, n: int): ...
+
+    first = job.with_options(idempotency_key="once").run(n=1)
+    assert [started["id"] for started in job.run_many([{"n": 1}], idempotency_key="once")] == [first["id"]]
+    with pytest.raises(ApiError, match="idempotency_key_reused"):
+        job.run_many([{"n": 1}, {"n": 2}], idempotency_key="once")
+    assert client.get_queue("once", consistency="linearizable")["waiting"] == 1
 
 
 def test_large_bulk_starts_are_split_and_a_large_task_gets_single_starts():

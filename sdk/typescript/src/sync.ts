@@ -13,8 +13,8 @@ export interface SyncOptions {
   dryRun?: boolean;
   /** Delete this app's tasks that are no longer declared. Default: true. */
   prune?: boolean;
-  /** Prune a task even if it has pending timers, or jobs that have not finished. */
-  dropTimers?: boolean;
+  /** Prune a task even if it has timers or unfinished jobs, and remove a parameter even if they have a value for it. */
+  force?: boolean;
   /** Let an app without declarations delete all of its tasks. */
   allowEmpty?: boolean;
 }
@@ -31,7 +31,7 @@ export async function sync(
   client: Client,
   app: string,
   tasks: Schemas["TaskDefinition"][],
-  { dryRun = false, prune = true, dropTimers = false, allowEmpty = false, ...rest }: SyncOptions,
+  { dryRun = false, prune = true, force = false, allowEmpty = false, ...rest }: SyncOptions,
 ): Promise<SyncResult> {
   rejectUnknown(rest);
   const declared = new Set(tasks.map((task) => task.name));
@@ -42,21 +42,28 @@ export async function sync(
   }
   for (const task of obsolete) {
     // Executions are read second, so that a timer that fires in between is still found.
-    if (dropTimers || !((await hasTimers(client, task)) || (await hasExecutions(client, task, OPEN)))) continue;
+    if (force || !((await hasTimers(client, task)) || (await hasExecutions(client, task, OPEN)))) continue;
     const work = task.trigger.type === "timer" ? "timers" : "jobs";
     throw new SyncError(
-      `${task.name} is no longer declared, but has unfinished ${work}. Declare it until they have run, or pass dropTimers`,
+      `${task.name} is no longer declared, but has unfinished ${work}. Declare it until they have run, or pass force`,
     );
   }
   const created = tasks.filter(({ name }) => !existing.some((task) => task.name === name));
   const losses = await lossesOf(client, obsolete, created);
-  const body = { tasks, delete: obsolete.map((task) => task.id) };
+  // An older node refuses the field `force`.
+  const body = { tasks, delete: obsolete.map((task) => task.id), ...(force && { force }) };
   const call = client.POST("/api/scheduled-tasks/apply", { params: { query: { dry_run: dryRun } }, body });
   const applied = await unwrap(call).catch((error: unknown) => {
     if (!(error instanceof ApiError)) throw error;
     // The caller never sees the list that the pointers index.
-    const named = (text: string) => text.replace(/\/tasks\/(\d+)/, (all, index) => tasks[Number(index)]?.name ?? all);
+    const lists: Record<string, { name: string }[]> = { tasks, delete: obsolete };
+    const named = (text: string) =>
+      text.replace(/^\/(tasks|delete)\/(\d+)/, (all, list, index) => lists[list]?.[Number(index)]?.name ?? all);
     const errors = error.problem.errors?.map((field) => ({ ...field, pointer: named(field.pointer) }));
+    if (error.code === "force_required") {
+      const dropped = (errors ?? []).map(({ pointer, detail }) => `${pointer}: ${detail}`);
+      throw new SyncError(`${dropped.join("; ")}. Restore the declarations, or pass force`);
+    }
     throw new ApiError(error.status, { ...error.problem, errors });
   });
   const namesOf = (ids: string[]) => existing.filter((task) => ids.includes(task.id)).map((task) => task.name);

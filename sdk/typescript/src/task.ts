@@ -205,14 +205,16 @@ export class Task<
   }
 
   async #runAll(bodies: RunBody[], prefix: string | undefined): Promise<StartedJob<Result>[]> {
-    const keyOf = (suffix: string) => ({ idempotencyKey: prefix && `${prefix}:${suffix}` });
     const jobs: StartedJob<Result>[] = [];
+    // The first request uses the caller's key, as `run` does.
+    const nextKey = () => ({ idempotencyKey: prefix && jobs.length > 0 ? `${prefix}:${jobs.length}` : prefix });
     while (jobs.length < bodies.length) {
       const runs = chunkAt(bodies, jobs.length);
-      const started = await this.#runBulk(runs, keyOf(`from-${jobs.length}`));
+      // One job with a key is the same request as in `run`, so that either finds the job of the other.
+      const started = prefix && runs.length === 1 ? undefined : await this.#runBulk(runs, nextKey());
       started?.ids.forEach((id, index) => jobs.push(this.#job(id, started.joined?.[index])));
       for (const body of started ? [] : runs) {
-        const execution = await this.#runOne(body, keyOf(`${jobs.length}`));
+        const execution = await this.#runOne(body, nextKey());
         // An older node skips starts when its queue is full, and still responds with a success.
         if (execution.status === "skipped") throw new JobFailedError(execution);
         jobs.push(this.#job(execution.id, execution.joined ?? false));

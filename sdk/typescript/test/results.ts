@@ -66,6 +66,16 @@ export function resultTests() {
     assert.deepEqual([status, parameters], ["queued", { n: 1_000 }]);
   });
 
+  it("run and runMany with one idempotency key start one job", async () => {
+    const app = new App("once");
+    const task = app.task("a", { parameters: z.object({ n: z.int() }) }, noop);
+    await app.sync();
+    const once = { idempotencyKey: "one job" };
+    const first = await task.run({ n: 1 }, once);
+    assert.equal((await task.runMany([{ n: 1 }], once))[0]?.id, first.id);
+    await assert.rejects(task.runMany([{ n: 1 }, { n: 2 }], once), { code: "idempotency_key_reused" });
+  });
+
   it("only a task with a schedule skips starts, and a recreated task is found", async () => {
     const app = new App("overlap");
     const [plain, nightly] = [app.task("plain", {}, noop), app.task("nightly", { cron: "0 0 29 2 *" }, noop)];

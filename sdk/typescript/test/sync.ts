@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { App, unwrap, type TaskOptions } from "@escapement/sdk";
+import { z } from "zod";
 import { client, MANUAL, noop, until } from "./harness.js";
 
 const UNCHANGED = { created: [], changed: [], deleted: [], warnings: [] };
@@ -63,6 +64,17 @@ export function syncTests() {
     await task.setTimer({ key: "a", delay: "1ms" });
     await until(async () => !(await task.getTimer("a")));
     await assert.rejects(without.sync(), /unfinished timers/);
-    assert.deepEqual((await without.sync({ dropTimers: true })).deleted, ["guarded.remind"]);
+    assert.deepEqual((await without.sync({ force: true })).deleted, ["guarded.remind"]);
+  });
+
+  it("removes a parameter of a waiting job only on request", async () => {
+    const app = new App("refunds");
+    const task = app.task("refund", { parameters: z.object({ cents: z.int() }) }, noop);
+    await app.sync();
+    await task.run({ cents: 100 });
+    const without = new App("refunds");
+    without.task("refund", {}, noop);
+    await assert.rejects(without.sync(), { name: "SyncError", message: /refunds\.refund: the parameter `cents`/ });
+    assert.deepEqual((await without.sync({ force: true })).changed, ["refunds.refund"]);
   });
 }

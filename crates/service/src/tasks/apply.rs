@@ -45,6 +45,9 @@ request_body! {
         tasks: Vec<Field<'a>> as Vec<TaskDefinition> = optional(Field::elements) or Vec::new(),
         /// The ids of tasks to delete. Unknown ids are ignored.
         delete: Vec<Field<'a>> as Vec<String> = optional(Field::elements) or Vec::new(),
+        /// Delete a task even if it has pending timers or unfinished jobs, and remove a parameter even if one of
+        /// them has a value for it. Default: `false`.
+        force: bool = optional(Field::boolean) or false,
     }
 }
 
@@ -62,6 +65,7 @@ struct ApplyRequest<'a> {
     tasks: Vec<Field<'a>>,
     /// The tasks to delete, each with its JSON Pointer.
     delete: BTreeMap<TaskId, Arc<str>>,
+    force: bool,
 }
 
 impl<'a> TaskService<'a> {
@@ -104,8 +108,8 @@ impl<'a> TaskService<'a> {
         request: &ApplyRequest<'_>,
         is_dry: bool,
     ) -> Result<AppliedTasks, TaskChangeError> {
-        let changes = match self.plan_changes(caller, request).await {
-            Ok(changes) => changes,
+        let (changes, breakage) = match self.plan_changes(caller, request).await {
+            Ok(planned) => planned,
             Err(TaskChangeError { error: ServiceError::Invalid { faults: errors }, .. }) => {
                 // A request already executed under this key gets its original response, even if it is no
                 // longer valid.
@@ -129,7 +133,7 @@ impl<'a> TaskService<'a> {
                 warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
             }
         }
-        warnings.extend(self.breakage_of_changes(caller, &changes).await);
+        warnings.extend(breakage);
         let changed = if changes.items.is_empty() && caller.idempotency.is_none() {
             Changed::default()
         } else if is_dry {
@@ -140,11 +144,12 @@ impl<'a> TaskService<'a> {
         Ok(AppliedTasks { changed, warnings })
     }
 
+    /// Returns the changes, and warnings about what they break.
     async fn plan_changes(
         self,
         caller: &Caller,
         request: &ApplyRequest<'_>,
-    ) -> Result<TaskChangeRequests, TaskChangeError> {
+    ) -> Result<(TaskChangeRequests, Vec<String>), TaskChangeError> {
         self.barrier().await?;
         let seen = self.deps.machine.read(Replica::revisions);
         let (names, fresh) = self.identify(caller, &request.tasks).await;
@@ -184,10 +189,15 @@ impl<'a> TaskService<'a> {
             items.push((pointer.clone(), TaskChangeRequest::Delete { task: *id, version: task.version }));
         }
         self.date_service().check_changes(caller, &items)?;
+        // Before the size is checked, because a client answers that refusal with single changes.
+        let (breakage, losses) = self.breakage_and_losses(caller, &items).await;
+        if !losses.is_empty() && !request.force {
+            return Err(ServiceError::ForceRequired { losses }.into());
+        }
         parts::fit_into_one(&items).map_err(ServiceError::from)?;
         let ordered = self.deps.machine.read(|replica| super::apply_order::ordered(items, replica, caller));
         let items = ordered.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?;
-        Ok(TaskChangeRequests { items, seen, since: Since })
+        Ok((TaskChangeRequests { items, seen, since: Since }, breakage))
     }
 
     /// Resolves the names of these tasks and of their predecessors, and generates an id for each task in case
@@ -272,7 +282,8 @@ fn about(pointer: Arc<str>, error: ServiceError) -> TaskChangeError {
 
 fn read(node: Node<'_>) -> Result<ApplyRequest<'_>, ServiceError> {
     let mut errors = ValidationErrors::default();
-    let Some(TaskChanges { tasks, delete: ids }) = TaskChanges::read(&Field::new(node, ""), &mut errors)
+    let Some(TaskChanges { tasks, delete: ids, force }) =
+        TaskChanges::read(&Field::new(node, ""), &mut errors)
     else {
         return Err(ServiceError::Invalid { faults: errors.into_vec() });
     };
@@ -298,7 +309,7 @@ fn read(node: Node<'_>) -> Result<ApplyRequest<'_>, ServiceError> {
         }
     }
     if errors.is_empty() {
-        Ok(ApplyRequest { tasks, delete })
+        Ok(ApplyRequest { tasks, delete, force })
     } else {
         Err(ServiceError::Invalid { faults: errors.into_vec() })
     }

@@ -1,4 +1,4 @@
-//! Warns of the callers, pending timers and queued jobs that a change of a task breaks.
+//! Finds the callers, pending timers and queued jobs that a change of a task breaks.
 //!
 //! The work is bounded: only the first of each are checked, and a warning says if others may break too.
 
@@ -19,7 +19,7 @@ use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::state::Task;
 use escapement_domain::timer::Timer;
 use escapement_executor::ParameterSchema;
-use escapement_formats::json::shown;
+use escapement_formats::json::{ValidationError, shown};
 
 use super::TaskService;
 use super::waiting_jobs::older_version_warning;
@@ -34,6 +34,15 @@ const NAMED_MAX: usize = 10;
 
 /// The new definitions of a request; `None` for a deletion.
 type Replacements = BTreeMap<TaskId, Option<Definition>>;
+
+/// A warning about the change of one task.
+struct Finding {
+    task: TaskId,
+    name: String,
+    warning: String,
+    /// Whether the change drops timers or jobs, or a value that they have.
+    is_loss: bool,
+}
 
 /// The first of those that depend on a task's definition.
 struct Dependents {
@@ -72,13 +81,13 @@ impl Dependents {
             .filter(|open| open.status() != Status::Running || open.options().hand_backs.is_some())
     }
 
-    fn deletion_warnings(&self) -> Vec<String> {
+    fn deletion_losses(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if let count @ 1.. = self.timer_count {
             let names = list(self.timers.iter().map(timer_name), count);
             warnings.push(format!("deleting it drops its pending timers ({count}): {names}"));
         }
-        if self.waiting().next().is_some() || self.open_count > self.open.len() {
+        if self.open_count > 0 {
             let names = list(self.open.iter().map(|open| open.id.to_string()), self.open_count);
             warnings.push(format!(
                 "deleting it cancels its queued and running jobs ({}): {names}",
@@ -187,7 +196,14 @@ impl Check<'_> {
         self.bytes_left > 0
     }
 
-    fn warnings(&mut self, dependents: &Dependents, old: &Definition, new: &Definition) -> Vec<String> {
+    /// Returns the warnings, except those about dropped values, which are added to `losses`.
+    fn warnings(
+        &mut self,
+        dependents: &Dependents,
+        old: &Definition,
+        new: &Definition,
+        losses: &mut Vec<String>,
+    ) -> Vec<String> {
         let mut warnings = Vec::from_iter(dependents.queue_warning(old, new));
         warnings.extend(watermark_warning(old, new));
         let changed = changed_parameters(old, new);
@@ -201,7 +217,8 @@ impl Check<'_> {
         let count = dependents.timer_count;
         for (parameter, found) in self.misfits(&changed, timers, count) {
             let fate = if parameter.is_removed { "lose their value" } else { "fail without a valid value" };
-            warnings.push(format!(
+            let list = if parameter.is_removed { &mut *losses } else { &mut warnings };
+            list.push(format!(
                 "the parameter `{}` changes while timers are pending ({count}), which {fate}: {found}",
                 parameter.name
             ));
@@ -215,7 +232,8 @@ impl Check<'_> {
         let state = if is_leased { "queued or running" } else { "queued" };
         for (parameter, found) in self.misfits(&changed, jobs, count) {
             let name = parameter.name;
-            warnings.push(if is_leased && parameter.is_removed {
+            let list = if parameter.is_removed { &mut *losses } else { &mut warnings };
+            list.push(if is_leased && parameter.is_removed {
                 format!(
                     "the parameter `{name}` is removed while jobs are {state} ({count}): a worker that lacks it will run them \
                      without it. Cancel those that need it, or keep it until they have ended; affected among them: {found}"
@@ -330,7 +348,7 @@ impl<'a> TaskService<'a> {
     #[boxed('a)]
     pub async fn breakage(self, caller: &Caller, id: TaskId, new: &Definition) -> Vec<String> {
         let found = self.find_breakage(caller, [(id, Some(new.clone()))].into()).await;
-        found.into_iter().map(|(_, warning)| warning).collect()
+        found.into_iter().map(|finding| finding.warning).collect()
     }
 
     /// As [`TaskService::breakage`], for changes that are made together. Each warning begins with its task's name.
@@ -339,18 +357,34 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         changes: &TaskChangeRequests,
     ) -> Vec<String> {
+        self.breakage_and_losses(caller, &changes.items).await.0
+    }
+
+    /// As [`TaskService::breakage_of_changes`], and also what the changes drop, at the pointer of each change.
+    pub(super) async fn breakage_and_losses(
+        self,
+        caller: &Caller,
+        items: &[(Arc<str>, TaskChangeRequest)],
+    ) -> (Vec<String>, Vec<ValidationError>) {
         let mut replacements = Replacements::new();
-        for (_, change) in &changes.items {
+        let mut pointers = BTreeMap::new();
+        for (pointer, change) in items {
             if let TaskChangeRequest::Update { task, .. } | TaskChangeRequest::Delete { task, .. } = change {
                 replacements.insert(*task, change.definition().cloned());
+                pointers.insert(*task, pointer);
             }
         }
+
         let found = self.find_breakage(caller, replacements).await;
-        found.into_iter().map(|(name, warning)| format!("`{name}`: {warning}")).collect()
+        let losses = found.iter().filter(|finding| finding.is_loss).map(|loss| ValidationError {
+            pointer: pointers[&loss.task].to_string(),
+            detail: loss.warning.trim_start_matches(BREAKING_CHANGE).to_owned(),
+        });
+        (found.iter().map(|it| format!("`{}`: {}", it.name, it.warning)).collect(), losses.collect())
     }
 
     #[boxed('a)]
-    async fn find_breakage(self, caller: &Caller, replacements: Replacements) -> Vec<(String, String)> {
+    async fn find_breakage(self, caller: &Caller, replacements: Replacements) -> Vec<Finding> {
         // Most changes concern tasks without dependents, and need no other thread.
         let is_needed = |replica: &Replica, task: &Task| {
             replica.open_count(task) > 0
@@ -387,9 +421,10 @@ impl<'a> TaskService<'a> {
                     continue;
                 };
                 let Ok(old) = dependents.task.definition.open_definition() else { continue };
+                let mut losses = Vec::new();
                 let warnings = match &replacements[&id] {
                     Some(new) => {
-                        let mut warnings = check.warnings(&dependents, &old, new);
+                        let mut warnings = check.warnings(&dependents, &old, new, &mut losses);
                         warnings.extend(service.task_service().crossed_dates(
                             &own,
                             &dependents.task,
@@ -398,9 +433,15 @@ impl<'a> TaskService<'a> {
                         ));
                         warnings
                     }
-                    None => dependents.deletion_warnings(),
+                    None => {
+                        losses = dependents.deletion_losses();
+                        Vec::new()
+                    }
                 };
-                found.extend(warnings.iter().map(|it| (old.name.clone(), format!("{BREAKING_CHANGE}{it}"))));
+                let finding =
+                    |warning, is_loss| Finding { task: id, name: old.name.clone(), warning, is_loss };
+                found.extend(warnings.iter().map(|it| finding(format!("{BREAKING_CHANGE}{it}"), false)));
+                found.extend(losses.iter().map(|it| finding(format!("{BREAKING_CHANGE}{it}"), true)));
 
                 // The code of a queue's jobs is in their worker, and changes without their task.
                 let is_redefined = replacements[&id].as_ref().is_some_and(|new| {
@@ -410,7 +451,7 @@ impl<'a> TaskService<'a> {
                 });
                 let older = older_version_warning(dependents.waiting_count).filter(|_| is_redefined);
                 let steps = replacements[&id].iter().flat_map(|new| new_step_versions(&old, new));
-                found.extend(older.into_iter().chain(steps).map(|warning| (old.name.clone(), warning)));
+                found.extend(older.into_iter().chain(steps).map(|warning| finding(warning, false)));
             }
             found
         };

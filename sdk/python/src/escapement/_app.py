@@ -187,8 +187,8 @@ class App:
     def sync(self, *, prune: bool = True, force: bool = False, dry_run: bool = False) -> SyncResult:
         """Creates, updates and deletes this app's tasks atomically.
 
-        Raises `SyncError` if a name belongs to a task outside the app, or, without `force`, if pending timers
-        would be lost. Raises `ApiError` if the cluster rejects a definition.
+        Raises `SyncError` if a name belongs to a task outside the app, or, without `force`, if timers, jobs
+        or their values would be lost. Raises `ApiError` if the cluster rejects a definition.
         """
         definitions = [task.definition for task in self.tasks.values()]
         return sync(self.client, self.name, definitions, prune=prune, force=force, dry_run=dry_run)

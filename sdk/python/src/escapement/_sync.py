@@ -57,7 +57,7 @@ def sync(
         if narrowed and _has_timers(client, task):
             risks.append(f"the pending timers of {task['name']} may have no valid value for {', '.join(narrowed)}")
     if risks and not force:
-        raise SyncError(f"nothing was changed: {'; '.join(risks)}. Restore the declarations, or pass force=True")
+        raise _refusal(risks)
 
     losses = [
         f"{task['name']} is no longer declared, so its failed jobs can no longer be retried"
@@ -71,11 +71,17 @@ def sync(
         if _is_alike(task, wanted[name])
     ]
 
+    changes: models.TaskChanges = {"tasks": definitions, "delete": [task["id"] for task in obsolete]}
+    # An older node refuses the field.
+    if force:
+        changes["force"] = True
     try:
-        applied = client.apply_tasks(
-            {"tasks": definitions, "delete": [task["id"] for task in obsolete]}, dry_run=dry_run
-        )
+        applied = client.apply_tasks(changes, dry_run=dry_run)
     except ApiError as error:
+        if error.code == "force_required":
+            names = {f"/tasks/{index}": name for index, name in enumerate(wanted)}
+            names |= {f"/delete/{index}": task["name"] for index, task in enumerate(obsolete)}
+            raise _refusal([f"{names[loss['pointer']]}: {loss['detail']}" for loss in error.errors]) from error
         for index, name in enumerate(wanted):
             if any(f"{field['pointer']}/".startswith(f"/tasks/{index}/") for field in error.errors):
                 error.add_note(f"/tasks/{index} is {name}")
@@ -85,6 +91,10 @@ def sync(
         logging.getLogger("escapement").warning("%s", warning)
     updated = sorted(task["name"] for task in owned if task["id"] in applied["changed"])
     return SyncResult(created, updated, sorted(task["name"] for task in obsolete), warnings)
+
+
+def _refusal(risks: list[str]) -> SyncError:
+    return SyncError(f"nothing was changed: {'; '.join(risks)}. Restore the declarations, or pass force=True")
 
 
 def _belongs_to(app: str, task: models.Task) -> bool:

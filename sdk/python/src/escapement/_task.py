@@ -69,6 +69,11 @@ def _lacks_bulk_start(error: ApiError) -> bool:
     return error.status in (403, 404, 405) or (error.status == 422 and not is_final)
 
 
+def _key_at(key: str | None, position: int) -> str | None:
+    """The idempotency key of the request that begins with this job. The first one uses the caller's, as `run` does."""
+    return f"{key}:{position}" if key and position else key
+
+
 def _chunks(runs: list[Any]) -> Iterator[list[Any]]:
     chunk: list[Any] = []
     chunk_bytes = 0
@@ -328,8 +333,7 @@ class Task(Generic[P, R]):
         try:
             task_id = self._id() if chunks else ""
             for chunk in chunks:
-                key = idempotency_key and f"{idempotency_key}:{len(started)}"
-                for execution in self._start(task_id, chunk, key):
+                for execution in self._start(task_id, chunk, idempotency_key, len(started)):
                     started.append(StartedJob(self, execution))
         except EscapementError as error:
             error.started = started
@@ -401,19 +405,22 @@ class Task(Generic[P, R]):
         self._cached_id = (client, task_id)
         return request(task_id)
 
-    def _start(self, task_id: str, runs: list[Any], key: str | None) -> Iterator[Mapping[str, Any]]:
-        try:
-            started = self.app.client.run_task_many(task_id, {"runs": runs}, idempotency_key=key)
-        except ApiError as error:
-            if self.definition.get("overlap") != "allow" or not _lacks_bulk_start(error):
-                raise
-        else:
-            joined = started.get("joined")
-            for index, execution_id in enumerate(started["ids"]):
-                yield {"id": execution_id, "joined": joined[index]} if joined else {"id": execution_id}
-            return
-        for index, run in enumerate(runs):
-            execution = self.app.client.run_task(task_id, run, idempotency_key=key and f"{key}:{index}")
+    def _start(self, task_id: str, runs: list[Any], key: str | None, first: int) -> Iterator[Mapping[str, Any]]:
+        allows_overlap = self.definition.get("overlap") == "allow"
+        # One job with a key is the same request as in `run`, so that either finds the job of the other.
+        if len(runs) > 1 or not key or not allows_overlap:
+            try:
+                started = self.app.client.run_task_many(task_id, {"runs": runs}, idempotency_key=_key_at(key, first))
+            except ApiError as error:
+                if not allows_overlap or not _lacks_bulk_start(error):
+                    raise
+            else:
+                joined = started.get("joined")
+                for index, execution_id in enumerate(started["ids"]):
+                    yield {"id": execution_id, "joined": joined[index]} if joined else {"id": execution_id}
+                return
+        for position, run in enumerate(runs, first):
+            execution = self.app.client.run_task(task_id, run, idempotency_key=_key_at(key, position))
             # An older node skips a start when the task's queue is full, and still responds with a success.
             if execution["status"] == "skipped":
                 raise JobFailed(execution)

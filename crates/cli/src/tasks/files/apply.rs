@@ -21,6 +21,7 @@ use escapement_documents::files::Origin;
 use escapement_documents::tasks::{BREAKING_CHANGE, Lint, Warning};
 use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::limits::BULK_TASKS_MAX;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::Task;
 use escapement_responses::tasks::task::{self, TaskPlan};
@@ -105,6 +106,9 @@ struct ApplyOptions {
     /// Delete tasks that have this label and are not in the input
     #[arg(long, value_name = "NAME=VALUE")]
     prune: Option<String>,
+    /// Prune a task even if it has timers or unfinished jobs, and remove a parameter even if they have a value for it
+    #[arg(long)]
+    force: bool,
 }
 
 /// Everything that one `apply` changes.
@@ -200,7 +204,9 @@ pub(crate) async fn apply_imported(
         lists_grants: false,
         settings: notifications.into_iter().map(setting).collect::<Result<_, _>>()?,
     };
-    apply_all(input, &ApplyOptions { dry_run, prune: None }, false, client, screen).await.map(drop)
+    apply_all(input, &ApplyOptions { dry_run, prune: None, force: false }, false, client, screen)
+        .await
+        .map(drop)
 }
 
 /// Makes the cluster match the input, and returns the number of differences.
@@ -224,14 +230,24 @@ async fn apply_all(
     // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
     if options.dry_run || writes > 0 {
         let tasks = changes.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
-        obstacle =
-            apply_atomically(tasks, &changes, deleted_tasks, Stage::DryRun, &mut breaks, client).await?;
+        obstacle = apply_atomically(
+            tasks,
+            &changes,
+            deleted_tasks,
+            Stage::DryRun,
+            options.force,
+            &mut breaks,
+            client,
+        )
+        .await?;
     }
     if !options.dry_run {
         settings.write(client).await?;
         let tasks = changes.iter().map(|manifest| manifest.task.clone()).collect();
         let stage = if writes > 0 { Stage::AfterSettings } else { Stage::First };
-        obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, &mut breaks, client).await?;
+        obstacle =
+            apply_atomically(tasks, &changes, deleted_tasks, stage, options.force, &mut breaks, client)
+                .await?;
     }
     print_changes(&plan, options.dry_run, screen)?;
     for warning in &breaks {
@@ -353,6 +369,7 @@ async fn apply_atomically(
     changes: &[&Manifest],
     to_prune: &[(String, String)],
     stage: Stage,
+    force: bool,
     breaks: &mut Vec<String>,
     client: &Client,
 ) -> Result<Option<&'static str>, Failure> {
@@ -361,9 +378,16 @@ async fn apply_atomically(
     }
     let is_dry = stage == Stage::DryRun;
     let ids: Vec<&String> = to_prune.iter().map(|(id, _)| id).collect();
-    let body = json!({ "tasks": tasks, "delete": ids }).to_string();
-    if body.len() > BODY_BYTES_MAX {
-        return Ok(Some(TOO_LARGE));
+    let mut body = json!({ "tasks": tasks, "delete": ids });
+    // An older node refuses the field.
+    if force {
+        body["force"] = true.into();
+    }
+    let body = body.to_string();
+    // Single changes are never refused for what they drop, so they need a node that has checked the whole request.
+    let needs_check = !force && (!to_prune.is_empty() || !breaks.is_empty());
+    if body.len() > BODY_BYTES_MAX || changes.len() + to_prune.len() > BULK_TASKS_MAX {
+        return if needs_check { Err(unchecked(TOO_LARGE)) } else { Ok(Some(TOO_LARGE)) };
     }
     let request = Request::post(["api", "scheduled-tasks", "apply"]).query("dry_run", is_dry.then_some(true));
     let problem = match client.execute(&request.with_fresh_key()?.timeout(APPLY_TIMEOUT).body(body)).await {
@@ -377,7 +401,8 @@ async fn apply_atomically(
         Err(failure) => return Err(failure),
     };
     if let Some(obstacle) = obstacle(&problem) {
-        return Ok(Some(obstacle));
+        let is_checked = problem.code == "limit_reached";
+        return if needs_check && !is_checked { Err(unchecked(obstacle)) } else { Ok(Some(obstacle)) };
     }
     let errors = problem.errors.iter().map(|error| {
         locate(&error.pointer, &error.detail, changes, to_prune).unwrap_or_else(|| visible(&error.detail))
@@ -391,6 +416,13 @@ async fn apply_atomically(
         "nothing was changed"
     };
     Err(Failure::stopped(format!("{outcome}:\n{output}")).advise(advice))
+}
+
+fn unchecked(obstacle: &str) -> Failure {
+    Failure::stopped(format!(
+        "nothing was changed: the node cannot check whether the changes drop timers or jobs: {obstacle}"
+    ))
+    .advise("make sure that the tasks have none that you need, and add --force")
 }
 
 /// Returns why the changes cannot be applied atomically, if the error concerns the atomic request and not the

@@ -82,7 +82,42 @@ fn timers_are_named_by_their_keys() {
     }
     let found = planned(&api, &by_timer(json!({ "colour": { "enum": ["red"] } })));
     assert!(found.contains("`green`") && !found.contains("`red`"), "{found}");
-    assert!(breakage(&api.post(APPLY, &json!({ "delete": [task] }))).contains("`red`"));
+    assert!(breakage(&api.post(APPLY, &json!({ "delete": [task], "force": true }))).contains("`red`"));
+}
+
+#[test]
+fn an_apply_drops_no_timer_or_job_and_none_of_their_values_unless_forced() {
+    for has_timer in [false, true] {
+        let api = Client::start();
+        let trigger = json!({ "trigger": { "type": if has_timer { "timer" } else { "manual" } } });
+        let version = |parameters| with(label(parameters), trigger.clone());
+        let task = api.create_id(&version(colour()));
+        let path = format!("/api/scheduled-tasks/{task}");
+        let values = json!({ "parameters": { "colour": "red" } });
+        if has_timer {
+            api.put(&format!("{path}/timers/a"), &with(values, json!({ "in": "1h" })));
+        } else {
+            api.post(&format!("{path}/run"), &values).expect(202);
+        }
+
+        let changes = [
+            (json!({ "tasks": [version(json!({}))] }), "/tasks/0"),
+            (json!({ "delete": [task] }), "/delete/0"),
+        ];
+        for (change, pointer) in &changes {
+            for url in [format!("{APPLY}?dry_run=true"), APPLY.to_owned()] {
+                let problem = api.post(&url, change).expect(409);
+                assert_eq!([&problem["code"], &problem["errors"][0]["pointer"]], ["force_required", pointer]);
+            }
+        }
+        assert_eq!(api.get(&path)["version"], 1);
+
+        let wider = version(with(colour(), json!({ "size": { "default": 1 } })));
+        api.post(APPLY, &json!({ "tasks": [wider] })).expect(200);
+        for (change, _) in changes {
+            assert_ne!(breakage(&api.post(APPLY, &with(change, json!({ "force": true })))), "");
+        }
+    }
 }
 
 #[test]
