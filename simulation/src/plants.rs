@@ -121,6 +121,7 @@ impl Plant {
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),
         ("overlapping-call", Self::Defect(Defect::OverlappingCall)),
         ("ignored-hold", Self::Defect(Defect::IgnoredHold)),
+        ("shared-name", Self::Defect(Defect::SharedName)),
         ("shared-member", Self::Defect(Defect::SharedMember)),
         ("early-silent-timeout", Self::Defect(Defect::EarlySilentTimeout)),
         ("unheld-retry", Self::Defect(Defect::UnheldRetry)),

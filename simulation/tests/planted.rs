@@ -8,6 +8,7 @@ mod absent_hosts;
 mod batches;
 mod leases;
 mod monitors;
+mod names;
 mod pools;
 mod test_results;
 mod verdicts;

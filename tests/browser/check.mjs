@@ -167,7 +167,7 @@ const steps = {
       await page.getByText("Not connected since").waitFor();
       const task = { name: "after the leader", trigger: { type: "manual" }, action: { type: "builtin", operation: "noop" } };
       let made;
-      while (!made) made = await cluster.ask("/api/scheduled-tasks", { method: "POST", body: JSON.stringify(task) });
+      while (!made) made = await cluster.ask("/api/scheduled-tasks/by-name/after the leader", { method: "PUT", body: JSON.stringify(task) });
       await page.getByRole("link", { name: "after the leader" }).waitFor();
       await page.getByText("Live: this page changes by itself").waitFor();
       await page.close();

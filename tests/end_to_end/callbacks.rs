@@ -102,7 +102,8 @@ fn a_response_other_than_202_ends_the_attempt() {
     let target = Target::start();
     let api = development.api();
     for (status, ends) in [(200, "succeeded"), (204, "succeeded"), (500, "failed"), (302, "failed")] {
-        let id = run(&api, &api.create_id(&callback_task(&target, status)));
+        let task = with(callback_task(&target, status), json!({ "name": format!("later {status}") }));
+        let id = run(&api, &api.create_id(&task));
         await_status(&api, &id, ends);
         assert_eq!(report(&await_call(&target, &id, 1), "complete", succeeded()).status, 409);
     }

@@ -64,12 +64,17 @@ fn the_printed_commands_start_a_cluster_whose_context_survives_a_node() {
     let output = run(home, "escapement exec --on web-1 --script answer").expect(0).out;
     assert!(output.contains("answer 42"), "{output}");
     let listed = run(home, "escapement execution list").expect(0).out;
-    assert!(listed.contains("exec-answer#1 (deleted)"), "{listed}");
+    let name =
+        listed.split([' ', '\n', '#']).find(|word| word.starts_with("exec-answer-")).expect("its task");
+    assert!(listed.contains(&format!("{name}#1 (deleted)")), "{listed}");
 
     let id = run(home, "escapement execution list -q").expect(0).out;
     let shown = run(home, &format!("escapement run show {id}")).expect(0).out;
-    assert!(shown.contains("exec-answer#1 (deleted)") && shown.contains("exec-answer (deleted)"), "{shown}");
-    assert!(run(home, "escapement logs exec-answer").expect(1).err.contains("execution list"));
+    assert!(
+        shown.contains(&format!("{name}#1 (deleted)")) && shown.contains(&format!("{name} (deleted)")),
+        "{shown}"
+    );
+    assert!(run(home, &format!("escapement logs {name}")).expect(1).err.contains("execution list"));
 
     let refused = run(home, "escapement exec --on web-1 -- id").expect(1);
     assert!(refused.err.contains("sh -c 'id"), "{}", refused.err);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::{Cluster, Settings};
-use crate::harness::definitions::{await_status, call, execution, manual, noop, run, script, with};
+use crate::harness::definitions::{await_status, call, execution, manual, noop, run, script, unique, with};
 use crate::harness::development::Development;
 use crate::harness::raw_target::RawTarget;
 use crate::harness::target::Target;
@@ -108,7 +108,7 @@ fn the_grace_period_applies_to_the_whole_process_group() {
 #[track_caller]
 fn check_call_is_dropped(api: &Api, choose_api: impl FnOnce(&str) -> Api) {
     let (target, call_times) = RawTarget::silent();
-    let id = run(api, &api.create_id(&call("hanging", &manual(), &target.url())));
+    let id = run(api, &api.create_id(&call(&unique("hanging"), &manual(), &target.url())));
     call_times.recv_timeout(WAIT_TIMEOUT).expect("the target is called");
     let running = await_status(api, &id, "running");
     let cancelling_api = choose_api(&text(&running["attempts"][0], "worker"));

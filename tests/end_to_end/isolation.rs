@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_status, cancel, execution, manual, run, script, with};
+use crate::harness::definitions::{await_status, cancel, execution, manual, run, script, unique, with};
 use crate::harness::development::Development;
 use crate::harness::notice::skip;
 use crate::harness::ports::free_port;
@@ -94,7 +94,7 @@ fn a_tasks_variables_reach_the_program_but_not_its_launcher() {
 /// Runs a script to completion under resource limits.
 #[track_caller]
 fn run_script(api: &Api, text: &str, limits: Value, status: &str) -> (Value, Vec<String>) {
-    let mut task = script("isolated", &manual(), text);
+    let mut task = script(&unique("isolated"), &manual(), text);
     task["action"]["limits"] = limits;
     run_and_read_output(api, &task, status)
 }
@@ -183,7 +183,7 @@ fn an_error_before_the_change_of_user_is_reported() {
     assert!(error.contains("does not list the directory /var"), "{error}");
 
     for (line, is_denied) in [("ls /var", true), ("false", false)] {
-        let id = run(&api, &api.create_id(&script("job", &manual(), line)));
+        let id = run(&api, &api.create_id(&script(&format!("job {is_denied}"), &manual(), line)));
         until("it fails", || execution(&api, &id)["error"].is_string());
         let output = api.get(&format!("/api/executions/{id}/logs")).to_string();
         assert_eq!(output.contains("execution.sandbox"), is_denied, "{output}");
@@ -267,7 +267,7 @@ fn start_littering_program(api: &Api, end: &str, fields: Value) -> (String, Path
          chmod 100 deep/er; chmod 300 deep; chmod 500 read-only; chmod 000 .
          echo $here $PPID; {end}"
     );
-    let id = run(api, &api.create_id(&with(script("litter", &manual(), &litter), fields)));
+    let id = run(api, &api.create_id(&with(script(&unique("litter"), &manual(), &litter), fields)));
     let (directory, guardian) = eventually("all is left", || {
         let lines = items(&api.get(&format!("/api/executions/{id}/logs?limit=1000")));
         let first_line =

@@ -6,7 +6,7 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::breakers::{breaker, breaker_transitions, key_of};
 use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{
-    await_status, call, cancel, execution, long, manual, noop, run, with, worker_of,
+    await_status, call, cancel, execution, long, manual, noop, run, unique, with, worker_of,
 };
 use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, queued, succeed};
@@ -139,7 +139,13 @@ fn queued_executions_start_by_priority_which_can_be_changed_manually() {
     await_status(&api, &blocker, "running");
     let queued: Vec<String> = (0..3)
         .map(|number| {
-            run(&api, &api.create_id(&with(noop("n", &manual()), json!({ "priority": 4 + number }))))
+            run(
+                &api,
+                &api.create_id(&with(
+                    noop(&format!("n{number}"), &manual()),
+                    json!({ "priority": 4 + number }),
+                )),
+            )
         })
         .collect();
     let message = run_cli(&api, &["execution", "priority", &queued[0], "9"], None).expect(0).out;
@@ -179,7 +185,7 @@ fn a_breaker_that_one_tenant_opened_holds_up_no_other() {
     let acme = cluster.any();
     let rival = acme.with_token(&cluster.mint("bob", "rival", &["admin"]));
     let begin = |api: &Api, path: &str| {
-        run(api, &api.create_id(&task_with_breaker("calls", &target.url(path), "1h")))
+        run(api, &api.create_id(&task_with_breaker(&unique("calls"), &target.url(path), "1h")))
     };
     for _ in 0..2 {
         await_status(&acme, &begin(&acme, "/status/503"), "failed");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::{Cluster, Settings};
-use crate::harness::definitions::{await_status, call, execution, manual, run, with, worker_of};
+use crate::harness::definitions::{await_status, call, execution, manual, run, unique, with, worker_of};
 use crate::harness::external_worker::{lease, path, queued, succeed};
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
@@ -41,8 +41,9 @@ impl LimitedBatch {
         fields: &[Value],
     ) -> Self {
         let api = cluster.any().with_token(token);
-        let calling = with(call("work", &manual(), &target.url(path)), json!({ "overlap": "allow" }));
-        let tasks = fields.iter().map(|fields| api.create_id(&with(calling.clone(), fields.clone())));
+        let calling =
+            || with(call(&unique("work"), &manual(), &target.url(path)), json!({ "overlap": "allow" }));
+        let tasks = fields.iter().map(|fields| api.create_id(&with(calling(), fields.clone())));
         let tasks: Vec<String> = tasks.collect();
         let mut batch = Self { token: token.into(), path, most, tasks, ids: Vec::new() };
         (0..Self::SIZE).for_each(|_| drop(batch.run(cluster)));

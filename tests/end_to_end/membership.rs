@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::failover::assert_fired_every_second;
 use crate::harness::api::{items, text};
 use crate::harness::cluster::{Cluster, Settings, applied};
-use crate::harness::definitions::{await_count, call, every_second, executions, manual, noop, with};
+use crate::harness::definitions::{await_count, call, every_second, executions, manual, noop, unique, with};
 use crate::harness::development::Development;
 use crate::harness::node::Node;
 use crate::harness::ports::free_port;
@@ -68,7 +68,8 @@ fn the_status_shows_the_zone_data_of_every_node() {
 fn a_fourth_node_joins_and_the_first_leaves_while_tasks_fire() {
     let mut cluster = Cluster::start(3);
     let api = cluster.api(2);
-    let tasks: Vec<String> = (0..4).map(|_| api.create_id(&beat())).collect();
+    let tasks: Vec<String> =
+        (0..4).map(|_| api.create_id(&with(beat(), json!({ "name": unique("beat") })))).collect();
     await_count(&api, &tasks[0], "succeeded", 1);
     let (address, peer) = cluster.join(4);
     let added = cluster_command(&cluster, &["add-node", "4", "--api", &address, "--peer", &peer]).expect(0);
@@ -254,7 +255,7 @@ fn a_three_node_cluster_forms_with_all_three_and_restarts_with_two() {
     cluster.await_ready();
     cluster.kill(1);
     eventually("the other nodes keep working", || {
-        let reply = cluster.any().post("/api/scheduled-tasks/", &noop("one gone", &manual()));
+        let reply = cluster.any().post("/api/scheduled-tasks/", &noop(&unique("one gone"), &manual()));
         (reply.status == 201).then_some(())
     });
     assert_eq!(cluster.running().len(), 2);

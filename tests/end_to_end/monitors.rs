@@ -333,13 +333,27 @@ fn monitors_that_are_down_are_counted_and_offer_no_run_or_retry() {
 }
 
 #[test]
+fn the_run_limit_is_the_timeout_or_else_the_grace_period() {
+    let development = Development::start();
+    let api = development.api();
+    let run_limit = |command: &str| {
+        let arguments = Vec::from_iter(command.split(' '));
+        run_cli(&api, &arguments, None).expect(0);
+        run_cli(&api, &["-o", "json", "monitor", "show", "job"], None).expect(0).json()["run_limit"].clone()
+    };
+    assert_eq!(run_limit("task create job --monitor --every 1d --grace 1h"), "1h");
+    assert_eq!(run_limit("task update job --grace 2h"), "2h");
+    assert_eq!(run_limit("task update job --timeout 5m"), "5m");
+    assert_eq!(run_limit("task update job --grace 3h"), "5m");
+}
+
+#[test]
 fn options_and_commands_that_do_not_apply_are_explained() {
     let development = Development::start();
     let api = development.api();
     let warnings = |options: &[&str]| {
         run_cli(&api, &[&["task", "create", options[1], "--monitor"], options].concat(), None).expect(0).err
     };
-    assert!(warnings(&["--timeout", "300s"]).contains("warning: --timeout 5m is the default"));
     let retried = run_cli(&api, &["task", "create", "retried", "--monitor", "--retry", "3"], None).expect(1);
     assert!(retried.err.contains("is never retried"), "{retried:?}");
     assert!(!warnings(&["--timeout", "6m"]).contains("warning"));

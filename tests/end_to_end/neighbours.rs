@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use crate::harness::api::Api;
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    await_count, await_status, every_second, executions, manual, noop, run, with,
+    await_count, await_status, every_second, executions, manual, noop, run, unique, with,
 };
 use crate::harness::wait::millis;
 
@@ -41,7 +41,8 @@ fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits()
     let matrix = busy.create_id(&json!({ "name": "matrix", "trigger": manual(), "parameters": parameters, "steps": named(64, &step) }));
     let listener = noop("listener", &json!({ "type": "event", "name": "push" }));
     let listener = with(listener, json!({ "parameters": named(64, &json!({ "from": "/event/payload" })) }));
-    busy.post("/api/scheduled-tasks/bulk", &json!(vec![listener; 200])).expect(200);
+    let listeners = (0..200).map(|_| with(listener.clone(), json!({ "name": unique("listener") })));
+    busy.post("/api/scheduled-tasks/bulk", &listeners.collect()).expect(200);
     let default: String = (0..60_000_u32)
         .map(|number| ['a', 'b'][number.wrapping_mul(number).count_ones() as usize % 2])
         .collect();
@@ -59,7 +60,9 @@ fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits()
     busy.post("/api/scheduled-tasks", &with_pattern("[ab]*a[ab]{5000}[^ab]")).expect(422);
     std::thread::scope(|threads| {
         for _ in 0..4 {
-            threads.spawn(|| busy.create(&with_pattern("[ab]*a[ab]{900}[^ab]")));
+            threads.spawn(|| {
+                busy.create(&with(with_pattern("[ab]*a[ab]{900}[^ab]"), json!({ "name": unique("pattern") })))
+            });
         }
     });
     await_count(&quiet, &task, "succeeded", 12);

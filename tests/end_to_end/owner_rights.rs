@@ -91,6 +91,7 @@ fn the_report_of_a_label_key_covers_only_its_tasks() {
     let report = with(builtin("report", "report", json!({ "objective": 1 })), qa());
     let own = limited.create_id(&report);
     // Editing the task of an unrestricted owner grants no extra access either.
+    let report = with(report, json!({ "name": "edited" }));
     let edited = admin.create_id(&report);
     replace(&limited, &edited, &with(report.clone(), json!({ "description": "edited" })));
     for task in [own, edited] {

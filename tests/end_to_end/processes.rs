@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, cancel, executions, manual, noop, run, script, with};
+use crate::harness::definitions::{
+    await_status, cancel, executions, manual, noop, run, script, unique, with,
+};
 use crate::harness::development::Development;
 use crate::harness::program::{is_process_alive, run_cli, watch};
 use crate::harness::wait::{eventually, now_ms, until};
@@ -164,8 +166,10 @@ fn a_cancel_through_another_node_stops_a_program_within_a_second() {
     for via_node in [leader, follower, leader] {
         let place = tempfile::tempdir().expect("a directory");
         let api = cluster.api(via_node);
-        let id =
-            run(&api, &api.create_id(&script("long", &manual(), &parent_and_child_script(place.path()))));
+        let id = run(
+            &api,
+            &api.create_id(&script(&unique("long"), &manual(), &parent_and_child_script(place.path()))),
+        );
         let pids = pids(place.path());
         let running = await_status(&api, &id, "running");
         let worker = text(&running["attempts"][0], "worker");
@@ -342,7 +346,7 @@ fn an_at_most_once_program_that_kills_its_guardian_is_not_retried() {
     let api = development.api();
     let rules = |delivery: &str| json!({ "delivery": delivery, "retry": { "max_attempts": 2, "initial_delay": "50ms", "jitter": 0 } });
     let rebel =
-        |delivery: &str| with(script("rebel", &manual(), "kill -9 $PPID; sleep 300"), rules(delivery));
+        |delivery: &str| with(script(delivery, &manual(), "kill -9 $PPID; sleep 300"), rules(delivery));
     for (delivery, attempts) in [("at_most_once", 1), ("at_least_once", 2)] {
         let id = run(&api, &api.create_id(&rebel(delivery)));
         let ended = await_status(&api, &id, "failed");

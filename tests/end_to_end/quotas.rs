@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::harness::api::{items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, cancel, execution, manual, noop, run, with};
+use crate::harness::definitions::{await_status, cancel, execution, manual, noop, run, unique, with};
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
 use crate::harness::wait::until;
@@ -54,7 +54,7 @@ fn a_tenant_over_its_storage_quota_cannot_create_tasks_but_existing_ones_run() {
     let id = run(&api, &task);
     await_status(&api, &id, "succeeded");
     crate::harness::wait::until("the events are on the disk", || {
-        let refused = api.post("/api/scheduled-tasks/", &noop("more", &manual()));
+        let refused = api.post("/api/scheduled-tasks/", &noop(&unique("more"), &manual()));
         refused.status == 422 && refused.body.contains("stored_bytes")
     });
     await_status(&api, &run(&api, &task), "succeeded");

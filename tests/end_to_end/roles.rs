@@ -318,12 +318,13 @@ impl TenantResources {
     fn make(api: &Api) -> Self {
         let yearly = json!({ "type": "cron", "expression": "0 0 1 1 *" });
         let task = api.create_id(&noop(HIDDEN, &yearly));
-        let suite = api.create_id(&with(queued(HIDDEN, "suites"), json!({ "timeout": "1h" })));
+        let suite =
+            api.create_id(&with(queued(&format!("{HIDDEN} suite"), "suites"), json!({ "timeout": "1h" })));
         let held = run(api, &suite);
         let leased = lease(api, "suites", &json!({ "worker": HIDDEN, "lease": "1h" })).remove(0);
         assert_eq!(text(&leased, "id"), held);
         run(api, &suite);
-        let failed = run(api, &api.create_id(&script(HIDDEN, &manual(), "exit 3")));
+        let failed = run(api, &api.create_id(&script(&format!("{HIDDEN} failure"), &manual(), "exit 3")));
         await_status(api, &failed, "failed");
         let put = |path: &str, body: Value| api.send("PUT", path, &[], Some(&body.to_string())).status;
         assert_eq!(put("/api/calendars/closed", json!({ "days": ["12-25"], "description": HIDDEN })), 201);

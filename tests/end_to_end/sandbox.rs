@@ -7,7 +7,7 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde_json::json;
 
 use crate::harness::api::Api;
-use crate::harness::definitions::{execution, manual, run, script, with};
+use crate::harness::definitions::{execution, manual, run, script, unique, with};
 use crate::harness::development::Development;
 use crate::harness::target::Target;
 use crate::harness::wait::eventually;
@@ -21,7 +21,7 @@ fn confined(mut command: Command, settings: &str) -> Command {
 }
 
 fn succeeds(api: &Api, line: &str) -> bool {
-    let mut task = with(script("job", &manual(), line), json!({ "retry": { "max_attempts": 1 } }));
+    let mut task = with(script(&unique("job"), &manual(), line), json!({ "retry": { "max_attempts": 1 } }));
     task["action"]["program"] = "/bin/bash".into();
     let id = run(api, &api.create_id(&task));
     let status = eventually("the job ends", || {

@@ -52,6 +52,7 @@ fn a_scope_is_checked_when_a_task_is_saved_and_when_an_attempt_starts() {
     assert_not_saved(&editor, "POST", "/api/scheduled-tasks/apply", &json!({ "tasks": [renamed] }));
     assert!(target.calls().is_empty());
 
+    let task = with(task, json!({ "name": "of the team" }));
     let of_team = team.create_id(&task);
     replace(&admin, &of_team, &with(task.clone(), json!({ "timeout": "1m" })));
     await_status(&admin, &run(&admin, &of_team), "succeeded");

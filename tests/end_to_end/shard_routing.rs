@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use crate::harness::agent::{Agent, CountingJob, join_token};
 use crate::harness::api::{Api, Reply, items, text};
 use crate::harness::cluster::{Cluster, Settings};
-use crate::harness::definitions::{await_status, call, executions, manual, noop, once_in, run, script, with};
+use crate::harness::definitions::{
+    await_status, call, executions, manual, noop, once_in, run, script, unique, with,
+};
 use crate::harness::external_worker::{lease, path, queued, reports, succeed};
 use crate::harness::shards::{EAST, Shards, WEST, await_phase, move_tenant, start_move};
 use crate::harness::target::Target;
@@ -99,7 +101,7 @@ fn only_the_directory_assigns_tenants_and_known_ones_outlive_it() {
     let west = shards.west.any();
     thread::scope(|scope| {
         for api in [shards.east.any(), west.clone()] {
-            scope.spawn(move || api.create(&noop("first", &manual())));
+            scope.spawn(move || api.create(&noop(&unique("first"), &manual())));
         }
     });
     put(&west, "/api/quotas/globex", &json!({ "tasks": 5 })).expect(200);

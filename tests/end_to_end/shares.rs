@@ -51,7 +51,7 @@ fn the_ten_priorities_start_in_order() {
     await_status(&api, &blocker, "running");
     let mut queued: Vec<(u8, String)> = Vec::new();
     for priority in [3, 9, 0, 7, 5, 1, 8, 2, 6, 4] {
-        let task = with(noop("some", &manual()), json!({ "priority": priority }));
+        let task = with(noop(&format!("priority {priority}"), &manual()), json!({ "priority": priority }));
         queued.push((priority, run(&api, &api.create_id(&task))));
     }
     cancel(&api, &blocker);

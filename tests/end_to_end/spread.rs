@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::{Cluster, Hosts, Settings};
 use crate::harness::definitions::{
-    all_executions, await_status, call, execution, long, manual, noop, once_in, run, script, with,
+    all_executions, await_status, call, execution, long, manual, noop, once_in, run, script, unique, with,
 };
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, within};
@@ -43,7 +43,7 @@ fn three_thousand_attempts_are_spread_over_three_nodes() {
     let target = Target::start();
     let due = once_in(10_000);
     let url = target.url("/slow/1500");
-    create(&api, (0..ATTEMPTS).map(|_| call("something", &due, &url)).collect());
+    create(&api, (0..ATTEMPTS).map(|_| call(&unique("something"), &due, &url)).collect());
     let shares = shares(&api, ATTEMPTS);
     assert_eq!(shares.len(), 3, "{shares:?}");
     assert!(shares.values().all(|share| *share >= ATTEMPTS / 4), "none below a quarter: {shares:?}");

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, every_second, execution, manual, noop, run, script, with};
+use crate::harness::definitions::{
+    await_status, every_second, execution, manual, noop, run, script, unique, with,
+};
 use crate::harness::development::Development;
 use crate::harness::disk::{Disk, Mode};
 use crate::harness::program::{escapement, run_cli};
@@ -175,7 +177,7 @@ fn damaged_read_models_are_quarantined_and_rebuilt_automatically() {
 
 /// Creates a task, and records it if it is acknowledged. Returns whether there was any response.
 fn create(api: &Api, name: &str, acknowledged: &mut BTreeSet<String>) -> bool {
-    let task = noop(name, &manual()).to_string();
+    let task = noop(&unique(name), &manual()).to_string();
     let Ok(reply) = api.try_send("POST", "/api/scheduled-tasks/", &[], Some(&task)) else { return false };
     match reply.status {
         201 => drop(acknowledged.insert(text(&reply.json(), "id"))),

@@ -1,13 +1,11 @@
 //! `task create --replace`, task commands on a label, and the names of tasks in `inputs`.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::definitions::{await_status, executions, manual, noop, run, script, with};
 use crate::harness::development::Development;
-use crate::harness::program::{PROGRAM, run_cli, run_to_completion};
+use crate::harness::program::run_cli;
 use crate::harness::wait::eventually;
 
 fn all_tasks(api: &Api) -> Vec<Value> {
@@ -24,19 +22,9 @@ fn a_task_with_an_existing_name_is_replaced_on_request() {
     let action = &all_tasks(&api)[0]["action"];
     assert_eq!((&action["env"], &action["directory"]), (&json!({}), &json!("/")));
 
-    // `script` of util-linux provides a terminal.
-    for (reply, version) in [("q\n", 2), ("r\n", 3)] {
-        let mut command = Command::new("script");
-        command.args(["--quiet", "--command", "\"$PROGRAM\" task create a/b --shell true", "/dev/null"]);
-        command.envs([("PROGRAM", PROGRAM.as_str()), ("SHELL", "/bin/sh")]);
-        command.env("ESCAPEMENT_ADDRESS", format!("http://{}", api.address));
-        command.env("ESCAPEMENT_TOKEN", api.token.as_deref().expect("a token"));
-        assert!(run_to_completion(command, Some(reply)).out.contains("[r]eplace it"));
-        assert_eq!(all_tasks(&api).iter().map(|task| task["version"].clone()).collect::<Vec<_>>(), [version]);
-    }
-    assert!(create(&["--shell", "true"]).err.contains("use --replace"));
-    assert_eq!(all_tasks(&api).len(), 2);
-    run_cli(&api, &["task", "create", "a/b", "--replace", "--shell", "true"], None).expect(1);
+    let refused = run_cli(&api, &["task", "create", "a/b", "--shell", "true"], None).expect(1).err;
+    let [task] = &all_tasks(&api)[..] else { panic!("there is one task") };
+    assert!(refused.contains(&text(task, "id")) && refused.contains("add --replace"), "{refused}");
 }
 
 #[test]

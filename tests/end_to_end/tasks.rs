@@ -48,9 +48,6 @@ fn the_command_line_finds_a_task_by_its_name_or_the_end_of_its_id() {
     );
     let unknown = run_cli(&api, &["task", "show", "weekly"], None).expect(1);
     assert!(unknown.err.contains("there is no task `weekly`"), "{}", unknown.err);
-    let namesake = api.create_id(&noop("nightly", &manual()));
-    let ambiguous = run_cli(&api, &["task", "pause", "nightly"], None).expect(1).err;
-    assert!([&id, &namesake].iter().all(|id| ambiguous.contains(*id)), "{ambiguous}");
 }
 
 #[test]

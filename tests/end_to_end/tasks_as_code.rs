@@ -220,8 +220,6 @@ fn a_task_in_toml_names_its_predecessor_and_is_edited_so() {
         fs::read_to_string(&shown).expect("it was shown")
     };
     assert!(edit(1).contains("- nightly\n"));
-    api.create(&noop("nightly", &manual()));
-    assert!(edit(2).contains(&nightly), "the name is ambiguous now");
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn a_rolling_upgrade_misses_no_occurrence_and_adopts_the_new_format_only_at_the_
         cluster.await_ready();
         cluster.await_caught_up(id);
         cluster.make_leader(id);
-        cluster.any().create(&noop("made meanwhile", &every_second()));
+        cluster.any().create(&noop(&format!("made meanwhile {id}"), &every_second()));
     }
     until("every member reads the new format", || adopted(&cluster.any()) == [json!(VERSION)]);
     assert_fires_every_second(&cluster.any(), &task);

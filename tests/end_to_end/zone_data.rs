@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items};
 use crate::harness::cluster::{Cluster, Hosts, Settings};
-use crate::harness::definitions::{await_count, every_second, noop, with};
+use crate::harness::definitions::{await_count, every_second, noop, unique, with};
 use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
 use crate::harness::wait::until;
@@ -23,7 +23,7 @@ const BY_NEWER: &str = "2037-03-29T01:30:00.000Z";
 #[track_caller]
 fn nightly(api: &Api, timezone: &str) -> String {
     let trigger = json!({ "type": "cron", "expression": "30 2 * * *", "timezone": timezone });
-    api.create_id(&with(noop("nightly", &trigger), json!({ "start_at": "2037-03-28T12:00:00Z" })))
+    api.create_id(&with(noop(&unique("nightly"), &trigger), json!({ "start_at": "2037-03-28T12:00:00Z" })))
 }
 
 #[track_caller]

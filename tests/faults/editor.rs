@@ -16,7 +16,7 @@ use escapement_simulation::rng::SimRng;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Reply, text};
-use crate::harness::definitions::{call, with};
+use crate::harness::definitions::{call, unique, with};
 use crate::harness::target::Target;
 use crate::load::{GIVE_UP_AFTER_MS, Shared, TASKS, definition};
 
@@ -83,7 +83,7 @@ impl Editor {
 
     fn task(&mut self) -> Value {
         let trigger = json!({ "type": "interval", "every": format!("{}s", self.rng.between(1, 3)) });
-        let name = format!("edited-{}", self.rng.below(1_000));
+        let name = unique("edited");
         with(call(&name, &trigger, &self.url), json!({ "overlap": "allow", "timeout": "20s" }))
     }
 

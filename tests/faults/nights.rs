@@ -9,7 +9,7 @@ use crate::campaign::skip;
 use crate::clocks::Clocks;
 use crate::harness::api::{Api, items};
 use crate::harness::cluster::Hosts as _;
-use crate::harness::definitions::{every_second, executions, noop, with};
+use crate::harness::definitions::{every_second, executions, noop, unique, with};
 use crate::harness::development::Development;
 use crate::harness::wait::{millis, now_ms, until};
 
@@ -54,7 +54,7 @@ impl FakeClockNode {
     fn create_in_berlin(&self, expression: &str, dst: Value) -> String {
         let trigger =
             json!({ "type": "cron", "expression": expression, "timezone": "Europe/Berlin", "dst": dst });
-        self.api().create_id(&noop(expression, &trigger))
+        self.api().create_id(&noop(&unique(expression), &trigger))
     }
 
     /// The scheduled times of day, in UTC, of a task's successful executions.

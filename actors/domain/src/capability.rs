@@ -237,6 +237,8 @@ capabilities! {
     AwaitedOverruns = 25,
     /// A condition, a matrix, a call or a parameter cannot read a value that was masked or cut.
     AlteredValues = 26,
+    /// A task cannot get the name of another task of its tenant.
+    UniqueNames = 26,
 }
 
 impl Capability {

@@ -152,6 +152,9 @@ pub enum RejectionExtension {
     #[doc(hidden)]
     #[error("the capacity of the pool `{0}` cannot exceed the number of its members, which is {1}")]
     TooFewMembers(Arc<str>, u32, Since<25>),
+    /// The name belongs to this other task of the tenant.
+    #[error("the name `{0}` belongs to task {1}: choose another name, or rename or delete that task")]
+    NameTaken(Arc<str>, crate::identifier::TaskId, Since<26>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -234,6 +237,10 @@ pub struct DefinitionExtension {
     /// How long its artifacts are kept, in place of its `keep_executions`.
     #[serde(with = "Since::<26>")]
     pub keep_artifacts: Option<Span>,
+    /// Whether a monitor's `timeout` is meant although it equals [`Definition::TIMEOUT`](crate::task::definition::Definition::TIMEOUT).
+    /// Otherwise that value says that the monitor has none, as it does in older formats.
+    #[serde(with = "Since::<26>")]
+    pub has_own_run_limit: bool,
 }
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
@@ -365,6 +372,7 @@ sparse! {
         offsets: None,
         has_special_values: false,
         keep_artifacts: None,
+        has_own_run_limit: false,
     }
     ActivityExtension { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
     StepExtension {

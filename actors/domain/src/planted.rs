@@ -238,6 +238,8 @@ pub enum Defect {
     /// An attempt on a silent host is given up before its timeout.
     #[doc(hidden)]
     EarlySilentTimeout,
+    /// A task gets a name that another task has.
+    SharedName,
 }
 
 impl Defect {

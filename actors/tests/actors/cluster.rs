@@ -314,7 +314,7 @@ impl TestCluster {
     /// Creates a task through the first node.
     pub(crate) async fn create(&self, id: u128, definition: Definition) -> TaskId {
         let task = TaskId(id);
-        let draft = Draft { task, definition, paused: false };
+        let draft = draft(id, definition);
         let response = self.submit(1, Intent::CreateTask(Box::new(draft))).await.expect("node 1 leads");
         assert_eq!(response.outcome, Ok(Accepted::Tasks(vec![Ok(task)])));
         task
@@ -347,6 +347,12 @@ impl TestCluster {
     pub(crate) fn workers(&self) -> usize {
         self.shared.machine.read(|replica| replica.workers().len())
     }
+}
+
+/// A task to create. Names are unique, so its ID is appended to that of the definition.
+pub(crate) fn draft(id: u128, definition: Definition) -> Draft {
+    let definition = Definition { name: format!("{} {id}", definition.name), ..definition };
+    Draft { task: TaskId(id), definition, paused: false }
 }
 
 /// A no-op definition with the given trigger.

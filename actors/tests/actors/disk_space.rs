@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use escapement_actors::intent::{Draft, Intent, Submission, SubmitError};
+use escapement_actors::intent::{Intent, Submission, SubmitError};
 use escapement_actors::ports::{DiskMonitor, DiskUse, Space};
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
@@ -48,7 +48,7 @@ fn a_full_disk_rejects_new_work_and_lets_running_work_finish() {
             Misfire { policy: MisfirePolicy::RunLatest, grace: Span::seconds(5), window: Span::hours(1) };
         let coming = cluster.create(8, Definition { misfire, ..scripted(every(60)) }).await;
         until(|| cluster.script.running() == 1).await;
-        let draft = |id| Draft { task: TaskId(id), definition: noop(every(3_600)), paused: false };
+        let draft = |id| crate::cluster::draft(id, noop(every(3_600)));
         let create =
             |id| Submission { client: cluster.client(), intent: Intent::CreateTask(Box::new(draft(id))) };
         let before = create(9);

@@ -26,7 +26,7 @@ fn cron(expression: &str) -> Trigger {
 }
 
 fn drafts(ids: std::ops::RangeInclusive<u128>) -> Vec<Draft> {
-    ids.map(|id| Draft { task: TaskId(id), definition: noop(every(86_400)), paused: false }).collect()
+    ids.map(|id| crate::cluster::draft(id, noop(every(86_400)))).collect()
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn a_late_repeated_create_gets_the_response_of_the_try_in_flight() {
         let under = |key: &str, id: u128, issued_at: Timestamp| {
             let key = Some(Idempotency { key: key.into(), digest: [1; 32] });
             let client = Client { idempotency: key, issued_at, ..cluster.client() };
-            let draft = Draft { task: TaskId(id), definition: noop(once(2)), paused: false };
+            let draft = crate::cluster::draft(id, noop(once(2)));
             cluster.nodes[&1]
                 .router
                 .submit(Submission { client, intent: Intent::CreateTask(Box::new(draft)) })

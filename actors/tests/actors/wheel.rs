@@ -149,7 +149,7 @@ fn a_deposed_wheel_proposes_nothing() {
 fn ten_thousand_due_tasks_all_fire_once_in_batches() {
     play(async {
         let cluster = TestCluster::new(1, &[]);
-        let draft = |id| Draft { task: TaskId(id), definition: noop(once(10)), paused: false };
+        let draft = |id| crate::cluster::draft(id, noop(once(10)));
         for part in parts::split((1..=10_000).map(draft).collect()) {
             let response = cluster.submit(1, Intent::CreateTasks(part)).await;
             assert!(response.expect("node 1 leads").outcome.is_ok());

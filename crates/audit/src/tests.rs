@@ -84,7 +84,11 @@ impl Driver {
     }
 
     fn create(&mut self, tenant: &str, id: u128, next: i64) {
-        let definition = definition();
+        let mut definition = definition();
+        // Names are unique.
+        if id != 1 {
+            definition.name = format!("{} {id}", definition.name);
+        }
         let task = NewTask {
             task: TaskId(id),
             rules: Box::new(Rules::of(&definition)),

@@ -105,7 +105,7 @@ async fn measure_idle(seconds: u64, nodes: &Nodes, report: &mut Report) {
 /// Returns the duration of the run in milliseconds.
 async fn run_on_each(load: &Load) -> Result<f64, Failure> {
     let task = json!({
-        "name": "bench agents",
+        "name": format!("bench agents {}", system::fresh_id()),
         "trigger": { "type": "manual" },
         "action": { "type": "process", "program": PROGRAM },
         "hosts": { "match": { "role": "bench" }, "run": "each" },

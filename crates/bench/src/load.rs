@@ -110,6 +110,15 @@ impl Load {
     ) -> Result<f64, Failure> {
         let mut progress = Progress::new(label);
         let whole = Stopwatch::start();
+        // Names are unique, and a cluster that the bench did not start may have the tasks of an earlier run.
+        let run = system::fresh_id().0 as u32;
+        let definition = |number| {
+            let mut task = definition(number);
+            if self.own.is_empty() {
+                task["name"] = format!("{} {run:x}", task["name"].as_str().unwrap_or_default()).into();
+            }
+            task
+        };
         let mut created = 0;
         while created < count {
             let some = (count - created).min(BULK_TASKS_MAX as u64);

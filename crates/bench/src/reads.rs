@@ -2,6 +2,7 @@
 
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
+use escapement_client::system;
 
 use super::clients;
 use super::creates::definition;
@@ -16,8 +17,9 @@ pub(crate) async fn measure(
     seconds: u64,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let request =
-        Request::post(["api", "scheduled-tasks", ""]).with_fresh_key()?.body(definition("bench reads"));
+    let request = Request::post(["api", "scheduled-tasks", ""])
+        .with_fresh_key()?
+        .body(definition(&format!("bench reads {}", system::fresh_id())));
     let created = load.client().execute(&request).await?.json()?;
     let task = created["id"].as_str().ok_or_else(|| Failure::stopped("a task was created without an id"))?;
     report.tasks = Some(1);

@@ -118,7 +118,7 @@ async fn start_probes(nodes: &Nodes, tenant: &str, probes: u64) -> Result<Target
     let probe = |number: u64| {
         let anchor = Timestamp::MIN.plus(Span(number * 1_000 / probes));
         json!({
-            "name": format!("bench probe {number}"), "overlap": "allow",
+            "name": format!("bench move probe {number}"), "overlap": "allow",
             "trigger": { "type": "interval", "every": "1s", "anchor": anchor.to_string() },
             "action": { "type": "http", "method": "GET", "url": witness.url },
         })

@@ -68,10 +68,10 @@ pub(crate) async fn measure_steps(load: &Load, seconds: u64, report: &mut Report
 /// The median time that a single client waits for a write.
 async fn commit_latency(load: &Load) -> Result<Option<f64>, Failure> {
     let mut session = load.session().await?;
-    let definition = definition("bench commit");
     let mut samples = Samples::default();
     for _ in 0..COMMITS {
         let key = system::fresh_id().to_string();
+        let definition = definition(&format!("bench commit {key}"));
         let sent = Stopwatch::start();
         session.call(Call::Create { key: &key, definition: &definition }).await?;
         samples.add(sent.elapsed_ms());
@@ -90,7 +90,7 @@ pub(crate) async fn post(load: &Load, request: Request) -> Result<String, Failur
 }
 
 async fn create(load: &Load, name: &str, steps: &Value) -> Result<String, Failure> {
-    let task = json!({ "name": name, "trigger": { "type": "manual" }, "steps": steps });
+    let task = json!({ "name": format!("{name} {}", system::fresh_id()), "trigger": { "type": "manual" }, "steps": steps });
     post(load, Request::post(["api", "scheduled-tasks", ""]).body(task.to_string())).await
 }
 

@@ -246,7 +246,7 @@ impl<'a> Editor<'a> {
         Some(changes)
     }
 
-    /// Names need not be unique, but a second task of one name is rarely intended.
+    /// A preview does not reach the state machine, which refuses a name that is taken.
     async fn namesake_warning(&self, name: &str) -> Option<String> {
         if self.task.as_ref().is_some_and(|task| task.definition.name == name) {
             return None;
@@ -260,8 +260,7 @@ impl<'a> Editor<'a> {
             .tasks(&self.visitor.caller, &filter, None, 1)
             .await
             .ok()?;
-        (!found.items.is_empty())
-            .then(|| format!("Another task is named `{name}`. Saving does not replace it."))
+        (!found.items.is_empty()).then(|| format!("Another task is named `{name}`. Choose another name."))
     }
 
     async fn breakage(&self, checked: Option<&ValidatedTask>) -> Vec<String> {

@@ -33,6 +33,8 @@ pub enum Subcode {
     UnknownFormat,
     /// A delivery failed because of `email.server`.
     MailServerSetting,
+    /// Another task of the tenant has the name.
+    NameTaken,
 }
 
 /// A validation error for one field.

@@ -35,6 +35,7 @@ mod matching;
 mod members;
 mod memory;
 pub mod monitored;
+mod names;
 pub(crate) mod notified;
 mod opened_rules;
 mod overdue;
@@ -66,7 +67,7 @@ use crate::evidence::{Evidence, Violation};
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 30] = [
+const CHECKS: [(&str, Check); 31] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -80,6 +81,7 @@ const CHECKS: [(&str, Check); 30] = [
     ("linearizable", linearizable::check),
     ("capacity", capacity::check),
     ("members", members::check),
+    ("names", names::check),
     ("silent-timeouts", silent_timeouts::check),
     ("chain", chain::check),
     ("fold", fold::check),

@@ -50,6 +50,8 @@ const PAUSE: Span = Span::seconds(20);
 const TRACKED_PER_BULK: usize = 8;
 /// The approximate number of tasks per client.
 const TASKS_PER_CLIENT: usize = 14;
+/// One in this many operations asks for a name that is taken, if it writes a definition.
+const NAMESAKE_EVERY: usize = 12;
 /// The range of a client's timeout, in ms.
 const TIMEOUT_RANGE_MS: (u64, u64) = (1_500, 8_000);
 /// How often a client retries an operation with an idempotency key.
@@ -69,7 +71,12 @@ pub(super) async fn run_client(world: Rc<World>, number: u64) {
     let mut client = Client { world, number, tasks: Vec::new() };
     client.world.pause(300 + number * 37).await;
     while client.world.healed().is_none() {
-        let (wish, tenant) = client.random_request();
+        let (mut wish, tenant) = client.random_request();
+        if let Some((task, _)) = client.tasks.first()
+            && client.world.operations.borrow().len().is_multiple_of(NAMESAKE_EVERY)
+        {
+            client.world.request_name_of(tenant, *task, &mut wish);
+        }
         client.perform(wish, tenant).await;
         let pause = client.world.context.draw(|rng| rng.below(2 * client.world.settings.pause_ms));
         client.world.pause(pause).await;
@@ -268,9 +275,10 @@ impl World {
     }
 
     /// Records a new operation.
-    pub(super) fn issue(&self, tenant: &'static str, wish: ClientRequest, key: Option<u64>) -> usize {
+    pub(super) fn issue(&self, tenant: &'static str, mut wish: ClientRequest, key: Option<u64>) -> usize {
         let mut operations = self.operations.borrow_mut();
         let number = operations.len();
+        self.number_tasks(tenant, &mut wish, number);
         let content = first_eight(&Hash::of(format!("{wish:?}").as_bytes()));
         self.context.note(&[4, number as u64, content], || {
             format!("operation {number} ({tenant}): {}", describe(&wish))
@@ -526,6 +534,7 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
     match error {
         ServiceError::Invalid { .. }
         | ServiceError::Unprepared { .. }
+        | ServiceError::ForceRequired { .. }
         | ServiceError::Rejected(_)
         | ServiceError::NoLeader
         | ServiceError::NotMember

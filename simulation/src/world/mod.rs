@@ -31,6 +31,7 @@ pub(crate) mod shards;
 mod start_clients;
 mod storage;
 mod target;
+pub(crate) mod task_names;
 mod test_results;
 mod timer_clients;
 mod upgrade;

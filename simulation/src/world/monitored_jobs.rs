@@ -100,7 +100,9 @@ async fn create(world: &World, number: u64) -> TaskId {
         ..Definition::new(format!("job-{number}"), trigger, action)
     };
     loop {
-        let task = ValidatedTask { definition: definition.clone(), state: None };
+        // An earlier try whose response was lost may have taken its name.
+        let name = format!("{}-{}", definition.name, world.context.now());
+        let task = ValidatedTask { definition: Definition { name, ..definition.clone() }, state: None };
         let created = world.call(REQUEST_TIMEOUT_MS, move |service| {
             async move {
                 service.monitor_service().monitors(&caller(None), None, TaskId(0), 1).await?;

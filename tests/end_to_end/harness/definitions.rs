@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
 
@@ -26,6 +27,12 @@ pub(crate) fn once_in(ms: i64) -> Value {
 /// As [`once_in`], but it also fires if a busy machine creates its task after that time.
 pub(crate) fn due_in(ms: i64) -> Value {
     with(once_in(ms), json!({ "if_past": "run" }))
+}
+
+/// A name with a number that no other call returns, for tasks that are created repeatedly.
+pub(crate) fn unique(name: &str) -> String {
+    static NEXT: AtomicUsize = AtomicUsize::new(1);
+    format!("{name}-{}", NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// A task that does nothing.

@@ -54,6 +54,7 @@ impl MonitorSettings {
             _ => None,
         };
         let run_limit = match definition.timeout {
+            chosen if definition.extension.has_own_run_limit => chosen,
             // A migrated job may rely on the default timeout, so a short grace period must not cut it.
             Definition::TIMEOUT if is_migrated => grace.max(Definition::TIMEOUT),
             Definition::TIMEOUT => grace,

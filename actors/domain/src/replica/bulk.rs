@@ -9,6 +9,7 @@ use super::Replica;
 use super::accounts::TASK_BYTES;
 use super::apply::ApplyContext;
 use super::evolve::not_handled;
+use super::names::NameCheck;
 use crate::command::NewTask;
 use crate::event::Event;
 use crate::footprint::footprint;
@@ -86,7 +87,7 @@ impl Replica {
         self.pending_tasks(tenant).filter(follows).map(|new| new.task)
     }
 
-    fn pending_tasks(&self, tenant: TenantId) -> impl Iterator<Item = &NewTask> {
+    pub(super) fn pending_tasks(&self, tenant: TenantId) -> impl Iterator<Item = &NewTask> {
         let bulks = self.bulks.values().filter(move |bulk| bulk.tenant == tenant);
         bulks.filter_map(|bulk| Some(bulk.tasks().skip(bulk.commit.as_ref()?.created))).flatten()
     }
@@ -178,7 +179,9 @@ impl ApplyContext<'_> {
             return Err(Rejection::TooMany { what: "tasks".into(), limit: TASKS_MAX as u64 });
         }
         self.check_tasks_quota(tenant, bulk.tasks().count())?;
+        let mut names = NameCheck::new(self.replica, tenant, bulk.tasks().map(|task| &task.definition));
         for task in bulk.tasks() {
+            names.claim(self.replica, task.task, &task.definition)?;
             self.calendars_exist(tenant, &task.rules.calendars)?;
             self.check_pools(tenant, &task.rules)?;
         }

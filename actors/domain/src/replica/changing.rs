@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
+use super::names::NameCheck;
 use crate::codec::Since;
 use crate::command::{Changed, TaskChange, TaskChanges};
 use crate::event::{Event, PauseCause};
@@ -28,6 +29,7 @@ impl ApplyContext<'_> {
         if self.is_any_name_taken(items, *seen) || items.iter().any(|(_, change)| self.is_stale(change)) {
             return Err(Rejection::Overtaken { since: Since });
         }
+        self.check_names(items)?;
         self.check_task_quota(items)?;
         let restored = items.iter().filter_map(|(_, change)| match change {
             TaskChange::Restore(new, ..) => Some(new.task),
@@ -60,6 +62,38 @@ impl ApplyContext<'_> {
             .flat_map(|chunk| chunk.0.iter().flatten())
             .filter(|task| task.tenant == self.tenant && task.revision > seen)
             .any(|task| task.definition.header().is_ok_and(|header| names.contains(header.name)))
+    }
+
+    /// Rejects the first change that gives a task the name of another. The names after all changes count, so that a
+    /// task can take the name of one that is deleted or renamed with it.
+    fn check_names(&self, items: &[Item]) -> Result<(), Rejection> {
+        let written = || {
+            items.iter().filter_map(|(pointer, change)| match change {
+                TaskChange::Create(new) | TaskChange::Restore(new, ..) => {
+                    Some((pointer, new.task, &new.definition))
+                }
+                TaskChange::Update { task, definition, .. } => Some((pointer, *task, definition)),
+                TaskChange::Delete { .. } => None,
+            })
+        };
+        let mut names =
+            NameCheck::new(self.replica, self.tenant, written().map(|(.., definition)| definition));
+        for (_, change) in items {
+            match change {
+                TaskChange::Update { task, definition, .. }
+                    if !self.replica.keeps_name(self.tenant, *task, definition) =>
+                {
+                    names.release(*task);
+                }
+                TaskChange::Delete { task, .. } => names.release(*task),
+                _ => {}
+            }
+        }
+
+        for (pointer, task, definition) in written() {
+            names.claim(self.replica, task, definition).map_err(|cause| refused(pointer, cause))?;
+        }
+        Ok(())
     }
 
     /// Whether the task has changed since the change was planned.

@@ -229,7 +229,9 @@ impl Replica {
                 task.version = *version;
                 task.revision = revision;
                 self.accounts.tasks.replace(tenant, task.definition.size(), definition.size());
+                self.name_index.remove(task);
                 task.definition = definition.clone();
+                self.name_index.add(task);
                 self.accounts.sources.set_task(task, true);
                 task.next = *next;
                 task.updated_at = at;
@@ -280,6 +282,7 @@ impl Replica {
         self.listeners.add(&task);
         self.named_hosts.add(task.tenant, &task.named_hosts());
         self.index.insert(task.tenant, task.id, task.slot);
+        self.name_index.add(&task);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
         self.accounts.tasks.add(task.tenant, bytes_of_task(&task));
         self.accounts.sources.set_task(&task, true);

@@ -15,7 +15,7 @@
 //! | `apply`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
 //! | `placement/`, `limits`, `pool_members`, `breakers`, `leases` | which execution runs next and where: fair shares, queue classes, pools, limits, rates, limits per key, circuit breakers, external workers |
 //! | `agents/` | the registry of agents, their instances, grants and loans to hosts, and the results and silences of their attempts. Heartbeats are not in the state |
-//! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
+//! | `slots`, `index`, `name_index`, `names`, `interning` | tasks in shared chunks, their indexes by ID and by name, the rule of unique names, and deduplication of values that many tasks share |
 //! | `window`, `responses` | cached responses for repeated commands |
 //! | `accounts`, `memory_limits`, `quotas` | what each tenant holds, and the limits on it |
 //! | `queue_counts` | the depth, age and traffic of each external queue |
@@ -63,6 +63,8 @@ mod limits;
 mod listeners;
 mod memory_limits;
 pub mod monitors;
+mod name_index;
+mod names;
 pub mod notifications;
 mod opening;
 mod owners;
@@ -121,6 +123,7 @@ use interning::Interned;
 use legal_holds::LegalHolds;
 use listeners::Listeners;
 use monitors::Monitors;
+use name_index::NameIndex;
 use notifications::Notifications;
 use placement::{Condition, Queue, Workers};
 use publications::Publications;
@@ -160,6 +163,7 @@ pub struct Replica {
     tenant_numbers: BTreeMap<Arc<str>, TenantId>,
     tasks: Slots,
     index: Index,
+    name_index: NameIndex,
     bloom_index: BloomIndex,
     executions: Counted<ExecutionId, Arc<Execution>, { accounts::EXECUTION_INDEX_BYTES }>,
     reopened: Counted<ExecutionId, (u64, Timestamp)>,
@@ -240,6 +244,7 @@ impl Default for Replica {
             tenants: vec![cluster],
             tasks: Slots::default(),
             index: Index::default(),
+            name_index: NameIndex::default(),
             bloom_index: BloomIndex::default(),
             executions: Counted::default(),
             reopened: Counted::default(),

@@ -34,6 +34,7 @@ use super::legal_holds::LegalHolds;
 use super::listeners::Listeners;
 use super::memory_limits::MemoryState;
 use super::monitors::Monitors;
+use super::name_index::NameIndex;
 use super::notifications::Notifications;
 use super::placement::{self, Queue, Workers};
 use super::publications::{Publication, Publications};
@@ -297,6 +298,7 @@ impl Replica {
         Ok(Self {
             logged: header.logged,
             tenant_numbers: numbered.collect(),
+            name_index: NameIndex::of(&tasks),
             tenants,
             calendars: Calendars::restore(calendars, tasks.iter()),
             chains: Chains::restore(chains, tasks.iter()),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
+use super::names::NameCheck;
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
 use crate::capability::Capability;
@@ -27,8 +28,10 @@ impl ApplyContext<'_> {
         check_limit("tasks in one command", tasks.len(), CREATES_PER_COMMAND_MAX)?;
         let tenant = self.tenant;
         let owner = self.owner();
+        let names = NameCheck::new(self.replica, tenant, tasks.iter().map(|task| &task.definition));
         let create = |task: &NewTask| {
             task_rules::is_ever_due(task, self.at)?;
+            names.check(self.replica, task.task, &task.definition)?;
             self.create_one(tenant, &owner, task)
         };
         let results = tasks.iter().map(create).collect();
@@ -124,6 +127,15 @@ impl ApplyContext<'_> {
         let event = task_rules::change_occurrence(current, at, change, self.at)?;
         self.record(self.tenant, event);
         Ok(Accepted::Task { task, version })
+    }
+
+    /// Rejects the renaming of a task to a name that is taken. Atomic changes check their names together instead.
+    pub(super) fn check_renaming(&self, task: TaskId, definition: &Sealed) -> Result<(), Rejection> {
+        // The update itself reports a missing task.
+        if self.own_task(task).is_err() {
+            return Ok(());
+        }
+        NameCheck::new(self.replica, self.tenant, [definition]).check(self.replica, task, definition)
     }
 
     pub(super) fn update(

@@ -79,6 +79,7 @@ impl Replica {
         self.index.remove(tenant, task);
         self.monitors.forget(tenant, Some(task));
         if let Some(gone) = self.tasks.take(slot) {
+            self.name_index.remove(&gone);
             self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
             self.accounts.tasks.remove(tenant, bytes_of_task(&gone));
             self.accounts.sources.set_task(&gone, false);

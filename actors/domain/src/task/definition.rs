@@ -26,7 +26,7 @@ use crate::workflow::{HostOrder, Step, StepWork, Workspace, add_set_up};
 /// A task's definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// The display name; need not be unique.
+    /// The name, which is unique in its tenant unless an older format has created the task.
     pub name: String,
     /// A human-readable description.
     pub description: String,

@@ -188,6 +188,7 @@ impl Definition {
             offsets: _,
             has_special_values: _,
             keep_artifacts: _,
+            has_own_run_limit: _,
         } = &**extension;
 
         // Every execution shows its parameters and its cause, so a mask on their sources would hide nothing.

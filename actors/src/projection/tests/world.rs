@@ -114,6 +114,12 @@ impl World {
     }
 
     pub(in super::super) fn create(&mut self, tenant: &str, id: u128, definition: &Definition) {
+        // Names are unique, and most tests use one definition for all of their tasks.
+        let mut definition = definition.clone();
+        if id != 1 && definition.name == "nightly" {
+            definition.name = format!("nightly {id}");
+        }
+        let definition = &definition;
         let task = NewTask {
             task: TaskId(id),
             rules: Box::new(Rules::of(definition)),

@@ -136,6 +136,10 @@ impl Problem {
             RejectionExtension::LostValue(..) => {
                 Self::new(StatusCode::CONFLICT, "value_not_declared", "Value not declared", detail)
             }
+            RejectionExtension::NameTaken(..) => {
+                Self::new(StatusCode::CONFLICT, "task_exists", "Task exists", detail)
+                    .with_subcode(Subcode::NameTaken)
+            }
             RejectionExtension::Start(rejection, _) => Self::of_start(rejection, detail),
             _ => unprocessable("rejected", "Request rejected"),
         }

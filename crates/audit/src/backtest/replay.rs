@@ -298,6 +298,10 @@ impl<'a> Replay<'a> {
         if recording.state.monitors.contains(&task) {
             return Ok(());
         }
+        // Stored tasks may share a name, and a proposed task may have that of one which is deleted later.
+        if self.cluster.leader.replica().tasks_named(TENANT, &definition.name).any(|other| other.id != task) {
+            definition.name = task.to_string();
+        }
         // Hosts never start work on their own here, and timers arrive as manual starts.
         definition.offline = None;
         if matches!(definition.trigger, Trigger::Timer { .. }) {

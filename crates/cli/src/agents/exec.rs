@@ -13,6 +13,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
+use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_domain::agent::HostSelector;
 use escapement_domain::collecting::CollectTree as _;
@@ -172,9 +173,11 @@ impl ExecCommand {
         hosts["if_offline"] = json!(if self.wait.is_some() { "wait" } else { "fail" });
         let labels: Map<String, Value> =
             self.label.iter().map(|(name, value)| (name.clone(), json!(value))).collect_tree();
+        // Several people may run the same program at once, and names are unique. An ID ends in random bits.
+        let suffix = system::fresh_id().0 as u32;
         json!({
             // Arguments may hold credentials, and names appear in notifications.
-            "name": format!("exec-{}", self.command_name(action["program"].as_str().unwrap_or_default())),
+            "name": format!("exec-{}-{suffix:08x}", self.command_name(action["program"].as_str().unwrap_or_default())),
             "description": "A one-off command of `escapement exec`, which deletes this task when it ends.",
             "trigger": { "type": "manual" },
             "action": action,
@@ -364,7 +367,6 @@ fn why(execution: &Execution) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use clap::{Command, FromArgMatches as _};
-    use escapement_client::system;
     use escapement_documents::import::validate_task;
 
     use super::*;
@@ -382,7 +384,8 @@ mod tests {
     #[test]
     fn a_command_becomes_a_valid_task_that_starts_at_most_once() {
         let task = definition("--on-each role=web --batch 1,25% -- uptime -p").expect("understood");
-        assert_eq!((&task["name"], &task["action"]["args"]), (&json!("exec-uptime"), &json!(["-p"])));
+        assert_eq!(task["action"]["args"], json!(["-p"]));
+        assert_ne!(task["name"], definition("--on db -- uptime").expect("understood")["name"]);
         assert_eq!(
             (&task["hosts"]["batch"], &task["hosts"]["if_offline"]),
             (&json!([1, "25%"]), &json!("fail"))
@@ -394,8 +397,9 @@ mod tests {
 
     #[test]
     fn a_shell_command_is_named_after_its_first_program_and_never_after_a_variable() {
-        for (script, name) in [("/bin/df", "exec-df"), ("TOKEN=x", "exec-sh")] {
-            assert_eq!(definition(&format!("--on db -- sh -c {script}")).expect("understood")["name"], name);
+        for (script, name) in [("/bin/df", "exec-df-"), ("TOKEN=x", "exec-sh-")] {
+            let task = definition(&format!("--on db -- sh -c {script}")).expect("understood");
+            assert!(task["name"].as_str().is_some_and(|found| found.starts_with(name)), "{task}");
         }
     }
 

@@ -8,10 +8,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
-use escapement_client::screen::note;
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::SCRIPT_FIELDS;
-use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -248,7 +246,6 @@ impl DefinitionOptions {
         for (name, value) in [("timeout", &self.timeout), ("description", &self.description)] {
             value.iter().for_each(|value| task.set(name, value));
         }
-        self.timeout_warning(task).into_iter().for_each(note);
         self.put_durations(task);
         if !self.pool.is_empty() {
             task.within("resources", |pools| {
@@ -290,18 +287,6 @@ impl DefinitionOptions {
             task.0.remove("hosts");
         }
         Ok(())
-    }
-
-    /// Warns of a monitor's `--timeout` that equals the default, which the node cannot tell from none.
-    fn timeout_warning(&self, task: &Fields) -> Option<&'static str> {
-        let is_default =
-            |text: &str| escapement_formats::duration::parse(text).ok() == Some(Definition::TIMEOUT);
-        let queue: String = task.read::<Fields>("action")?.read("queue")?;
-        let grace: String = task.read("queue_timeout")?;
-        (queue == PINGS && is_default(self.timeout.as_deref()?) && !is_default(&grace)).then_some(
-            "warning: --timeout 5m is the default, so the grace period limits this monitor's runs; \
-             use another value, such as 301s",
-        )
     }
 
     fn put_trigger(&self, task: &mut Fields, after: &[String]) -> Result<(), Failure> {
@@ -426,7 +411,13 @@ impl DefinitionOptions {
         self.put_environment(task)?;
         let queue = task.read::<Fields>("action").and_then(|action| action.read::<String>("queue"));
         match &self.grace {
-            Some(grace) if queue.as_deref() == Some(PINGS) => task.set("queue_timeout", grace),
+            Some(grace) if queue.as_deref() == Some(PINGS) => {
+                // A run limit that is the grace period follows it.
+                if self.timeout.is_none() && task.read::<String>("timeout") == task.read("queue_timeout") {
+                    task.0.remove("timeout");
+                }
+                task.set("queue_timeout", grace);
+            }
             Some(_) => return Err(Failure::Usage("--grace requires --monitor".into())),
             None if self.pinged && task.read::<String>("queue_timeout").is_none() => {
                 task.set("queue_timeout", &GRACE);

@@ -1,6 +1,5 @@
-//! `task create`. Names need not be unique, so it guards against creating a second task by accident.
+//! `task create`: creates a task, or replaces the task that has its name.
 
-use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -10,7 +9,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_responses::List;
+use escapement_responses::problem::Subcode;
 use escapement_responses::received::Task;
 use serde::Deserialize;
 
@@ -32,10 +31,10 @@ pub(crate) struct CreateOptions {
     file: Option<PathBuf>,
     #[command(flatten)]
     variables: VariableOptions,
-    /// Idempotency key: repeating the command with the same key within an hour creates no second task
+    /// Idempotency key: repeating the command with the same key within an hour returns the same task
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
-    /// If a task has this name, replace its whole definition instead of creating a second task
+    /// If a task has this name, replace its whole definition instead of failing
     #[arg(long, conflicts_with = "idempotency_key")]
     replace: bool,
 }
@@ -58,33 +57,12 @@ impl CreateOptions {
 
         // The node reports a missing or invalid name.
         let name = serde_json::from_str::<Named>(&task).map(|task| task.name).unwrap_or_default();
-        let is_interactive = io::stdin().is_terminal() && screen.style.is_terminal;
-        let asks = is_interactive && self.idempotency_key.is_none();
-        let replaces = !name.is_empty()
-            && (self.replace || asks && count_named(&name, client).await == 1 && ask_to_replace(&name)?);
-        let outcome = if replaces {
+        let outcome = if self.replace && !name.is_empty() {
             replace(client, screen, &name, task, file).await
         } else {
             create(client, screen, task, self.idempotency_key, file).await
         };
         outcome.map_err(|failure| TaskFile::locate(file, failure))
-    }
-}
-
-fn ask_to_replace(name: &str) -> Result<bool, Failure> {
-    let mut errors = io::stderr();
-    write!(
-        errors,
-        "A task named `{}` exists. [r]eplace it, [c]reate a second one, or [q]uit? ",
-        visible(name)
-    )?;
-    errors.flush()?;
-    let mut reply = String::new();
-    io::stdin().read_line(&mut reply)?;
-    match reply.trim().to_lowercase().as_str() {
-        "r" | "replace" => Ok(true),
-        "c" | "create" => Ok(false),
-        _ => Err(Failure::stopped("nothing was changed")),
     }
 }
 
@@ -95,7 +73,7 @@ async fn replace(
     task: String,
     file: Option<&TaskFile>,
 ) -> Result<(), Failure> {
-    let verb = if count_named(name, client).await == 0 { "created" } else { "replaced" };
+    let verb = if exists(name, client).await { "replaced" } else { "created" };
     let response =
         client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await;
     let response = response.map_err(|failure| {
@@ -118,22 +96,19 @@ async fn create(
     let request = Request::post(["api", "scheduled-tasks", ""]).key(&key)?.body(task);
     let response = client.execute(&request).await.inspect_err(|failure| {
         if failure.is_outcome_unknown() {
-            note(&format!(
-                "the task may exist: repeat the command with --idempotency-key {key} to avoid a duplicate"
-            ));
+            note(&format!("the task may exist: repeat the command with --idempotency-key {key} to find out"));
         }
+    });
+    let response = response.map_err(|failure| match &failure {
+        Failure::Refused(problem) if problem.subcode() == Some(Subcode::NameTaken) => {
+            failure.advise_on_conflict("to replace that task's definition, add --replace")
+        }
+        _ => failure,
     })?;
     TaskFile::print_warnings(file, &response, screen.output)?;
     screen.response(&response, |task, zone| changed("created", task, zone))?;
     let Ok(task) = response.parse::<Task>() else { return Ok(()) };
     let name = visible(&task.definition.name);
-    if count_named(&task.definition.name, client).await > 1 {
-        note(&format!(
-            "warning: there are several tasks named `{name}`, and each of them runs; to undo this, run \
-             `escapement task delete {}`, and use --replace to replace a task",
-            task.id
-        ));
-    }
     if screen.output == Output::Table && response.parse().is_ok_and(|task| is_monitor(&task)) {
         note(&format!("next: `escapement monitor url {name}` prints its ping URL"));
     }
@@ -144,9 +119,7 @@ fn is_monitor(task: &serde_json::Value) -> bool {
     task["action"]["queue"] == escapement_domain::monitor::QUEUE && !task["queue_timeout"].is_null()
 }
 
-/// How many tasks have a name, up to 2. It only guides messages, so a failure counts as none.
-async fn count_named(name: &str, client: &Client) -> usize {
-    let request =
-        Request::get(["api", "scheduled-tasks", ""]).query("name", Some(name)).query("limit", Some(2));
-    client.fetch::<List<Task>>(&request).await.map_or(0, |found| found.items.len())
+/// Whether a task has this name. It only guides a message, so a failure counts as no.
+async fn exists(name: &str, client: &Client) -> bool {
+    client.execute(&Request::get(["api", "scheduled-tasks", "by-name", name])).await.is_ok()
 }

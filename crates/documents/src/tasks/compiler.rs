@@ -18,8 +18,8 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 use super::action::is_placeholder;
 use super::{
     Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
-    http_call, inputs, literal_braces, mistakes, no_occurrence_error, offline, parameter_kinds, parameters,
-    predecessors, rates, references, script_checks, step_references, task_env, trigger_settings,
+    http_call, inputs, literal_braces, mistakes, monitors, no_occurrence_error, offline, parameter_kinds,
+    parameters, predecessors, rates, references, script_checks, step_references, task_env, trigger_settings,
     trigger_values, waiting, watermarks, workspace, written_pointer,
 };
 
@@ -183,6 +183,7 @@ fn resolve(
         parameters::resolve_sources(definition, task, names, errors);
         dates::check(definition, task, errors);
     }
+    monitors::store_timeout(definition, task.has("timeout"));
     waiting::check(definition, task, errors);
     references::check(definition, task, unread, errors);
     parameter_kinds::check(definition, task, errors);

@@ -91,7 +91,7 @@ request_body! {
         /// How long the task's agent keeps to the schedule without the cluster, from `1m` to `31d`. `hosts.names`
         /// must name exactly that agent. Default: it starts nothing without the cluster.
         offline: Option<Span> as Option<String> = optional(read::span(OFFLINE_RANGE)),
-        /// How long one attempt may take, at most `7d`. Default: `5m`.
+        /// How long one attempt may take, at most `7d`. Default: `5m`, or the grace period of a monitor.
         timeout: Span as String = optional(read::span(Span(1)..=TIMEOUT_MAX)) or Definition::TIMEOUT,
         /// How long an execution may take in total, from its fire to its end. Default: unlimited.
         execution_timeout: Option<Span> as Option<String> = optional(read::span(Span(1)..=SPAN_MAX)),
@@ -170,6 +170,7 @@ impl TaskDefinition {
         references::shorten(&mut definition);
         Self {
             env: task_env::of(&definition),
+            timeout: super::monitors::shown_timeout(&definition),
             trigger: trigger_values::for_document(&definition),
             workspace: definition.workspace().cloned(),
             name: definition.name,
@@ -185,7 +186,6 @@ impl TaskDefinition {
             delete_after: definition.delete_after,
             keep_executions: definition.keep_executions,
             keep_artifacts: definition.extension.keep_artifacts,
-            timeout: definition.timeout,
             execution_timeout: definition.execution_timeout,
             queue_timeout: definition.queue_timeout,
             deadline: definition.deadline,

@@ -7,7 +7,7 @@ use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Approval, Step, StepWork};
 use serde_json::{Map, Value, json};
 
-use super::{READ_ONLY, TaskDefinition, hosts, reusable, step_order};
+use super::{READ_ONLY, TaskDefinition, hosts, monitors, reusable, step_order};
 
 /// A task document with all default values.
 pub fn defaults() -> Value {
@@ -20,7 +20,11 @@ pub fn defaults() -> Value {
 pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     let mut fields = task.as_object().cloned().unwrap_or_default();
     fields.retain(|name, value| {
-        let is_default = !["trigger", "action"].contains(&name.as_str()) && defaults.get(name) == Some(value);
+        let default = match monitors::grace_in(task) {
+            Some(grace) if name == "timeout" => Some(grace),
+            _ => defaults.get(name),
+        };
+        let is_default = !["trigger", "action"].contains(&name.as_str()) && default == Some(value);
         // The state `finished` cannot be requested.
         let is_finished = name == "state" && value == "finished";
         !READ_ONLY.contains(&name.as_str()) && !is_default && !is_finished

@@ -28,6 +28,7 @@ mod manual_start;
 mod matrix;
 mod minimal;
 mod mistakes;
+mod monitors;
 mod names;
 mod offline;
 mod overlap_warning;

@@ -6,6 +6,7 @@ mod dates;
 mod events;
 mod hosts;
 mod mistakes;
+mod monitors;
 mod offline;
 mod parameters;
 mod programs;

@@ -149,7 +149,8 @@ async fn an_oversized_change_set_is_rejected_as_a_whole() {
 
 #[actix_web::test]
 async fn predecessors_are_accepted_by_name_and_returned_by_id() {
-    let api = Api::start();
+    // The last format in which two tasks can get one name.
+    let api = Api::in_format(25);
     let nightly = json!([api.create(manual("nightly")).await["id"]]);
     assert_eq!(api.create(after("a", &["nightly"])).await["trigger"]["tasks"], nightly);
     let path = format!("/api/scheduled-tasks/{}", text(&api.create(manual("b")).await, "id"));
@@ -160,6 +161,8 @@ async fn predecessors_are_accepted_by_name_and_returned_by_id() {
     let refused = api.post("/api/scheduled-tasks", &after("d", &["a", "nightly"])).await;
     assert_eq!(refused.problem(422, "invalid"), ["/trigger/tasks/1"]);
     assert!(refused.text.contains(&namesake), "{}", refused.text);
+    let ambiguous = put(&api, "/api/scheduled-tasks/by-name/nightly", &manual("nightly")).await.expect(409);
+    assert!(text(&ambiguous, "detail").contains(&namesake), "{ambiguous}");
 }
 
 #[actix_web::test]

@@ -126,7 +126,20 @@ impl Api {
     }
 
     fn assemble(keys: Keys, requests_per_second: Option<NonZeroU32>, site: Site) -> Self {
-        let node = TestNode::newest();
+        Self::on(TestNode::newest(), keys, requests_per_second, site)
+    }
+
+    /// A node that has adopted an older format.
+    pub(crate) fn in_format(version: u8) -> Self {
+        let node = TestNode::start();
+        node.scheduler(escapement_domain::command::Request::AdoptFormat {
+            version,
+            since: escapement_domain::codec::Since,
+        });
+        Self::on(node, Keys::from_bytes(SECRET).expect("a key"), None, Site::default())
+    }
+
+    fn on(node: TestNode, keys: Keys, requests_per_second: Option<NonZeroU32>, site: Site) -> Self {
         let shared = Shared {
             shards: None,
             spans: Spans::default(),

@@ -3,7 +3,7 @@
 use actix_web::http::Method;
 use serde_json::json;
 
-use super::{Api, ApiRequest};
+use super::{Api, ApiRequest, manual, text};
 
 #[actix_web::test]
 async fn a_refusal_says_which_kind_of_access_is_missing() {
@@ -34,6 +34,28 @@ async fn a_missing_part_of_a_notification_differs_from_a_missing_notification() 
     api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&mail)).await.expect(201);
     post("incidents/7/acknowledge").await.subcode(404, "not_found", "no_such_incident");
     post("undelivered/7/discard").await.subcode(404, "not_found", "no_such_message");
+}
+
+#[actix_web::test]
+async fn of_two_simultaneous_tasks_with_one_name_the_second_is_refused_and_learns_the_first() {
+    let api = Api::start_with(None);
+    let task = manual("nightly");
+    let mut replies =
+        futures::future::join_all([(); 2].map(|()| api.post("/api/scheduled-tasks", &task))).await;
+    replies.sort_by_key(|reply| reply.status);
+    let created = text(&replies[0].expect(201), "id");
+    replies[1].subcode(409, "task_exists", "name_taken");
+    assert!(replies[1].text.contains(&created), "{}", replies[1].text);
+
+    let path = format!("/api/scheduled-tasks/{}", text(&api.create(manual("weekly")).await, "id"));
+    api.send_as_admin(ApiRequest::of(Method::PUT, &path).json(&task)).await.subcode(
+        409,
+        "task_exists",
+        "name_taken",
+    );
+    let tasks = json!([manual("daily"), task]);
+    api.post("/api/scheduled-tasks/bulk?atomic=true", &tasks).await.subcode(409, "task_exists", "name_taken");
+    assert_eq!(api.post("/api/scheduled-tasks/bulk", &tasks).await.expect(200)["created"], 1);
 }
 
 #[actix_web::test]

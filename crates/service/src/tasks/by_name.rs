@@ -1,7 +1,6 @@
 //! Addresses tasks by name, so that deploying a task twice does not create two.
 //!
-//! Names need not be unique. If a name matches several tasks, the caller must choose by id. Does not contain:
-//! a uniqueness rule for names in the replicated state.
+//! Tasks from an older format can share a name. The caller must then choose by id.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +9,9 @@ use escapement_boxed::boxed;
 use escapement_documents::tasks::{RequestedState, TaskNames, ValidatedTask, predecessor_names};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Idempotency;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::Replica;
-use escapement_domain::replica::bloom_index::BloomQuery;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::json::{Node, ValidationError, shown};
@@ -22,16 +19,13 @@ use escapement_security::Permission;
 
 use super::Occasion;
 use super::TaskService;
-use super::listing::{SCAN_BATCH, TaskFilter};
+use super::listing::TaskFilter;
 use super::view::{TaskState, TaskView};
 use crate::caller::{Caller, Consistency, fingerprint};
 use crate::error::ServiceError;
 
 /// Maximum candidates listed for an ambiguous name.
 const CANDIDATES_MAX: usize = 10;
-/// Names that are looked up one by one. Each lookup scans the Bloom filters of all tasks, so more are
-/// resolved in a single pass.
-const SINGLE_LOOKUPS_MAX: usize = 64;
 /// Maximum attempts when others create or delete the named task concurrently.
 const PUT_ATTEMPTS_MAX: usize = 3;
 
@@ -94,46 +88,19 @@ impl<'a> TaskService<'a> {
 
     /// Maps each name to the tasks that have it and that the caller can access, from local state.
     pub(crate) async fn tasks_named(self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
-        if names.len() > SINGLE_LOOKUPS_MAX {
-            return self.tasks_named_in_one_pass(caller, names).await;
-        }
         let mut resolved = TaskNames::new();
         for name in names {
-            let filter = TaskFilter { name: Some(name.clone()), ..TaskFilter::default() };
-            let found = self.matching_tasks(caller, &filter, None, CANDIDATES_MAX).await;
-            resolved.insert(name, found.iter().map(|(task, _)| task.id).collect());
-            tokio::task::yield_now().await;
+            let mut found: Vec<TaskId> = self.deps.machine.read(|replica| {
+                let tenant = replica.tenant_number(caller.tenant());
+                let tasks = tenant.into_iter().flat_map(|tenant| replica.tasks_named(tenant, &name));
+                tasks.filter(|task| caller.reaches(task)).map(|task| task.id).take(CANDIDATES_MAX).collect()
+            });
+            found.sort_unstable();
+            resolved.insert(name, found);
+            // Other requests share this thread.
+            tokio::task::coop::consume_budget().await;
         }
         resolved
-    }
-
-    async fn tasks_named_in_one_pass(self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
-        let mut resolved: TaskNames = names.into_iter().map(|name| (name, Vec::new())).collect_tree();
-        let mut after = None;
-        loop {
-            after = self.deps.machine.read(|replica| {
-                replica.scan_candidates(
-                    replica.tenant_number(caller.tenant())?,
-                    after,
-                    &BloomQuery::default(),
-                    SCAN_BATCH,
-                    |task| {
-                        let found =
-                            task.definition.header().ok().and_then(|heading| resolved.get_mut(heading.name));
-                        if let Some(found) =
-                            found.filter(|found| found.len() < CANDIDATES_MAX && caller.reaches(task))
-                        {
-                            found.push(task.id);
-                        }
-                        true
-                    },
-                )
-            });
-            if after.is_none() {
-                return resolved;
-            }
-            tokio::task::yield_now().await;
-        }
     }
 
     /// Creates or replaces the task with this name, and returns whether it is new. A task that already

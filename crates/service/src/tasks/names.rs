@@ -1,9 +1,9 @@
 //! Keeps a limited caller from taking the name of a task that is hidden from them.
 //!
-//! Names need not be unique, but a second task with a name breaks every apply, start and ping that uses it. Does not contain: a
-//! rule of the replicated state, so two tasks that are saved at the same moment can still get the same name.
+//! The state machine refuses a taken name too, but its rejection names the task. Slugs of monitors need not be unique, and a second
+//! monitor with a slug breaks every ping that uses it.
 
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::identifier::TaskId;
 use escapement_domain::monitor::{grace_of, slug_of};
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Definition;
@@ -11,7 +11,6 @@ use escapement_domain::task::rules::Rules;
 use escapement_formats::json::{ValidationError, shown};
 
 use super::TaskService;
-use super::listing::{SCAN_BATCH, TaskFilter};
 use crate::caller::Caller;
 
 impl TaskService<'_> {
@@ -38,7 +37,11 @@ impl TaskService<'_> {
                     .filter_map(|id| replica.task(tenant, *id))
                     .any(|task| !caller.reaches(task))
         };
-        let taken = if self.has_hidden_namesake(caller, tenant, replaced, name) {
+        let has_hidden_namesake = |replica: &Replica| {
+            replaced.is_none_or(|id| !replica.tasks_named(tenant, name).any(|task| task.id == id))
+                && replica.tasks_named(tenant, name).any(|task| !caller.reaches(task))
+        };
+        let taken = if self.deps.machine.read(has_hidden_namesake) {
             "name"
         } else if is_monitor && self.deps.machine.read(has_hidden_slug) {
             "slug"
@@ -51,33 +54,5 @@ impl TaskService<'_> {
             shown(name)
         );
         Some(ValidationError { pointer: format!("{pointer}/name"), detail })
-    }
-
-    fn has_hidden_namesake(
-        self,
-        caller: &Caller,
-        tenant: TenantId,
-        replaced: Option<TaskId>,
-        name: &str,
-    ) -> bool {
-        let filter = TaskFilter { name: Some(name.to_owned()), ..TaskFilter::default() };
-        let replaced = replaced.and_then(|id| self.find_task(caller.tenant(), id));
-        if replaced.is_some_and(|task| filter.fits(&task)) {
-            return false;
-        }
-
-        let mut is_found = false;
-        let mut after = None;
-        loop {
-            after = self.deps.machine.read(|replica| {
-                replica.scan_candidates(tenant, after, &filter.wanted(), SCAN_BATCH, |task| {
-                    is_found = filter.fits(task) && !caller.reaches(task);
-                    !is_found
-                })
-            });
-            if after.is_none() {
-                return is_found;
-            }
-        }
     }
 }

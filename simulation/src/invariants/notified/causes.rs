@@ -7,6 +7,7 @@ use escapement_domain::incident::ERROR_CHANGED;
 use super::describe;
 use super::model::Model;
 use crate::notifications::{Destination, Medium, RECOVERED};
+use crate::world::task_names::kind_of;
 
 /// The shortest pause between two reports of an open incident, in ms.
 const PAUSE_MS: u64 = 60_000;
@@ -74,9 +75,10 @@ pub(super) fn new_cases(model: &Model<'_>, destination: &Destination) -> Vec<Str
 pub(super) fn remaining(model: &Model<'_>, destination: &Destination) -> Vec<String> {
     let mut found = Vec::new();
     for receipt in model.accepted(destination).into_iter().filter(|it| it.message.event == "TaskRecovered") {
-        let subject = receipt.subjects().next().filter(|subject| subject.name == RECOVERED);
-        let Some(problem) = subject.and_then(|subject| model.problem_of(subject)) else { continue };
-        let expected = format!("{} executions of {RECOVERED} remain failed.", problem.failures.len());
+        let subject = receipt.subjects().next().filter(|subject| kind_of(&subject.name) == RECOVERED);
+        let Some(subject) = subject else { continue };
+        let Some(problem) = model.problem_of(subject) else { continue };
+        let expected = format!("{} executions of {} remain failed.", problem.failures.len(), subject.name);
         if !receipt.message.notes.contains(&expected) {
             found.push(format!(
                 "{} says {:?} instead of `{expected}`",

@@ -43,13 +43,23 @@ const TIMERS: [Alteration; 5] = [
     }),
 ];
 
-const WORKFLOWS: [Alteration; 4] = [
+const WORKFLOWS: [Alteration; 5] = [
     ("watermark", "runs read values from results that were cut", |evidence| {
         alter(evidence, |record| {
             let Event::TaskCompleted { result: Some(result), .. } = &mut record.event else { return false };
             *result = Sealed::in_clear(br#"{"last":{"$truncated":""}}"#.to_vec());
             true
         })
+    }),
+    ("names", "all tasks are created with one name", |evidence| {
+        for record in &mut evidence.records {
+            if let Event::TaskCreated { definition, .. } = &mut record.event {
+                let mut renamed = definition.open_definition().expect("a definition");
+                renamed.name = "shared".into();
+                *definition = Sealed::definition(&renamed);
+            }
+        }
+        true
     }),
     ("members", "an attempt starts without a member", |evidence| drop_all(evidence, is_assignment)),
     ("members", "a member is assigned while it is in use", |evidence| {

@@ -20,6 +20,7 @@ use crate::evidence::{ClientRequest, OperationOutcome};
 use crate::notifications::{Acknowledgement, DESTINATIONS, Destination, JOBS, Medium, Notification};
 use crate::world::World;
 use crate::world::clients::{TENANTS, caller};
+use crate::world::task_names::kind_of;
 
 /// The name of the tasks that an event starts all at once.
 pub(super) const STORM: &str = "storm";
@@ -94,7 +95,8 @@ impl World {
     pub(super) fn tasks_named(&self, name: &str) -> Vec<TaskId> {
         let ledger = self.holder(TENANTS[0]).ledger.borrow();
         let tasks = ledger.state().for_attempts_of(TENANTS[0]).tasks().iter();
-        let named = tasks.filter(|task| task.definition.header().is_ok_and(|header| header.name == name));
+        let named =
+            tasks.filter(|task| task.definition.header().is_ok_and(|header| kind_of(header.name) == name));
         named.map(|task| task.id).collect()
     }
 

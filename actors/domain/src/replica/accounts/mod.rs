@@ -106,6 +106,7 @@ kinds! {
     @flat logged, format, corrections, node_lease, turns, revisions;
     @free
         index = "covered by the fixed cost of a task",
+        name_index = "covered by the fixed cost of a task",
         bloom_index = "covered by the fixed cost of a task",
         leased = "covered by the fixed cost of an execution",
         interned = "a cache of a fixed number of entries",

@@ -134,6 +134,7 @@ impl Replica {
             accounts: _,
             index: _,
             bloom_index: _,
+            name_index: _,
             interned: _,
             pool_users: _,
             named_hosts: _,

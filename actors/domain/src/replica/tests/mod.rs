@@ -44,6 +44,7 @@ mod losses;
 mod memory;
 mod monitors;
 mod moves;
+mod names;
 mod notifications;
 mod overdue;
 mod overlap_and_misfire;
@@ -198,8 +199,19 @@ impl World {
         self.scheduler(request).expect("a worker may always join");
     }
 
+    /// Creates a task. If its name is taken, its ID is appended.
     pub(super) fn create(&mut self, id: u128, definition: &Definition, next: Option<i64>) -> TaskId {
-        let outcome = self.client(Request::CreateTasks(vec![new_task(id, definition, next)]));
+        let mut new = new_task(id, definition, next);
+        let name = new.definition.header().expect("a definition").name;
+        if self
+            .replica
+            .tenant_number("acme")
+            .is_some_and(|it| self.replica.tasks_named(it, name).next().is_some())
+        {
+            new.definition =
+                Sealed::definition(&Definition { name: format!("{name} {id}"), ..definition.clone() });
+        }
+        let outcome = self.client(Request::CreateTasks(vec![new]));
         assert_eq!(outcome, Ok(Accepted::Tasks(vec![Ok(TaskId(id))])));
         TaskId(id)
     }
@@ -336,8 +348,14 @@ pub(super) fn definition() -> Definition {
     Definition { overlap: Overlap::Allow, ..Definition::new("nightly", trigger, action) }
 }
 
-/// A task to create. Without a next instant it is due long after the test.
+/// A task to create. Without a next instant it is due long after the test. Only task 1 keeps the name of
+/// [`definition`]; the others get their ID after it.
 pub(super) fn new_task(id: u128, definition: &Definition, next: Option<i64>) -> NewTask {
+    let mut definition = definition.clone();
+    if definition.name == "nightly" && id != 1 {
+        definition.name = format!("nightly {id}");
+    }
+    let definition = &definition;
     let rules = Box::new(Rules::of(definition));
     let next = next.or(matches!(rules.timing, Timing::Recurring | Timing::Once { .. }).then_some(i64::MAX));
     NewTask {

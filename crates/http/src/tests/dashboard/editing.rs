@@ -109,6 +109,8 @@ async fn the_messages_of_the_form_suit_the_dashboard() {
         submit(&api, "/tasks/new", Role::Admin, &[("yaml", &yaml), ("then", then)]).await.text
     };
     assert!(send("", "preview").await.contains("Another task is named"));
+    assert!(send("", "create").await.contains("belongs to task"));
+    api.send_as_admin(ApiRequest::of(Method::DELETE, "/api/scheduled-tasks/by-name/a")).await.expect(204);
     assert!(send("calendars: [nope]", "create").await.contains("under Settings, Calendars"));
     assert!(!send("name: b", "create").await.contains("DuplicateKeyPolicy"));
     let page = send("priority: 99\ntimeout: soon", "create").await;

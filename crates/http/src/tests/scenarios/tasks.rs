@@ -226,10 +226,6 @@ fn a_task_is_put_read_and_deleted_by_its_name() {
     api.send("DELETE", path, None).expect(204);
     api.send("GET", path, None).expect(404);
     assert_ne!(put(&task).expect(201)["id"], created["id"], "the name can be used again");
-
-    let namesake = api.create_id(&task);
-    let ambiguous = put(&task).expect(409);
-    assert!(text(&ambiguous, "detail").contains(&namesake), "{ambiguous}");
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl Seen {
             max_runs, max_concurrent, pause_after_failures, notify, author, max_losses, deadline, parameters, hosts,
             lost_after, offline, delete_after, keep_executions, per_key, title, extension
         } }
-        note! { self, &*definition.extension, DefinitionExtension { has_env, triggers, reads_previous, host_order, offsets; has_special_values, keep_artifacts } }
+        note! { self, &*definition.extension, DefinitionExtension { has_env, triggers, reads_previous, host_order, offsets; has_special_values, keep_artifacts, has_own_run_limit } }
         for (_, extension) in definition.triggers() {
             note! { self, extension, TriggerExtension { filter, parameters, dates } }
         }

@@ -1,0 +1,106 @@
+//! The rule that a task cannot get a name that another task of its tenant has.
+//!
+//! It applies when a task is created, renamed, or restored after its deletion. Tasks that shared a name before the
+//! rule keep it, and a tenant that is moved or restored from a backup is not checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Replica;
+use crate::capability::Capability;
+use crate::codec::Since;
+use crate::extension::RejectionExtension;
+use crate::identifier::{TaskId, TenantId};
+use crate::planted::Defect;
+use crate::response::Rejection;
+use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+
+fn name_in(definition: &Sealed) -> Option<&str> {
+    Some(definition.header().ok()?.name)
+}
+
+impl Replica {
+    /// The tasks of a tenant that have this name. Only an older format can have created several.
+    pub fn tasks_named<'a>(&'a self, tenant: TenantId, name: &'a str) -> impl Iterator<Item = &'a Task> {
+        let candidates = self.name_index.candidates(tenant, name).filter_map(|slot| self.tasks.get(slot));
+        candidates.filter(move |task| task.tenant == tenant && name_in(&task.definition) == Some(name))
+    }
+
+    /// Whether a task exists and has the name in this definition.
+    pub(super) fn keeps_name(&self, tenant: TenantId, task: TaskId, definition: &Sealed) -> bool {
+        self.task(tenant, task).is_some_and(|task| name_in(&task.definition) == name_in(definition))
+    }
+}
+
+/// Checks the names that one command gives to tasks.
+pub(super) struct NameCheck<'c> {
+    tenant: TenantId,
+    /// The command's names that are promised to tasks which do not have them yet.
+    promised: BTreeMap<&'c str, TaskId>,
+    /// The tasks that the command deletes or renames.
+    released: BTreeSet<TaskId>,
+}
+
+impl<'c> NameCheck<'c> {
+    /// Prepares the check of these definitions. A committed bulk cannot fail any more, so its names are taken even
+    /// before its tasks are created.
+    pub(super) fn new(
+        replica: &Replica,
+        tenant: TenantId,
+        definitions: impl IntoIterator<Item = &'c Sealed>,
+    ) -> Self {
+        let mut promised = BTreeMap::new();
+        let mut pending = replica.pending_tasks(tenant).peekable();
+        if pending.peek().is_some() {
+            let wanted: BTreeSet<&str> = definitions.into_iter().filter_map(name_in).collect();
+            for new in pending {
+                let name = name_in(&new.definition).and_then(|name| wanted.get(name));
+                promised.extend(name.map(|name| (*name, new.task)));
+            }
+        }
+        Self { tenant, promised, released: BTreeSet::new() }
+    }
+
+    /// Frees the present name of a task for the other tasks of the command.
+    pub(super) fn release(&mut self, task: TaskId) {
+        self.released.insert(task);
+    }
+
+    /// Rejects a definition whose name is new to its task and belongs to another.
+    pub(super) fn check(
+        &self,
+        replica: &Replica,
+        task: TaskId,
+        definition: &Sealed,
+    ) -> Result<(), Rejection> {
+        if !replica.supports(Capability::UniqueNames)
+            || replica.keeps_name(self.tenant, task, definition)
+            || Defect::SharedName.is_planted()
+        {
+            return Ok(());
+        }
+
+        let Some(name) = name_in(definition) else { return Ok(()) };
+        let present = replica.tasks_named(self.tenant, name).map(|other| other.id);
+        let mut holders =
+            present.filter(|other| !self.released.contains(other)).chain(self.promised.get(name).copied());
+        match holders.find(|holder| *holder != task) {
+            Some(holder) => {
+                Err(Rejection::Extension(RejectionExtension::NameTaken(name.into(), holder, Since)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// As [`NameCheck::check`], for a command that is checked before any of its tasks is stored. The name is then taken.
+    pub(super) fn claim(
+        &mut self,
+        replica: &Replica,
+        task: TaskId,
+        definition: &'c Sealed,
+    ) -> Result<(), Rejection> {
+        self.check(replica, task, definition)?;
+        self.promised.extend(name_in(definition).map(|name| (name, task)));
+        Ok(())
+    }
+}

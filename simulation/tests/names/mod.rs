@@ -1,0 +1,13 @@
+//! The planted bugs of task names.
+
+use escapement_domain::planted::Defect;
+use escapement_simulation::plants::Plant;
+use escapement_simulation::profile::Profile;
+
+use super::check_found;
+
+#[test]
+#[ignore = "long"]
+fn a_name_with_two_tasks_is_found() {
+    check_found(Plant::Defect(Defect::SharedName), Profile::Calm, 1, &["names"]);
+}
