@@ -1,7 +1,6 @@
 # The scripts stand for a build, a test suite and a deployment.
 name: release
 trigger: {type: event, name: push, filter: "event.payload.ref == 'refs/heads/main'"}
-overlap: queue_all
 title: "{{parameters.commit}}"
 parameters:
   commit: {type: string, from: /event/payload/after}

@@ -11,7 +11,6 @@ tasks:
 - name: repair
   # `opened` leaves out the reminders of an alert that is still raised.
   trigger: {type: event, name: dump.suspect, filter: "event.payload.phase == 'opened'"}
-  overlap: queue_all
   directory: "{{vars.folder}}"
   steps:
   - {name: resync, script: cp primary replica}

@@ -29,11 +29,11 @@ pub const LABEL: (&str, &str) = ("suite", "nightly");
 pub const EVENT: &str = "build.finished";
 /// The payload field that some of them filter on, and its number of values.
 pub const FILTER_FIELD: (&str, u64) = ("side", 3);
-/// Filters that are expressions, each with the values of that field that it matches.
-pub const FILTER_EXPRESSIONS: [(&str, &[u64]); 3] = [
-    ("event.payload.side >= 1", &[1, 2]),
-    ("event.payload.missing == 1 || event.payload.side in [0, 2]", &[0, 2]),
-    ("event.payload.side != '1' || event.payload.side < 1", &[0]),
+/// Filters that are expressions, each with its result for each value of that field. `None` is an error.
+pub const FILTER_EXPRESSIONS: [(&str, [Option<bool>; 3]); 3] = [
+    ("event.payload.side >= 1", [Some(false), Some(true), Some(true)]),
+    ("event.payload.missing == 1 || event.payload.side in [0, 2]", [Some(true), None, Some(true)]),
+    ("event.payload.side != '1' || event.payload.side < 1", [Some(true), None, None]),
 ];
 /// The program that only some nodes run.
 pub const RARE_PROGRAM: &str = "/bin/rare";

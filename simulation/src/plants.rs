@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 104] = [
+    pub const ALL: [(&str, Self); 106] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -119,6 +119,8 @@ impl Plant {
         ("forgotten-commit", Self::Defect(Defect::ForgottenCommit)),
         ("forgetful-upgrade", Self::Defect(Defect::ForgetfulUpgrade)),
         ("unrecorded-skip", Self::Defect(Defect::UnrecordedSkip)),
+        ("ignored-filter-error", Self::Defect(Defect::IgnoredFilterError)),
+        ("unrecorded-paused-event", Self::Defect(Defect::UnrecordedPausedEvent)),
         ("overlapping-call", Self::Defect(Defect::OverlappingCall)),
         ("ignored-hold", Self::Defect(Defect::IgnoredHold)),
         ("shared-name", Self::Defect(Defect::SharedName)),

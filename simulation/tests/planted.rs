@@ -6,6 +6,7 @@
 
 mod absent_hosts;
 mod batches;
+mod events;
 mod leases;
 mod monitors;
 mod names;
@@ -499,12 +500,6 @@ fn a_backlog_that_outlives_its_task_is_found() {
 #[ignore = "long"]
 fn an_upgrade_that_forgets_responses_is_found() {
     check_found(Plant::Defect(Defect::ForgetfulUpgrade), Profile::Upgrade, 2, &["remembered"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_skip_without_a_record_is_found() {
-    check_found(Plant::Defect(Defect::UnrecordedSkip), Profile::Starts, 1, &["delivered"]);
 }
 
 #[test]

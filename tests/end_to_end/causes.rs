@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, text};
 use crate::harness::definitions::{
-    await_count, await_status, call, cancel, event_log, long, manual, run, script, with,
+    await_count, await_status, call, cancel, event_log, long, manual, run, run_skipped, script, with,
 };
 use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, path, queued};
@@ -65,7 +65,7 @@ fn cause_failures(api: &Api, target: &Target) {
     );
     let slow = api.create_id(&slow);
     let late = run(api, &slow);
-    await_status(api, &run(api, &slow), "skipped");
+    await_status(api, &run_skipped(api, &slow), "skipped");
     await_status(api, &late, "timed_out");
     let lost = api.create_id(&with(queued("lost", "suites"), json!({ "delivery": "at_most_once" })));
     let lost = run(api, &lost);

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_status, call, execution, manual, run, script, with};
+use crate::harness::definitions::{await_status, call, execution, manual, run, run_skipped, script, with};
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
@@ -90,9 +90,9 @@ fn an_execution_can_be_retried_from_every_final_status_except_success() {
     await_status(&api, &failed, "failed");
     let timed_out = run(&api, &task("timed_out", "/slow/700", json!({ "timeout": "100ms" })));
     await_status(&api, &timed_out, "timed_out");
-    let busy = task("busy", "/slow/3000", json!({}));
+    let busy = task("busy", "/slow/3000", json!({ "overlap": "skip" }));
     let cancelled = run(&api, &busy);
-    let skipped = run(&api, &busy);
+    let skipped = run_skipped(&api, &busy);
     await_status(&api, &skipped, "skipped");
     api.post(&format!("/api/executions/{cancelled}/cancel"), &Value::Null).expect(202);
     await_status(&api, &cancelled, "cancelled");

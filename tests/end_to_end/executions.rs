@@ -143,7 +143,7 @@ fn an_acknowledged_execution_is_listed_immediately() {
     for _ in 0..20 {
         let id = run(&api, &task);
         let found = executions(&api, &task).iter().any(|execution| execution["id"] == id.as_str());
-        assert!(found || execution(&api, &id)["status"] == "skipped", "{id} is in the list at once");
+        assert!(found, "{id} is in the list at once");
         await_status(&api, &id, "succeeded");
     }
 }

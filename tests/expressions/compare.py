@@ -121,7 +121,7 @@ def compare(api: Any, name: str, rng: random.Random, counts: collections.Counter
         event = api.ask("POST", "/api/events/", {"name": name, "payload": payload})
         started = [api.ask("GET", f"/api/executions/{execution}")["task_id"] for execution in event["executions"]]
         results = dict(listeners[task] for task in started)
-        if not event["complete"] or event["matched"] != len(results):
+        if not event["complete"] or len(started) != len(results):
             raise SystemExit(f"an expression and its negation both matched, or some were not checked: {event}")
 
         for index, program in enumerate(programs):

@@ -239,6 +239,8 @@ capabilities! {
     AlteredValues = 26,
     /// A task cannot get the name of another task of its tenant.
     UniqueNames = 26,
+    /// An event fails if a task's filter has no value for it, is recorded as skipped by a paused task, and names both in its response.
+    RecordedEvents = 26,
 }
 
 impl Capability {

@@ -240,6 +240,10 @@ pub enum Defect {
     EarlySilentTimeout,
     /// A task gets a name that another task has.
     SharedName,
+    /// An event for which a filter has no value does not match.
+    IgnoredFilterError,
+    /// An event for a paused task leaves no record.
+    UnrecordedPausedEvent,
 }
 
 impl Defect {

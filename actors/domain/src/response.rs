@@ -96,6 +96,9 @@ pub enum Accepted {
         executions: Vec<ExecutionId>,
         /// Whether it was matched against every listening task. If not, the leader continues with the rest.
         complete: bool,
+        /// The first of the tasks that it has matched so far without starting them.
+        #[serde(with = "Since::<26>")]
+        unstarted: Vec<crate::start::Unstarted>,
     },
     /// The executions bound to the client's idempotency key.
     Chosen(ExecutionSelection),

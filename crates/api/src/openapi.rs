@@ -111,10 +111,6 @@ fn add_extensions(schemas: &mut Value) {
     values["description"] =
         "Values for the task's parameters. They take precedence over those of the schedules.".into();
     schemas["BackfillRange"]["properties"]["parameters"] = values;
-    schemas["Published"]["properties"]["warnings"] = json!({
-        "type": "array", "items": { "type": "string" },
-        "description": "The tasks that were not started because their filter could not be evaluated.",
-    });
 }
 
 /// Adds the fields of [`escapement_responses::holds`].

@@ -71,7 +71,8 @@ pub(crate) struct ProblemBody<'a> {
     #[serde(skip_serializing_if = "<[FieldError]>::is_empty")]
     #[schema(required = false, value_type = Vec<FieldError>)]
     errors: &'a [FieldError],
-    /// With the code `timer_fired`: the execution of the timer. With `key_conflict`: the job that waits.
+    /// With the code `timer_fired`: the execution of the timer. With `key_conflict`: the job that waits. With
+    /// `start_skipped`: the execution that records the skip.
     #[serde(skip_serializing_if = "Option::is_none")]
     execution_id: Option<String>,
 }
@@ -387,6 +388,10 @@ impl From<ServiceError> for Problem {
                 )
             },
             ServiceError::Rejected(rejection) => rejection.into(),
+            ServiceError::StartSkipped { execution, .. } => Self {
+                execution: Some(Box::new(execution)),
+                ..Self::new(StatusCode::CONFLICT, "start_skipped", "Start skipped", error.to_string())
+            },
             ServiceError::Approval(error) => error.into(),
             ServiceError::NoLeader => Self::transient(
                 "no_leader",

@@ -426,7 +426,7 @@ fn response_data(response: &CommandResponse) -> Value {
             | Accepted::Secret { version, .. }
             | Accepted::Notification { version, .. },
         ) => json!({ "version": version }),
-        Ok(Accepted::Event { event, at, met, executions, complete }) => json!({
+        Ok(Accepted::Event { event, at, met, executions, complete, unstarted: _ }) => json!({
             "event_id": event.to_string(),
             "at": at.to_string(),
             "met": met,

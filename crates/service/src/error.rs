@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::SubmitError;
 use escapement_domain::codec::CodecError;
-use escapement_domain::identifier::{NodeId, TaskId};
+use escapement_domain::event::SkipReason;
+use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::plan::TimetableError;
 use escapement_formats::json::{ValidationError, shown};
@@ -103,6 +104,18 @@ pub enum ServiceError {
     /// The state machine rejected the request, and the rejection is committed. Do not retry unchanged.
     #[error(transparent)]
     Rejected(Rejection),
+    /// A manual start was recorded as skipped. The same idempotency key gets this error again.
+    #[error(
+        "the start was skipped, and will not run: {}. Start it again later{}",
+        reason.explanation(),
+        if matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull) { ", or give the task `overlap: queue_all`" } else { "" }
+    )]
+    StartSkipped {
+        /// The execution that records the skip.
+        execution: ExecutionId,
+        /// Why it was skipped.
+        reason: SkipReason,
+    },
     /// A decision on an approval was refused, and nothing was done.
     #[error(transparent)]
     Approval(#[from] ApprovalError),

@@ -135,7 +135,7 @@ pub use self::tasks::wait_reasons::Wait;
 pub use self::workers::callbacks::CallbackRouter;
 pub use self::workers::id_tokens::id_token_source;
 pub use self::workers::service::{ExternalWorkerView, NodeWork, WorkerState, WorkerView};
-pub use self::workflows::publications::Published;
+pub use self::workflows::publications::{Published, UnstartedTask};
 
 /// How long the readiness check waits for a majority.
 const READY_WAIT: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ import type { DeclaredTask, JobContext } from "./worker/job.js";
 import { work, type WorkOptions } from "./worker/work.js";
 
 export interface AppOptions extends ClientOptions {
-  /** Receives the warnings of `sync()`, `run()` and `work()`. Default: `console.warn`. */
+  /** Receives the warnings of `sync()` and `work()`. Default: `console.warn`. */
   onWarning?: (text: string) => void;
 }
 
@@ -110,7 +110,7 @@ export class App {
     const { definition, parameters } = declared;
     if (this.#tasks.has(definition.name)) throw new TypeError(`${definition.name} is declared twice`);
     this.#tasks.set(definition.name, declared);
-    return new Task(() => this.#cluster(), definition, parameters, this.#hooks, this.#warn);
+    return new Task(() => this.#cluster(), definition, parameters, this.#hooks);
   }
 
   /**

@@ -46,7 +46,7 @@ export function define(
     if (!policy) throw new TypeError(`${name}: retryOn needs retry`);
   }
   const parameters = new TaskParameters(name, schema);
-  // Otherwise `run` would be skipped while any other execution of the task is open.
+  // Otherwise each `run` would wait for the one before.
   if (["timer", "manual"].includes(triggers[0]?.type ?? "timer")) fields.overlap ??= "allow";
   const definition: Definition = {
     ...fields,

@@ -84,7 +84,6 @@ export class Task<
     readonly definition: Schemas["TaskDefinition"],
     private readonly parameters: TaskParameters,
     private readonly hooks: Hooks,
-    private readonly warn: (text: string) => void,
   ) {
     this.name = definition.name;
   }
@@ -142,7 +141,7 @@ export class Task<
   }
 
   /**
-   * Starts an execution now. Its status is `skipped`, with a warning, if the task's `overlap` forbids it.
+   * Starts an execution now. Rejects with the code `start_skipped` if the task's `overlap` forbids it.
    *
    * @example const { id } = await add.run({ a: 1, b: 2 }); // does not wait for the job
    * @example const sum = await add.run({ a: 1, b: 2 }).result({ timeout: "30s" });
@@ -159,10 +158,8 @@ export class Task<
     const { parameters } = await this.#runBody(values, write);
     const body = { parameters, key, delay, priority, headers, override_calendar: overrideCalendar };
     const execution = await this.#enqueue([body], () => this.#runOne(body, write));
-    if (execution.status === "skipped") {
-      const remedy = 'To run every start, give the task overlap: "allow" or "queue_all", and sync it';
-      this.warn(`${this.name}: run() was skipped, and its job will not run: ${execution.reason}. ${remedy}`);
-    }
+    // An older node responds to a skipped start with a success.
+    if (execution.status === "skipped") throw new JobFailedError(execution);
     return execution;
   }
 

@@ -231,6 +231,7 @@ export class TestCluster {
     for (const [slot, job] of keyed) this.#lastWithKey.set(slot, job);
     for (const { job } of started) this.#jobs.set(job.id, job);
     const [first] = started;
+    if (first?.job.status === "skipped") return problem(409, "start_skipped", first.job.id);
     if (first && !isBulk) return Response.json({ ...executionOf(first.job), joined: first.joined });
     return Response.json({ ids: started.map(({ job }) => job.id), joined: started.map(({ joined }) => joined) });
   }
@@ -238,7 +239,7 @@ export class TestCluster {
   /** Applies the task's `overlap`. Returns false if it has too many open jobs. */
   #admit(job: TestJob): boolean {
     const { definition, fanIn } = this.#declared(job.taskName);
-    const { overlap = "skip" } = definition;
+    const { overlap = defaultOverlap(definition) } = definition;
     if (overlap === "allow" && !fanIn) return true;
     const open = this.jobs(definition).filter(({ status }) => status === "queued" || status === "running");
     if (open.length >= OPEN_JOBS_MAX) return false;
@@ -315,7 +316,9 @@ export class TestCluster {
     }
     if (first.request !== text) return problem(422, "idempotency_key_reused");
     const response = await first.response;
-    if (!response.ok) this.#responses.delete(key);
+    // A skipped start is recorded, so its key stays in use.
+    const isRecorded = response.ok || (await response.clone().text()).includes('"start_skipped"');
+    if (!isRecorded) this.#responses.delete(key);
     return response.clone();
   }
 
@@ -396,6 +399,12 @@ function throughJson(value: unknown): unknown {
 
 function requireSize(subject: string, value: unknown, bytesMax: number): void {
   if (jsonBytes(value) > bytesMax) throw new PermanentError(`${subject} must have at most ${bytesMax} bytes of JSON`);
+}
+
+function defaultOverlap({ trigger, misfire }: Schemas["TaskDefinition"]): Schemas["Overlap"] {
+  const parts = trigger?.type === "schedules" ? trigger.schedules : [trigger];
+  const hasOnlySchedules = parts.every((part) => ["cron", "rrule", "interval", "once"].includes(String(part?.type)));
+  return hasOnlySchedules && misfire?.policy !== "run_all" ? "skip" : "queue_all";
 }
 
 function problem(status: number, code: string, execution_id?: string): Response {

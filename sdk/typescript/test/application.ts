@@ -120,8 +120,7 @@ function sharedTests(kind: string) {
 }
 
 async function outcomesOfStarts(deploy: (app: App) => unknown): Promise<unknown[]> {
-  const warnings: string[] = [];
-  const app = new App("agreeing", { onWarning: (text) => warnings.push(text) });
+  const app = new App("agreeing");
   const task = app.task("a", { parameters: z.looseObject({ value: z.unknown().optional() }) }, noop);
   const nightly = app.task("nightly", { cron: "0 0 29 2 *" }, noop);
   const policies = (["queue_one", "queue_all", "cancel_running"] as const).map((overlap) => app.task(overlap, { ...MANUAL, overlap }, noop));
@@ -148,6 +147,6 @@ async function outcomesOfStarts(deploy: (app: App) => unknown): Promise<unknown[
     const outcome = await start().then((started) => ("status" in started ? started.status : "set"), (error) => `${error.status} ${error.code}`);
     outcomes.push(`${index}: ${outcome}`);
   }
-  assert.equal(warnings.filter((text) => /nightly: run\(\) was skipped.*overlap: "allow"/.test(text)).length, 2);
+  assert.equal(outcomes.filter((outcome) => outcome.endsWith("409 start_skipped")).length, 3);
   return outcomes;
 }

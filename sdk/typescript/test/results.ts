@@ -83,7 +83,7 @@ export function resultTests() {
     const [first, second] = [await plain.run({}), await plain.run({})];
     assert.deepEqual([first.status, second.status], ["queued", "queued"]);
     await nightly.run({});
-    await assert.rejects(nightly.run({}).result(), { name: "JobFailedError", status: "skipped" });
+    await assert.rejects(nightly.run({}).result(), { name: "ApiError", code: "start_skipped" });
     await assert.rejects(nightly.runMany([{}]), /needs overlap/);
 
     await unwrap(client.DELETE("/api/scheduled-tasks/{id}", { params: { path: { id: first.task_id } } }));

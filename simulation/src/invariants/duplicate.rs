@@ -153,9 +153,10 @@ impl ExecutionModel {
                 (Stage::Queued, is_granted)
             }
             Event::TaskCompleted { .. } => (Stage::Ended { succeeded: true }, may_end),
-            Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. } => {
-                (Stage::Ended { succeeded: false }, before == Stage::Queued)
-            }
+            Event::TaskFailed {
+                cause: GiveUpCause::HostUnavailable { .. } | GiveUpCause::FilterFailed { .. },
+                ..
+            } => (Stage::Ended { succeeded: false }, before == Stage::Queued),
             Event::TaskFailed { cause: GiveUpCause::Deadlock { .. }, .. } => {
                 (Stage::Ended { succeeded: false }, matches!(before, Stage::Queued | Stage::Held))
             }

@@ -108,7 +108,10 @@ fn accepted(event: &Event) -> Option<(ExecutionId, &AttemptEnded, Ended)> {
     match event {
         // It ends without an attempt.
         Event::TaskFailed {
-            cause: GiveUpCause::HostUnavailable { .. } | GiveUpCause::Deadlock { .. },
+            cause:
+                GiveUpCause::HostUnavailable { .. }
+                | GiveUpCause::Deadlock { .. }
+                | GiveUpCause::FilterFailed { .. },
             ..
         } => None,
         Event::TaskCompleted { execution, ended, .. } => Some((*execution, ended, Ended::Succeeded)),

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use escapement_domain::agent::IfOffline;
 use escapement_domain::command::Change;
-use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::event::{Event, GiveUpCause, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
 use escapement_domain::extension::BindingExtension;
 use escapement_domain::extension::SkipReasonExtension;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, PAUSE_CATCH_UP_MAX};
 use escapement_domain::record::Record;
 use escapement_domain::schedule::calendar::Calendar;
@@ -35,11 +35,18 @@ struct ReasonChecker {
     calendars: BTreeMap<(TenantId, Arc<str>), Arc<Calendar>>,
     /// Every outcome that each task has had.
     ended: BTreeSet<(TaskId, Status)>,
+    /// The executions that fail as they open, which *delivered* checks. They take no turn.
+    failed_filters: BTreeSet<ExecutionId>,
 }
 
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut models = TaskModels::default();
     let mut checker = ReasonChecker::default();
+    for record in &evidence.records {
+        if let Event::TaskFailed { execution, cause: GiveUpCause::FilterFailed { .. }, .. } = record.event {
+            checker.failed_filters.insert(execution);
+        }
+    }
     let mut found = Vec::new();
     for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
         if let (Some(task), Some(model)) = (record.event.task(), models.of(record))
@@ -89,6 +96,11 @@ impl ReasonChecker {
         let counted = |occurrence| counted_rivals(models, tenant, task, occurrence, is_override);
         match &record.event {
             event if event.lent().is_some() => Ok(()),
+            Event::TaskScheduled { execution, held: false, .. }
+                if self.failed_filters.contains(execution) =>
+            {
+                Ok(())
+            }
             Event::TaskScheduled { occurrence, scheduled_at, held, binding, .. } => {
                 let options = BindingExtension::of(binding.as_deref());
                 check_hold(task, models, *occurrence, options, &counted(*occurrence), *held)?;
@@ -240,7 +252,11 @@ impl ReasonChecker {
                     check_miss(task, scheduled_at, Span::ZERO, deferred_for, None, now)
                 };
             }
-            SkipReason::Paused => after.is_some() && task.paused && !task.is_held,
+            SkipReason::Paused => {
+                (after.is_some() || matches!(occurrence, Occurrence::Event(_)))
+                    && task.paused
+                    && !task.is_held
+            }
             SkipReason::Exhausted => after.is_some() && task.is_exhausted(),
             SkipReason::Unsuccessful { task: other, status } => {
                 *status != Status::Succeeded

@@ -161,6 +161,8 @@ impl RetryState {
             GiveUpCause::HostUnavailable { .. } => self.fails_without_host(),
             GiveUpCause::HostWait { .. } => self.rules.requirement.host().is_some(),
             GiveUpCause::NoPing { .. } => false,
+            // *delivered* checks the filter.
+            GiveUpCause::FilterFailed { .. } => self.failures == 0,
             GiveUpCause::Deadlock { .. } => self.rules.claims.is_some() || self.rules.is_workflow(),
             GiveUpCause::StepFailed { .. } | GiveUpCause::CalleeFailed { .. } => self.rules.is_workflow(),
             GiveUpCause::Rejected { .. } | GiveUpCause::ApprovalExpired { .. } => {

@@ -39,7 +39,7 @@ type Tamper = fn(&mut Evidence) -> bool;
 type Alteration = (&'static str, &'static str, Tamper);
 
 /// Alterations of schedules, commands and records. Those of the resulting work are in [`work`].
-const ALTERATIONS: [Alteration; 65] = [
+const ALTERATIONS: [Alteration; 66] = [
     ("verdicts", "no attempt has succeeded", |evidence| {
         evidence.attempts.iter_mut().for_each(|attempt| attempt.how = Ended::Failed);
         true
@@ -191,6 +191,28 @@ const ALTERATIONS: [Alteration; 65] = [
     ("delivered", "an event triggers a listener twice", |evidence| {
         duplicate_where(evidence, |event| {
             matches!(event, Event::TaskScheduled { occurrence: Occurrence::Event(_), .. })
+        })
+    }),
+    ("delivered", "an event fails although its filter has a value", |evidence| {
+        let mut started = std::collections::BTreeSet::new();
+        evidence.records.iter_mut().any(|record| match &mut record.event {
+            Event::TaskScheduled { execution, occurrence: Occurrence::Event(_), .. } => {
+                !started.insert(*execution)
+            }
+            Event::TaskCompleted { task, execution, ended, .. } if started.contains(execution) => {
+                let cause = escapement_domain::event::GiveUpCause::FilterFailed {
+                    since: escapement_domain::codec::Since,
+                };
+                record.event = Event::TaskFailed {
+                    task: *task,
+                    execution: *execution,
+                    ended: ended.clone(),
+                    result: None,
+                    cause,
+                };
+                true
+            }
+            _ => false,
         })
     }),
     ("delivered", "an event is not fully delivered", |evidence| {

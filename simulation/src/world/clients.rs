@@ -455,9 +455,8 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
             ClientRequest::Delete(id) => {
                 tasks.delete_task(&caller, id, None).await.map(|()| ClientResponse::Gone)
             }
-            ClientRequest::Run(id) => {
-                tasks.run_task(&caller, id).await.map(|row| ClientResponse::Execution(row.id))
-            }
+            ClientRequest::Run(id) => start_clients::recorded_start(tasks.run_task(&caller, id).await)
+                .map(ClientResponse::Execution),
             ClientRequest::RunMany(id, count) => job_client::serve(&service, &caller, id, count).await,
             ClientRequest::Cancel(id) => service
                 .execution_service()
@@ -558,6 +557,7 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
         ServiceError::Denied(_)
         | ServiceError::Forbidden { .. }
         | ServiceError::NotTaken { .. }
+        | ServiceError::StartSkipped { .. }
         | ServiceError::ShardUnavailable { .. }
         | ServiceError::Cluster(_)
         | ServiceError::Broken { .. } => OperationOutcome::Refused(format!("unexpected: {error}")),

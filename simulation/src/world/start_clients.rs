@@ -2,6 +2,7 @@
 //! window. In another, under a changing quota, calls nest and a task is deleted and restored.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use escapement_domain::bulk_operation::BulkAction;
 use escapement_domain::change::{ChangeEvent, Subject};
@@ -16,6 +17,7 @@ use escapement_domain::timestamp::Span;
 use escapement_formats::json;
 use escapement_security::CustomRoles;
 use escapement_service::changes::UndoOptions;
+use escapement_service::read_models::ExecutionRow;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::future::join_all;
 use tokio::task::spawn_local;
@@ -310,6 +312,17 @@ fn fields_of(job: &RequestedJob) -> String {
     fields.join(",")
 }
 
+/// The execution of a manual start. A skip is an error, but it is in the log like any other start.
+pub(super) fn recorded_start(
+    outcome: Result<Arc<ExecutionRow>, ServiceError>,
+) -> Result<ExecutionId, ServiceError> {
+    match outcome {
+        Ok(row) => Ok(row.id),
+        Err(ServiceError::StartSkipped { execution, .. }) => Ok(execution),
+        Err(error) => Err(error),
+    }
+}
+
 /// Calls the service, as the HTTP handlers do.
 pub(super) async fn serve(
     service: &Service,
@@ -330,7 +343,7 @@ pub(super) async fn serve(
             let body =
                 json::parse(body.as_bytes()).map_err(|_| ServiceError::Invalid { faults: Vec::new() })?;
             return Ok(ClientResponse::Executions(match jobs.len() {
-                1 => vec![tasks.run_task_with(caller, task, Some(body)).await?.id],
+                1 => vec![recorded_start(tasks.run_task_with(caller, task, Some(body)).await)?],
                 _ => tasks.run_task_many(caller, task, body).await?,
             }));
         }

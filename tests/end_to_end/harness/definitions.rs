@@ -108,6 +108,12 @@ pub(crate) fn run(api: &Api, task: &str) -> String {
     text(&api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null).expect(202), "id")
 }
 
+/// Starts a task that skips the start, and returns the execution that records the skip.
+#[track_caller]
+pub(crate) fn run_skipped(api: &Api, task: &str) -> String {
+    text(&api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null).expect(409), "execution_id")
+}
+
 /// Executions of a task, newest first.
 #[track_caller]
 pub(crate) fn executions(api: &Api, task: &str) -> Vec<Value> {

@@ -281,6 +281,11 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// Its task's filter could not be evaluated for its event, so it had no attempt.
+    FilterFailed {
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 impl GiveUpCause {
@@ -297,6 +302,7 @@ impl GiveUpCause {
             Self::StepFailed { .. } => "step_failed",
             Self::CalleeFailed { .. } => "call_failed",
             Self::Deadlock { .. } => "deadlock",
+            Self::FilterFailed { .. } => "filter_failed",
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::HostWait { .. } => "host_wait",
             Self::Rejected { .. } => "rejected",
@@ -327,6 +333,7 @@ impl GiveUpCause {
             Self::QueueTimeout => "no worker picked it up in time (queue_timeout)",
             Self::CalleeFailed { .. } => "the called task failed",
             Self::Deadlock { .. } => "runs waited for each other",
+            Self::FilterFailed { .. } => "the task's filter could not be evaluated for the event",
             Self::StepFailed { .. } => "a step of the workflow failed",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: fail)",
             Self::HostWait { .. } => "its host was offline, drained or busy for too long (hosts.wait)",

@@ -2,7 +2,7 @@
 //! and one copy of its payload is kept until the executions it started have ended.
 //!
 //! Tasks are visited in ID order from a cursor, so none is matched twice; an event reaches the tasks that
-//! exist and are active when the cursor passes them. A tenant's events are dispatched one after another, so
+//! exist when the cursor passes them. A tenant's events are dispatched one after another, so
 //! they reach a task in publication order.
 
 use std::collections::BTreeMap;
@@ -30,6 +30,7 @@ use crate::limits::{
 use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
+use crate::start::{Unstarted, UnstartedCause};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
@@ -245,6 +246,25 @@ struct DispatchResult {
     checked: usize,
     met: u32,
     opened: Vec<ExecutionId>,
+    unstarted: Vec<Unstarted>,
+}
+
+impl DispatchResult {
+    /// Counts the decision about one listener.
+    fn note(&mut self, decided: &[Event]) {
+        self.met += u32::from(!decided.is_empty());
+        let (task, execution, cause) = match decided.last() {
+            Some(Event::TaskScheduled { execution, .. }) => return self.opened.push(*execution),
+            Some(Event::TaskSkipped { task, execution, reason, .. }) => {
+                (task, execution, UnstartedCause::Skipped(reason.clone()))
+            }
+            Some(Event::TaskFailed { task, execution, ended, .. }) => {
+                (task, execution, UnstartedCause::Failed(ended.error.clone().unwrap_or_default()))
+            }
+            _ => return,
+        };
+        self.unstarted.push(Unstarted { task: *task, execution: *execution, cause });
+    }
 }
 
 impl ApplyContext<'_> {
@@ -284,11 +304,15 @@ impl ApplyContext<'_> {
         if in_turn && work > 0 {
             self.as_scheduler(|step| dispatched = step.dispatch(event, LISTENERS_PER_COMMAND_MAX, work));
         }
-        let DispatchResult { met, opened: mut executions, .. } = dispatched;
+        let DispatchResult { met, opened: mut executions, mut unstarted, .. } = dispatched;
         executions.truncate(EVENT_EXECUTIONS_LISTED_MAX);
+        // The skips of many paused tasks must not push a failure off the list.
+        unstarted.sort_by_key(|it| matches!(it.cause, UnstartedCause::Skipped(_)));
+        let is_listed = self.replica.supports(Capability::RecordedEvents);
+        unstarted.truncate(if is_listed { EVENT_EXECUTIONS_LISTED_MAX } else { 0 });
         let line = self.replica.publications.lines.get(&tenant);
         let complete = line.is_none_or(|line| line.values().all(|waiting| *waiting != event));
-        Ok(Accepted::Event { event, at, met, executions, complete })
+        Ok(Accepted::Event { event, at, met, executions, complete, unstarted })
     }
 
     /// Matches each tenant's next event against more tasks. The tenants share the limit and the budget.
@@ -338,15 +362,26 @@ impl ApplyContext<'_> {
                 self.charge(JSON_BYTE_COST * filter.cost(&payload, publication.payload.size()));
             }
             let decided = self.decide_event(task, event, &publication.name, at, &payload);
-            dispatched.met += u32::from(!decided.is_empty());
-            if let Some(Event::TaskScheduled { execution, .. }) = decided.last() {
-                dispatched.opened.push(*execution);
-            }
-            self.record_decision(tenant, decided);
+            dispatched.note(&decided);
+            self.record_delivery(tenant, decided);
         }
         let (checked, rest) = listening.split_at(dispatched.checked);
         let up_to = checked.last().map(|(task, _)| *task).filter(|_| !rest.is_empty());
         self.record(tenant, Event::EventHandedOut(Distribution { event, up_to, met: dispatched.met }));
         dispatched
+    }
+
+    /// Records what an event does to one listener.
+    fn record_delivery(&mut self, tenant: TenantId, mut decided: Vec<Event>) {
+        let failure = decided.pop_if(|event| matches!(event, Event::TaskFailed { .. }));
+        self.record_decision(tenant, decided);
+
+        let Some(failure) = failure else { return };
+        let open = failure.execution().and_then(|id| self.replica.executions.get(&id)).cloned();
+        debug_assert!(open.is_some(), "an execution opens before its filter fails");
+        self.record(tenant, failure);
+        if let Some(open) = open {
+            self.continue_after(&open);
+        }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::command::{Due, RecalledRun, Reopening, Request};
-use crate::event::Event;
+use crate::event::{Event, SkipReason};
 use crate::execution::binding::Binding;
 use crate::extension::{BackfillExtension, EventExtension, RejectionExtension, RequestExtension};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
@@ -276,4 +276,24 @@ impl From<StartRejection> for Rejection {
     fn from(rejection: StartRejection) -> Self {
         Self::Extension(RejectionExtension::Start(Box::new(rejection), Since))
     }
+}
+
+/// A task that an event has reached, but not started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unstarted {
+    /// The task.
+    pub task: TaskId,
+    /// The execution that records it.
+    pub execution: ExecutionId,
+    /// Why it did not start.
+    pub cause: UnstartedCause,
+}
+
+/// Why an event has not started a task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnstartedCause {
+    /// The start was skipped.
+    Skipped(SkipReason),
+    /// The task's filter could not be evaluated, with this error.
+    Failed(Arc<str>),
 }

@@ -6,7 +6,8 @@ mod messages;
 mod table;
 
 pub use self::messages::{
-    CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob,
+    CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob, Unstarted,
+    UnstartedCause,
 };
 pub use self::table::{Effect, Rule, Way};
 use crate::timestamp::Span;

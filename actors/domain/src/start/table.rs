@@ -88,8 +88,6 @@ listed! {
         Refuse = "refused",
         /// It becomes an execution, which is cancelled instead of its first attempt.
         Cancel = "cancelled",
-        /// The task does not listen.
-        Ignore = "ignored",
         /// The schedule does not fire it. That is decided when the occurrence is planned.
         Unfired = "not fired",
         /// The calling run opens one step at a time.
@@ -104,14 +102,14 @@ impl Way {
     #[must_use]
     #[rustfmt::skip]
     pub const fn effect(self, rule: Rule) -> Effect {
-        use Effect::{Cancel, Defer, Ignore, Open, Policy, Refuse, Skip, Throttle, Unfired, Wait};
+        use Effect::{Cancel, Defer, Open, Policy, Refuse, Skip, Throttle, Unfired, Wait};
         let row: &[Effect; Rule::ALL.len()] = match self {
             //                  Pause    Hold     Owner   Calendar Quota     Memory    Backlog Overlap
             Self::Schedule => &[Unfired, Unfired, Skip,   Unfired, Skip,     Skip,     Skip,   Policy],
             Self::Manual   => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Refuse, Policy],
             Self::Bulk     => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Refuse, Refuse],
             Self::Retry    => &[Open,    Wait,    Refuse, Refuse,  Refuse,   Refuse,   Open,   Wait],
-            Self::Event    => &[Ignore,  Wait,    Skip,   Wait,    Skip,     Refuse,   Skip,   Policy],
+            Self::Event    => &[Skip,    Wait,    Skip,   Wait,    Skip,     Refuse,   Skip,   Policy],
             Self::Timer    => &[Defer,   Defer,   Defer,  Defer,   Defer,    Defer,    Defer,  Open],
             Self::Call     => &[Open,    Wait,    Refuse, Wait,    Throttle, Throttle, Open,   Wait],
             Self::Chain    => &[Skip,    Wait,    Skip,   Wait,    Skip,     Open,     Skip,   Policy],

@@ -347,15 +347,12 @@ pub struct Misfire {
 }
 
 impl Misfire {
-    /// The defaults for a policy.
-    ///
-    /// `run_latest` runs at most one instant, however old. `run_all` may run many, so it catches up only one
-    /// hour.
+    /// The defaults for a policy. `skip` does not use its window.
     #[must_use]
     pub const fn of(policy: MisfirePolicy) -> Self {
         let window = match policy {
-            MisfirePolicy::RunLatest => Span::hours(366 * 24),
-            MisfirePolicy::Skip | MisfirePolicy::RunAll => Span::hours(1),
+            MisfirePolicy::RunLatest | MisfirePolicy::RunAll => Span::hours(366 * 24),
+            MisfirePolicy::Skip => Span::hours(1),
         };
         Self { policy, grace: Span::minutes(1), window }
     }

@@ -73,33 +73,47 @@ impl Listening {
         self.all().position(|it| *it.name == *name && it.is_met_by(payload, published_at))
     }
 
-    /// The error of an expression, if that may be why an event matches none of the filters.
-    #[must_use]
-    pub fn filter_error(&self, name: &str, payload: &Json, published_at: Timestamp) -> Option<String> {
-        if !self.can_compare(name, payload) {
-            return Some(format!(
-                "the filters of this task would compare more than {COMPARED_BYTES_MAX} bytes of the event; search a long \
-                 list less often"
-            ));
+    /// As [`first_match`](Self::first_match), for expressions that may have no value.
+    ///
+    /// # Errors
+    /// The first expression without a value, if no filter matches.
+    pub fn evaluate(
+        &self,
+        name: &str,
+        payload: &Json,
+        published_at: Timestamp,
+    ) -> Result<Option<usize>, FilterError> {
+        let can_compare = self.can_compare(name, payload);
+        let mut failed = None;
+        for (position, filter) in self.all().enumerate() {
+            if *filter.name != *name || !filter.admits(payload, published_at) {
+                continue;
+            }
+            let holds = match &filter.expression {
+                _ if !can_compare => Err(format!(
+                    "it would compare more than {COMPARED_BYTES_MAX} bytes of the event; search a long list less often"
+                )),
+                Some(expression) => expression.matches_event(name, payload, published_at),
+                None => Ok(true),
+            };
+            match holds {
+                Ok(true) => return Ok(Some(position)),
+                Ok(false) => {}
+                Err(error) => {
+                    failed = failed.or(Some(FilterError { position, message: format!("filter: {error}") }))
+                }
+            }
         }
-        let error =
-            self.expressions_for(name).find_map(|it| it.matches_event(name, payload, published_at).err())?;
-        self.first_match(name, payload, published_at).is_none().then_some(error)
+        failed.map_or(Ok(None), Err)
     }
 
     fn expressions_for(&self, name: &str) -> impl Iterator<Item = &Expression> {
         self.all().filter(move |it| *it.name == *name).flat_map(|it| &it.expression)
     }
 
-    /// Whether its expressions stay within [`COMPARED_BYTES_MAX`] for an event. Otherwise the event does not match.
+    /// Whether its expressions stay within [`COMPARED_BYTES_MAX`] for an event.
     pub(crate) fn can_compare(&self, name: &str, payload: &Json) -> bool {
         Expression::compared_bytes_of_event(&Vec::from_iter(self.expressions_for(name)), payload).is_some()
-    }
-
-    /// Whether any of the filters is an expression.
-    #[must_use]
-    pub fn has_expression(&self) -> bool {
-        self.all().any(|it| it.expression.is_some())
     }
 
     /// An estimate of the bytes that matching reads. Comparing two numbers reads all their digits, but quickly.
@@ -113,14 +127,28 @@ impl Listening {
     /// expression that fails is false.
     #[must_use]
     pub fn is_met_by(&self, payload: &Json, published_at: Timestamp) -> bool {
-        self.from.is_none_or(|from| published_at >= from)
-            && self.until.is_none_or(|until| published_at <= until)
-            && has_values(payload, self.filter.iter().map(|(pointer, value)| (&**pointer, &**value)))
+        self.admits(payload, published_at)
             && self
                 .expression
                 .as_ref()
                 .is_none_or(|it| it.matches_event(&self.name, payload, published_at) == Ok(true))
     }
+
+    /// Whether an event meets everything but the expression.
+    fn admits(&self, payload: &Json, published_at: Timestamp) -> bool {
+        self.from.is_none_or(|from| published_at >= from)
+            && self.until.is_none_or(|until| published_at <= until)
+            && has_values(payload, self.filter.iter().map(|(pointer, value)| (&**pointer, &**value)))
+    }
+}
+
+/// A filter whose expression has no value for an event. Events store it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FilterError {
+    /// The position of the filter among [all](Listening::all).
+    pub position: usize,
+    /// Names the value that is missing or has the wrong type.
+    pub message: String,
 }
 
 /// Whether a document has each JSON text at its pointer.

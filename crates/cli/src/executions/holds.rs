@@ -1,11 +1,11 @@
-//! Notes on standard error about starts that are skipped, held or frozen, and about overrides.
+//! Notes on standard error about starts that are held or frozen, and about overrides.
 
 use escapement_client::client::{Client, Request};
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_responses::execution_extension::ExecutionExtension;
-use escapement_responses::executions::{Execution, Status};
+use escapement_responses::executions::Execution;
 use serde_json::Value;
 
 /// The open executions that a task's explanation lists at most.
@@ -21,8 +21,7 @@ pub(crate) fn note_obstacle(response: &ApiResponse) {
 
     // An execution's response has no code for its wait.
     let is_lasting = |wait: &&String| wait.contains("held until") || wait.contains("frozen by");
-    let skip = started.reason.as_ref().filter(|_| started.status == Status::Skipped && warnings.is_empty());
-    if let Some(reason) = skip.or(started.waiting_for.as_ref().filter(is_lasting)) {
+    if let Some(reason) = started.waiting_for.as_ref().filter(is_lasting) {
         note(&visible(&format!("{}: {reason}", started.run_label())));
     }
 }

@@ -90,7 +90,7 @@ const RUN_EXAMPLES: &str = "Examples:
   escapement task run refresh --key shelf-7 --delay 30s --priority 8
   escapement task run --label team=qa --wait
 
-The task's overlap policy also applies to manual starts: with `skip`, the start is rejected or skipped while another execution runs.";
+The task's overlap policy also applies to manual starts: while another execution runs, the start waits, or fails if the task has `skip`.";
 
 const NEXT_EXAMPLES: &str = "\
 Examples:

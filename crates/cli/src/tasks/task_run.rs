@@ -189,7 +189,7 @@ impl RunOptions {
             warn_of_coming(&execution.task_id, date, client).await;
         }
         note_obstacle(started);
-        if self.override_calendar.is_some() && execution.status != Status::Skipped {
+        if self.override_calendar.is_some() {
             warn_of_older(&execution, client).await;
         }
         Ok(())

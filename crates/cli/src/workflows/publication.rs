@@ -6,13 +6,12 @@ use std::io::{self, Read as _};
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_client::screen::{Screen, note};
+use escapement_client::screen::Screen;
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
 use escapement_formats::text;
 use escapement_responses::workflows::publication::Published;
 use escapement_service::workflows::publication_input::Publication;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::audit::watching::WatchOptions;
@@ -68,9 +67,6 @@ impl EventCommand {
             None => request.with_fresh_key()?,
         };
         let response = client.execute(&request.json(&body)?).await?;
-        for warning in response.parse::<Value>()?["warnings"].as_array().into_iter().flatten() {
-            note(&format!("warning: {}", visible(warning.as_str().unwrap_or_default())));
-        }
         screen.response(&response, published)
     }
 }
@@ -101,12 +97,20 @@ fn published(event: &Published, _: Zone) -> String {
     for execution in &event.executions {
         text += &format!("  execution {execution}\n");
     }
+    for (status, tasks) in [("failed", &event.failed), ("skipped", &event.skipped)] {
+        for task in tasks {
+            let name = visible(task.task_name.as_ref().unwrap_or(&task.task_id));
+            text +=
+                &format!("  execution {} ({name}) {status}: {}\n", task.execution_id, visible(&task.reason));
+        }
+    }
     text
 }
 
 #[cfg(test)]
 mod tests {
     use chrono_tz::Tz;
+    use escapement_responses::workflows::publication::UnstartedTask;
 
     use super::*;
 
@@ -121,7 +125,32 @@ mod tests {
 
     fn publication(matched: u32, executions: &[&str], complete: bool) -> Published {
         let executions = executions.iter().map(ToString::to_string).collect();
-        Published { id: "7".into(), name: "built".into(), at: String::new(), matched, executions, complete }
+        Published {
+            id: "7".into(),
+            name: "built".into(),
+            at: String::new(),
+            matched,
+            executions,
+            complete,
+            failed: Vec::new(),
+            skipped: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_output_names_the_tasks_that_did_not_start() {
+        let task = |name: Option<&str>, reason: &str| UnstartedTask {
+            task_id: "9".into(),
+            task_name: name.map(Into::into),
+            execution_id: "a".into(),
+            reason: reason.into(),
+        };
+        let failed = vec![task(Some("build"), "filter: no")];
+        let event = Published { failed, skipped: vec![task(None, "paused")], ..publication(2, &[], true) };
+        assert_eq!(
+            published(&event, Zone(Tz::UTC)),
+            "published 7: 2 tasks matched\n  execution a (build) failed: filter: no\n  execution a (9) skipped: paused\n"
+        );
     }
 
     #[test]

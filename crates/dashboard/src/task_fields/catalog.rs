@@ -164,7 +164,9 @@ fn control_of(schema: &Value, description: &str, is_nullable: bool) -> Control {
         // The state `finished` cannot be requested.
         let mut words = Vec::from_iter(words.iter().filter_map(Value::as_str).filter(|it| *it != "finished"));
         let default = words.iter().position(|word| description.contains(&format!("Default: `{word}`")));
-        let first = default.map(|index| words.remove(index)).or(is_nullable.then_some(""));
+        // A default that is not one of the words depends on other fields.
+        let may_be_unset = is_nullable || description.contains("Default: ");
+        let first = default.map(|index| words.remove(index)).or(may_be_unset.then_some(""));
         return Control::Choice(Vec::from_iter(first.into_iter().chain(words)).join(" ").leak());
     }
 

@@ -210,7 +210,11 @@ const TRIGGER: &[Label] = &[
     label("trigger.by", "Join by", "By date, it runs once for each business date"),
     label("trigger.condition", "Required outcome", ""),
     label("calendars", "Calendars", "Separated by commas").with(Words),
-    label("overlap", "If the previous execution still runs", ""),
+    label(
+        "overlap",
+        "If the previous execution still runs",
+        "Default: Skip if it has only schedules, otherwise Queue all",
+    ),
 ];
 
 const TRIGGER_OPTIONS: &[Label] = &[
@@ -228,7 +232,7 @@ const TRIGGER_OPTIONS: &[Label] = &[
     label("jitter", "Jitter", "The longest delay added to an occurrence"),
     label("misfire.policy", "Missed occurrences", ""),
     label("misfire.grace", "Counts as missed after", "Default: `1m`"),
-    label("misfire.window", "Catch-up window", "Default: `366d` with Run latest, otherwise `1h`"),
+    label("misfire.window", "Catch-up window", "Default: `366d`"),
 ];
 
 const FAILURE: &[Label] = &[

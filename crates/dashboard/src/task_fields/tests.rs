@@ -57,7 +57,9 @@ fn every_label_has_a_field_and_every_choice_begins_with_its_default() {
         if let (control::Control::Choice(words), Some(default)) =
             (field.control, defaults.pointer(&field.pointer()))
         {
-            assert_eq!(words.split(' ').next(), default.as_str(), "{}", field.path);
+            // The default of `overlap` depends on the trigger, so its control begins with no value.
+            let expected = if field.path == "overlap" { Some("") } else { default.as_str() };
+            assert_eq!(words.split(' ').next(), expected, "{}", field.path);
             count += 1;
         }
     }

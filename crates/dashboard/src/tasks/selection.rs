@@ -9,12 +9,10 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
-use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::state::PauseTerms;
 use escapement_formats::json::ValidationError;
 use escapement_service::ServiceError;
-use escapement_service::executions::causes::error_of;
 
 use super::can_start;
 use super::list::ROWS;
@@ -165,9 +163,6 @@ async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Prob
             return Err(invalid("task", "it monitors a job that runs elsewhere"));
         }
         Action::Run => match tasks.run_task(caller, id).await {
-            Ok(row) if row.status == Status::Skipped => {
-                return Err(invalid("task", format!("skipped: {}", error_of(&row))));
-            }
             Err(ServiceError::Invalid { .. }) => {
                 return Err(invalid("task", "it needs parameters: run it from its page"));
             }

@@ -173,6 +173,9 @@ fn resolve(
     if knows(&["trigger"]) {
         trigger_settings::check(definition, task, errors);
     }
+    if knows(&["trigger", "misfire", "overlap"]) {
+        super::overlap::check_catch_up(definition, task, errors);
+    }
     if knows(&["trigger", "parameters"]) {
         trigger_values::read(definition, task, context.now, errors);
     }

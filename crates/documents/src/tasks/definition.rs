@@ -109,8 +109,13 @@ request_body! {
         circuit_breaker: Option<CircuitBreaker> = optional(CircuitBreaker::read),
         /// What happens to occurrences that were not fired in time.
         misfire: Misfire = optional(Misfire::read_or_policy) or domain::Misfire::default().into(),
-        /// What happens when it is due while an earlier execution is open. Default: `skip`.
-        overlap: domain::Overlap as Overlap = optional(Field::word) or domain::Overlap::default(),
+        /// What happens when it is due while an earlier execution is open. Default: a task whose triggers are all
+        /// schedules has `skip`, unless its `misfire` is `run_all`. Any other task has `queue_all`.
+        #[schema(required = false)]
+        overlap: domain::Overlap as Overlap = required_among(|fields, errors| {
+            let default = super::overlap::default(trigger.as_ref(), misfire.as_ref().map(|it| it.policy));
+            Some(fields.read("overlap", errors, Field::word).unwrap_or(default))
+        }),
         /// What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
         /// `at_least_once`.
         delivery: domain::Delivery as Delivery = optional(Field::word) or domain::Delivery::default(),

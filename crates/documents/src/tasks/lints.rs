@@ -18,8 +18,6 @@ macro_rules! lints {
 lints! {
     Calendar = "calendar", true;
     Deadline = "deadline", true;
-    DroppedCatchUp = "dropped-catch-up", false;
-    DroppedStart = "dropped-start", true;
     FailureHandler = "failure-handler", false;
     HostNames = "host-names", false;
     HostOrder = "host-order", true;

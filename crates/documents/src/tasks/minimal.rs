@@ -12,7 +12,8 @@ use super::{READ_ONLY, TaskDefinition, hosts, monitors, reusable, step_order};
 /// A task document with all default values.
 pub fn defaults() -> Value {
     let action = Action::Builtin { operation: Operation::Noop, parameters: None };
-    let definition = Definition::new("?", Trigger::Manual, action);
+    let mut definition = Definition::new("?", Trigger::Manual, action);
+    definition.overlap = super::overlap::default(Some(&definition.trigger), None);
     serde_json::to_value(TaskDefinition::of(definition, Phase::Active)).unwrap_or_default()
 }
 
@@ -29,6 +30,12 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
         let is_finished = name == "state" && value == "finished";
         !READ_ONLY.contains(&name.as_str()) && !is_default && !is_finished
     });
+    // `defaults` are those of a manual task.
+    if defaults.get("overlap").is_some() && super::overlap::skips_by_default(task) {
+        fields.remove("overlap");
+        fields
+            .extend(task.get("overlap").filter(|it| *it != "skip").map(|it| ("overlap".into(), it.clone())));
+    }
     // Without it, an export can still be applied to a release that does not know the field.
     if let Some(retry) = fields.get_mut("retry").and_then(Value::as_object_mut) {
         retry.retain(|name, value| name != "max_losses" || *value != Definition::MAX_LOSSES);

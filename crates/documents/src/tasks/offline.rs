@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 
 use escapement_domain::agent::is_node_host;
-use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::task::definition::{Definition, MisfirePolicy, Overlap};
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, ValidationErrors};
 
@@ -44,7 +44,11 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         let detail = "`max_attempts` must be 1 with `offline`: the host starts each occurrence at most once";
         errors.add(format!("{}/max_attempts", task.pointer_to("retry")), detail);
     }
-    if !matches!(definition.overlap, Overlap::Skip | Overlap::Allow) {
+    if definition.misfire.policy == MisfirePolicy::RunAll && definition.overlap != Overlap::Allow {
+        let detail = "`overlap` must be `allow` with `offline` and `misfire: run_all`: the host has no queue, and \
+                      would drop the missed occurrences";
+        errors.add(task.pointer_to("overlap"), detail);
+    } else if task.has("overlap") && !matches!(definition.overlap, Overlap::Skip | Overlap::Allow) {
         errors.add(task.pointer_to("overlap"), "`overlap` must be `skip` or `allow` with `offline`");
     }
 }

@@ -116,9 +116,8 @@ request_body! {
         /// A fire up to this long after its scheduled time, plus jitter, counts as late rather than missed.
         /// Default: `1m`.
         grace: Span as String = optional(read::span(Span::ZERO..=SPAN_MAX)) or default_misfire(policy).grace,
-        /// A missed occurrence older than this, plus jitter, is never run. Default: 366 days with
-        /// `run_latest`, one hour otherwise.
-        #[schema(example = "1h")]
+        /// A missed occurrence older than this, plus jitter, is never run. Default: `366d`.
+        #[schema(example = "7d")]
         window: Span as String =
             optional(read::span(Span::ZERO..=SPAN_MAX)) or default_misfire(policy).window,
     }

@@ -8,6 +8,7 @@ mod hosts;
 mod mistakes;
 mod monitors;
 mod offline;
+mod overlap;
 mod parameters;
 mod programs;
 mod rates;
@@ -164,15 +165,13 @@ fn numbers_and_durations_are_bounded() {
     assert_eq!(accepted(&with("/priority", json!(9.0))).priority, 9);
 }
 
-/// A missed nightly occurrence is caught up, but a task that runs every minute does not catch up on a whole
-/// night.
 #[test]
-fn the_catch_up_window_depends_on_the_policy() {
+fn missed_occurrences_are_caught_up_for_a_year() {
     let window = |misfire: Value| accepted(&with("/misfire", misfire)).misfire.window;
     assert_eq!(window(json!({})), Span::hours(366 * 24));
     assert_eq!(window(json!({ "grace": "5m" })), Span::hours(366 * 24));
     assert_eq!(window(json!({ "policy": "run_latest" })), Span::hours(366 * 24));
-    assert_eq!(window(json!({ "policy": "run_all" })), Span::hours(1));
+    assert_eq!(window(json!({ "policy": "run_all" })), Span::hours(366 * 24));
     assert_eq!(window(json!({ "policy": "run_latest", "window": "1h" })), Span::hours(1));
 }
 

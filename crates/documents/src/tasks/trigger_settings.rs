@@ -23,7 +23,7 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         ("deadline", definition.deadline.is_some(), "use `execution_timeout`"),
         (
             "overlap",
-            !matches!(definition.overlap, Overlap::Skip | Overlap::Allow),
+            !matches!(definition.overlap, Overlap::Skip | Overlap::QueueAll | Overlap::Allow),
             "use `max_concurrent` or `per_key`",
         ),
     ] {

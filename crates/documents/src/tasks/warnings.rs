@@ -37,8 +37,6 @@ pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules
         Lint::Program.each(program),
         of_texts(definition),
         Lint::OutdatedStep.each(super::reusable::outdated_warnings(definition)),
-        Lint::DroppedCatchUp.each(super::overlap_warning::of_catch_up(definition)),
-        Lint::DroppedStart.each(super::overlap_warning::of_overlap(definition)),
         Lint::HostOrder.each(super::hosts::order_warning(definition)),
         Lint::FailureHandler.each(super::hosts::handler_warnings(definition)),
         Lint::Deadline.each(of_deadline(definition)),

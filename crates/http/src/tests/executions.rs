@@ -65,7 +65,7 @@ async fn an_execution_is_returned_in_the_documented_shape() {
 }
 
 #[actix_web::test]
-async fn a_manual_start_obeys_the_overlap_policy() {
+async fn a_manual_start_waits_for_its_turn_by_default() {
     let api = Api::start();
     api.node.worker(Programs::Any);
     let task = api.create(manual("one")).await;
@@ -74,9 +74,26 @@ async fn a_manual_start_obeys_the_overlap_policy() {
     let first = reply.expect(202);
     assert_eq!(reply.header("location"), Some(format!("/api/executions/{}", text(&first, "id")).as_str()));
     assert_eq!((&first["status"], &first["trigger"]), (&json!("running"), &json!("manual")));
-    let second = run(&api, &task).await;
-    assert_eq!(second["status"], json!("skipped"));
-    assert!(text(&second, "reason").contains("overlap: skip"), "{second}");
+    assert_eq!(run(&api, &task).await["status"], json!("queued"));
+}
+
+#[actix_web::test]
+async fn a_manual_start_that_is_skipped_is_an_error_also_when_it_is_repeated() {
+    let api = Api::start();
+    api.node.worker(Programs::Any);
+    let task = api.create(with(manual("one"), json!({ "overlap": "skip" }))).await;
+    let first = text(&run(&api, &task).await, "id");
+    let path = format!("/api/scheduled-tasks/{}/run", text(&task, "id"));
+    let start = || api.send_as_admin(ApiRequest::of(Method::POST, &path).header("Idempotency-Key", "k"));
+
+    let refused = start().await.expect(409);
+    assert_eq!(refused["code"], "start_skipped");
+    assert!(text(&refused, "detail").contains("overlap: queue_all"), "{refused}");
+    let skipped = api.get(&format!("/api/executions/{}", text(&refused, "execution_id"))).await.expect(200);
+    assert_eq!(skipped["status"], "skipped");
+
+    api.node.succeed(first.parse().expect("a UUID"));
+    assert_eq!(start().await.expect(409)["execution_id"], refused["execution_id"]);
 }
 
 #[actix_web::test]

@@ -157,7 +157,13 @@ async fn an_expression_decides_on_a_reduced_body_as_on_the_whole() {
     let body = json!({ "ref": "refs/tags/v1", "text": "x".repeat(100_000) });
     let delivered = deliver(&api, &path, "1", &body).await.expect(202);
     assert_eq!(delivered["kept"], json!(["/ref", "/text/length"]));
-    assert_eq!(delivered["event"]["matched"], 1);
+    assert_eq!(delivered["event"]["executions"].as_array().map(Vec::len), Some(1));
+
+    // A sender may not read tasks, so it learns neither their names nor their filters.
+    let failed = &delivered["event"]["failed"][0];
+    assert!(failed["task_name"].is_null() && !text(failed, "reason").contains("payload"), "{delivered}");
+    let execution = api.get(&format!("/api/executions/{}", text(failed, "execution_id"))).await.expect(200);
+    assert!(text(&execution, "error").contains("event.payload.text"), "{execution}");
 }
 
 #[actix_web::test]

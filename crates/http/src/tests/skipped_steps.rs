@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::{Api, ApiRequest, Reply, items, manual, text, with};
 
-/// `test`, and `deploy` after it with the default overlap policy.
+/// `test`, and `deploy` after it with `overlap: skip`.
 async fn chain(api: &Api) -> [Value; 2] {
     api.node.worker(Programs::Any);
     let test = api.create(with(manual("test"), json!({ "overlap": "allow" }))).await;
     let trigger = json!({ "type": "after", "tasks": [test["id"]] });
-    [test, api.create(with(manual("deploy"), json!({ "trigger": trigger }))).await]
+    [test, api.create(with(manual("deploy"), json!({ "trigger": trigger, "overlap": "skip" }))).await]
 }
 
 async fn post(api: &Api, path: &str) -> Reply {
@@ -47,17 +47,6 @@ async fn a_run_whose_step_was_skipped_for_overlap_fails_and_can_be_retried() {
     let began = api.get(&format!("/api/executions/{second}")).await.expect(200);
     let deploy = api.get(&format!("/api/executions/{deploy}")).await.expect(200);
     assert_eq!((&deploy["scheduled_at"], &deploy["lateness_ms"]), (&began["scheduled_at"], &json!(0)));
-}
-
-#[actix_web::test]
-async fn saving_a_task_that_would_drop_work_warns() {
-    let api = Api::start_with(None);
-    let [test, deploy] = chain(&api).await;
-    let listener = with(manual("listener"), json!({ "trigger": { "type": "event", "name": "push" } }));
-    let warns = |task: &Value| task["warnings"].to_string().contains("/overlap: with `skip`");
-    assert!(warns(&deploy) && !warns(&test));
-    assert!(warns(&api.create(listener.clone()).await));
-    assert!(!warns(&api.create(with(listener, json!({ "name": "patient", "overlap": "queue_all" }))).await));
 }
 
 #[actix_web::test]

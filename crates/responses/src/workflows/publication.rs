@@ -14,13 +14,48 @@ pub struct Published {
     pub name: String,
     /// When it was published.
     pub at: String,
-    /// The number of tasks matched so far. Each got an execution, or a skip by its overlap policy.
+    /// The number of tasks matched so far. Each has started, failed or skipped an execution.
     pub matched: u32,
-    /// The first 20 executions created so far.
+    /// The first 20 executions started so far.
     pub executions: Vec<String>,
     /// Whether the event was matched against every listening task. If not, the rest follows without another
     /// request.
     pub complete: bool,
+    /// The tasks whose filter could not be evaluated. Each has a failed execution. With `skipped`, it lists at most 20.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub failed: Vec<UnstartedTask>,
+    /// The tasks that have skipped the event, for example because they are paused.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub skipped: Vec<UnstartedTask>,
+}
+
+/// A task that an event has reached, but not started.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct UnstartedTask {
+    /// The task's id.
+    #[schema(format = "uuid")]
+    pub task_id: String,
+    /// The task's name; null if the publisher may not read the task.
+    #[schema(required = true)]
+    pub task_name: Option<String>,
+    /// The execution that records the failure or the skip.
+    #[schema(format = "uuid")]
+    pub execution_id: String,
+    /// Why it did not start.
+    pub reason: String,
+}
+
+impl From<escapement_service::UnstartedTask> for UnstartedTask {
+    fn from(view: escapement_service::UnstartedTask) -> Self {
+        Self {
+            task_id: view.task.to_string(),
+            task_name: view.name,
+            execution_id: view.execution.to_string(),
+            reason: view.reason,
+        }
+    }
 }
 
 impl Published {
@@ -33,6 +68,8 @@ impl Published {
             matched: view.met,
             executions: view.executions.iter().map(ToString::to_string).collect(),
             complete: view.complete,
+            failed: view.failed.into_iter().map(Into::into).collect(),
+            skipped: view.skipped.into_iter().map(Into::into).collect(),
         }
     }
 }

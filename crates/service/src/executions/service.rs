@@ -375,6 +375,7 @@ impl<'a> ExecutionService<'a> {
         self.refuse_other_date(caller, row).await?;
         if !is_forced {
             self.refuse_made_up(caller, row)?;
+            self.workflow_service().refuse_unfiltered(caller, row)?;
         }
         Ok(Reopening {
             cause: self.workflow_service().cause_of(row)?,

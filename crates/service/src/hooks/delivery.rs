@@ -16,7 +16,7 @@ use escapement_domain::json::Json;
 use escapement_domain::limits::EVENT_PAYLOAD_BYTES_MAX;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::hooks::StoredHook;
-use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::response::Rejection;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Phase;
 use escapement_formats::json::{JsonError, ValidationError};
@@ -253,16 +253,12 @@ impl<'a> HookService<'a> {
         let caller = Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local };
         let committed = self.execute(&caller, Intent::Shared(Request::Hook(deliver, Since))).await;
         let event = match committed.map(|committed| committed.accepted) {
-            Ok(Accepted::Event { event: id, at, met, executions, complete }) => {
-                Published { id, at, met, executions, complete }
-            }
-            Ok(_) => return Err(ServiceError::internal("unexpected response to a delivery").into()),
+            Ok(accepted) => self.workflow_service().describe_publication(&caller, accepted)?,
             Err(ServiceError::Rejected(Rejection::Hook(HookRejection::Duplicate { event }, _))) => {
                 return Ok(DeliveryOutcome::Duplicate(event));
             }
             Err(error) => return Err(error.into()),
         };
-        self.workflow_service().report_filter_errors(&caller, name.clone(), payload.into(), event.at).await;
         let missed_change = kept.as_ref().is_some_and(|kept| {
             self.needed_pointers(target.tenant, &name, &body).is_ok_and(|needed| !needed.is_subset(kept))
         });
@@ -272,7 +268,7 @@ impl<'a> HookService<'a> {
         Ok(DeliveryOutcome::Published { name, event, kept, missed_change })
     }
 
-    /// The pointers of the active listeners' filters, and those that the matching listeners read.
+    /// The pointers of the listeners' filters, and those that their executions read. A retry can run a skipped or failed one.
     fn needed_pointers(
         self,
         tenant: TenantId,
@@ -280,8 +276,9 @@ impl<'a> HookService<'a> {
         body: &Json,
     ) -> Result<BTreeSet<String>, ServiceError> {
         let listeners: Vec<_> = self.deps.machine.read(|replica| {
-            let active = replica.listeners_of(tenant, event).filter(|task| task.phase() == Phase::Active);
-            active.map(|task| (task.rules.clone(), task.definition.clone())).collect()
+            let listening =
+                replica.listeners_of(tenant, event).filter(|task| task.phase() != Phase::Finished);
+            listening.map(|task| (task.rules.clone(), task.definition.clone())).collect()
         });
         let now = self.now();
         let mut pointers = BTreeSet::new();
@@ -291,7 +288,7 @@ impl<'a> HookService<'a> {
             if rules
                 .listens
                 .as_ref()
-                .is_some_and(|listening| listening.first_match(event, body, now).is_some())
+                .is_some_and(|listening| listening.evaluate(event, body, now) != Ok(None))
             {
                 pointers.extend(execution_pointers(&definition));
             }

@@ -10,7 +10,6 @@ use escapement_documents::tasks::ManualStart;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::extension::AcceptedExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -27,7 +26,6 @@ use escapement_formats::json::{Node, ValidationError};
 use super::TaskService;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-use crate::executions::causes::error_of;
 use crate::offloading::are_slow_values;
 use crate::read_models::ExecutionRow;
 
@@ -45,21 +43,11 @@ pub struct StartedJobs {
 
 impl StartedJobs {
     /// What the requester of a single start may not expect.
-    #[doc(hidden)]
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        let Some(reason) = self.first.skip_reason() else {
-            let text = "if this run succeeds, it moves the task's watermark, and later runs continue from its result; `task backfill` \
-                        loads without moving it";
-            return self.first.options().moves_watermarks.then(|| text.to_owned());
-        };
-        let remedy = match reason {
-            SkipReason::Overlap | SkipReason::OverlapQueueFull => {
-                "Start it again when the earlier run has ended, or give the task `overlap: queue_all`"
-            }
-            _ => "Start it again when that has changed",
-        };
-        Some(format!("this start was skipped, and will not run: {}. {remedy}", error_of(&self.first)))
+        let text = "if this run succeeds, it moves the task's watermark, and later runs continue from its result; `task backfill` \
+                    loads without moving it";
+        self.first.options().moves_watermarks.then(|| text.to_owned())
     }
 }
 
@@ -95,7 +83,8 @@ impl<'a> TaskService<'a> {
     /// Starts a task. `body` is the request, such as `{"parameters": {"database": "crm"}, "key": "crm"}`.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] if an option is invalid, or a value is missing, unknown or rejected by its schema.
+    /// [`ServiceError::Invalid`] if an option is invalid, or a value is missing, unknown or rejected by its schema, and
+    /// [`ServiceError::StartSkipped`].
     #[boxed('a)]
     pub async fn start_job(
         self,
@@ -233,6 +222,10 @@ impl<'a> TaskService<'a> {
         };
         let first =
             self.recorded_execution(caller, committed.index, *ids.first().ok_or_else(unexpected)?).await?;
+        // A bulk start is all or none, so only a single one can be skipped.
+        if let Some(reason) = first.skip_reason() {
+            return Err(ServiceError::StartSkipped { execution: first.id, reason: reason.clone() });
+        }
 
         // Without options, the response names only the first job. Its command may be an earlier one with the same idempotency key.
         let (Occurrence::Manual(command) | Occurrence::Backfill { backfill: command, .. }) = first.occurrence

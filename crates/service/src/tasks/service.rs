@@ -176,7 +176,7 @@ impl<'a> TaskService<'a> {
         Ok(TaskView { warnings: Vec::from_iter(older_version_warning(older)), ..self.view(caller, id)? })
     }
 
-    /// Starts a task manually. Its overlap policy decides whether it starts, waits or is skipped.
+    /// Starts a task manually. Its overlap policy decides whether it starts, waits or is skipped, which is an error.
     ///
     /// # Errors
     /// [`ServiceError`].

@@ -1,19 +1,19 @@
 //! Publishes external events, which fire the tasks that listen to them, and looks them up again for retried
 //! executions.
 
-use std::sync::Arc;
-
 use escapement_actors::intent::Intent;
+use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
+use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::event::Event;
+use escapement_domain::event::{Event, GiveUpCause};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TenantId};
+use escapement_domain::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use escapement_domain::json::Json;
 use escapement_domain::replica::causes::event_document;
 use escapement_domain::response::Accepted;
+use escapement_domain::start::{Unstarted, UnstartedCause};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::Phase;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
@@ -25,8 +25,7 @@ use crate::read_models::{EventQuery, ExecutionRow};
 
 /// Log events read per batch.
 const PAGE: usize = 256;
-/// The listeners of an event whose filters are checked for errors.
-const CHECKED_LISTENERS_MAX: usize = 100;
+const FILTER_FAILED: GiveUpCause = GiveUpCause::FilterFailed { since: Since };
 
 /// An event that was published.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +40,23 @@ pub struct Published {
     pub executions: Vec<ExecutionId>,
     /// Whether it had been matched against every task that listens to it.
     pub complete: bool,
+    /// The first tasks whose filters could not be evaluated.
+    pub failed: Vec<UnstartedTask>,
+    /// The first tasks that have skipped it.
+    pub skipped: Vec<UnstartedTask>,
+}
+
+/// A task that an event has reached, but not started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnstartedTask {
+    /// The task.
+    pub task: TaskId,
+    /// Its name, if the publisher may read the task.
+    pub name: Option<String>,
+    /// The execution that records the failure or the skip.
+    pub execution: ExecutionId,
+    /// Why it did not start.
+    pub reason: String,
 }
 
 impl<'a> WorkflowService<'a> {
@@ -54,61 +70,58 @@ impl<'a> WorkflowService<'a> {
         let Publication { name, payload } = event;
         let payload = Sealed::in_clear(payload.as_bytes().to_vec());
         let publish = Intent::Shared(Request::PublishEvent { name, payload });
-        match self.execute(caller, publish).await?.accepted {
-            Accepted::Event { event: id, at, met, executions, complete } => {
-                Ok(Published { id, at, met, executions, complete })
-            }
-            _ => Err(ServiceError::internal("unexpected response to a publish command")),
-        }
+        self.describe_publication(caller, self.execute(caller, publish).await?.accepted)
     }
 
-    /// Logs the tasks that an event did not start because their filter cannot be evaluated, and returns the warnings that
-    /// the caller may read.
-    #[boxed('a)]
-    pub async fn report_filter_errors(
+    /// Converts the response to a command that has published an event.
+    pub(crate) fn describe_publication(
         self,
         caller: &Caller,
-        name: Arc<str>,
-        payload: Arc<str>,
-        at: Timestamp,
-    ) -> Vec<String> {
-        let tenant = caller.tenant();
-        let listeners: Vec<_> = self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(tenant) else { return Vec::new() };
-            let tasks = replica.listeners_of(tenant, &name).take(CHECKED_LISTENERS_MAX);
-            let checked = tasks.filter(|task| {
-                task.phase() == Phase::Active
-                    && task.rules.listens.as_ref().is_some_and(|it| it.has_expression())
-            });
-            checked.map(|task| (task.id, task.rules.clone())).collect()
-        });
-        if listeners.is_empty() {
-            return Vec::new();
-        }
+        accepted: Accepted,
+    ) -> Result<Published, ServiceError> {
+        let Accepted::Event { event: id, at, met, executions, complete, unstarted } = accepted else {
+            return Err(ServiceError::internal("unexpected response to a publish command"));
+        };
 
-        let event = name.clone();
-        let errors = self.offload(tenant, move |_| {
-            let payload = Json::parse(&payload).unwrap_or_else(Json::null);
-            Vec::from_iter(listeners.into_iter().filter_map(|(task, rules)| {
-                Some((task, rules.listens.as_ref()?.filter_error(&event, &payload, at)?))
-            }))
+        let mut failed = Vec::new();
+        let mut skipped = Vec::new();
+        for Unstarted { task, execution, cause } in unstarted {
+            let name = caller
+                .may(Permission::Read)
+                .ok()
+                .and_then(|()| self.access_service().visible_name(caller, task));
+            let (list, reason) = match cause {
+                UnstartedCause::Skipped(reason) => (&mut skipped, reason.explanation().into_owned()),
+                // The error quotes the task's filter.
+                UnstartedCause::Failed(error) if name.is_some() => (&mut failed, error.to_string()),
+                UnstartedCause::Failed(_) => (&mut failed, FILTER_FAILED.explanation().to_owned()),
+            };
+            list.push(UnstartedTask { task, name, execution, reason });
+        }
+        Ok(Published { id, at, met, executions, complete, failed, skipped })
+    }
+
+    /// Refuses to retry an event that has never passed its task's filter, unless it passes the current one.
+    pub(crate) fn refuse_unfiltered(self, caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
+        if !matches!(row.occurrence, Occurrence::Event(_)) || row.attempt > 0 {
+            return Ok(());
+        }
+        let task =
+            self.task_service().find_task(caller.tenant(), row.task).ok_or(ServiceError::NoSuchTask)?;
+        let cause = self.cause_of(row)?.and_then(|cause| Json::parse(cause.text()?));
+        let result = task.rules.listens.as_ref().zip(cause.as_ref()).and_then(|(listens, cause)| {
+            let Json::Text(name) = cause.at("/event/name")? else { return None };
+            Some(listens.evaluate(name, cause.at("/event/payload")?, row.scheduled_at))
         });
 
-        let mut warnings = Vec::new();
-        for (task, error) in errors.await {
-            let task = self.task_name(tenant, task).unwrap_or_default();
-            // The error can quote the payload, which does not belong in a node's log.
-            tracing::warn!(
-                tenant,
-                task,
-                event = &*name,
-                "an event did not start a task, because a value of its filter is missing or has another type"
-            );
-            if caller.may(Permission::Read).is_ok() {
-                warnings.push(format!("`{task}` was not started, because its filter failed: {error}"));
-            }
-        }
-        warnings
+        let has_failed = row.reason == Some(Reason::GivenUp(FILTER_FAILED));
+        let obstacle = match result {
+            Some(Err(_)) => "the task's filter cannot be evaluated for this event",
+            Some(Ok(None)) | None if has_failed => "this event does not match the task's current trigger",
+            _ => return Ok(()),
+        };
+        let remedy = "correct the filter and retry, or run it regardless with `execution retry --force`";
+        Err(ServiceError::Unprepared { reason: format!("{obstacle}: {remedy}") })
     }
 
     /// Returns the document that triggered an execution, for its next attempt; `None` if there was none or it

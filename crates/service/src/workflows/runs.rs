@@ -147,6 +147,7 @@ impl<'a> WorkflowService<'a> {
             return Err(ServiceError::Unprepared { reason: reason.into() });
         }
         self.execution_service().refuse_other_date(caller, &rows.first).await?;
+        self.refuse_unfiltered(caller, &rows.first)?;
         rows.last.values().try_for_each(|row| self.execution_service().refuse_made_up(caller, row))?;
         let mut recalled = self.recalled(&rows, as_of)?;
         // A retried first step takes its inputs from its original trigger. The other steps take theirs from

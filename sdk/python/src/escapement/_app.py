@@ -103,7 +103,7 @@ class App:
         fields["action"] = {"type": "queue", "queue": self.name}
         fields["trigger"] = _trigger(cron, timezone, every, trigger)
         if fields["trigger"]["type"] == "timer":
-            # Otherwise `run` would be skipped while any other execution of the task is open.
+            # Otherwise each `run` would wait for the one before.
             fields.setdefault("overlap", "allow")
         if retry is not None:
             fields["retry"] = {"max_attempts": retry} if isinstance(retry, int) else retry

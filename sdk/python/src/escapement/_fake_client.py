@@ -85,7 +85,11 @@ class FakeClient:
             [(job, is_joined)] = self.cluster._start(name, [body])
             return execution_of(job) | {"joined": is_joined}
 
-        return self.once(["run", name, body], idempotency_key, respond)
+        started = self.once(["run", name, body], idempotency_key, respond)
+        if started["status"] == "skipped":
+            detail = f"the start was skipped, and will not run: {started['reason']}"
+            raise ApiError(409, {"code": "start_skipped", "detail": detail, "execution_id": started["id"]})
+        return started
 
     def run_task_many(self, name: str, body: Any, *, idempotency_key: str | None = None) -> Any:
         if self.cluster._app.tasks[name].definition.get("overlap") != "allow":

@@ -56,12 +56,6 @@ def encode_result(result: object) -> Any:
         raise PermanentError(f"the job's result cannot be encoded: {error}") from error
 
 
-def describe_skip(name: str, execution: Mapping[str, Any]) -> str:
-    reason = execution["reason"] or "no reason was given"
-    remedy = '. To run every start, declare the task with overlap="queue_all" or "allow", and call sync'
-    return f"a start of {name} was skipped: {reason}{remedy if 'overlap' in reason else ''}"
-
-
 def _lacks_bulk_start(error: ApiError) -> bool:
     """Whether single starts may work: the cluster is too old, the API key is limited, or the task is too large."""
     is_about_jobs = any(one["pointer"].startswith("/runs") for one in error.problem.get("errors") or [])
@@ -379,8 +373,9 @@ class Task(Generic[P, R]):
     def _run_one(self, body: models.RunRequest, idempotency_key: str | None) -> StartedJob[R]:
         start = self.app.client.run_task
         execution = self._with_id(lambda task_id: start(task_id, body, idempotency_key=idempotency_key))
+        # An older node responds to a skipped start with a success.
         if execution["status"] == "skipped":
-            log.warning("%s", describe_skip(self.name, execution))
+            raise JobFailed(execution)
         return StartedJob(self, execution)
 
     def _run_on_commit(self, body: models.RunRequest, using: str | None, outbox_id: OutboxId) -> OutboxJob[R]:

@@ -261,7 +261,7 @@ class TestCluster:
 
     def _admit(self, name: str, jobs: list[TestJob]) -> None:
         task = self._app.tasks[name]
-        overlap = task.definition.get("overlap", "skip")
+        overlap = task.definition.get("overlap") or _default_overlap(task.definition)
         earlier = [job for job in self._open[name] if job.status in ("queued", "running")]
         if overlap != "allow" or isinstance(task, FanIn):
             if len(earlier) + len(jobs) > BACKLOG_MAX:
@@ -347,3 +347,11 @@ def _await(result: Awaitable[T]) -> T:
         raise RuntimeError("an async handler cannot run inside a blocking call: use the method that ends in _async")
     loop = _caller_loop.get()
     return asyncio.run_coroutine_threadsafe(main(), loop).result() if loop else asyncio.run(main())
+
+
+def _default_overlap(definition: Mapping[str, Any]) -> str:
+    trigger, misfire = definition["trigger"], definition.get("misfire")
+    parts = trigger if isinstance(trigger, list) else trigger.get("schedules", [trigger])
+    policy = misfire.get("policy") if isinstance(misfire, Mapping) else misfire
+    has_only_schedules = all(part["type"] in ("cron", "rrule", "interval", "once") for part in parts)
+    return "skip" if has_only_schedules and policy != "run_all" else "queue_all"

@@ -79,7 +79,7 @@ impl Replica {
     ) -> Option<(Effect, Obstacle)> {
         for &rule in Rule::ALL {
             let effect = way.effect(rule);
-            if !matches!(effect, Effect::Defer | Effect::Skip | Effect::Refuse | Effect::Ignore) {
+            if !matches!(effect, Effect::Defer | Effect::Skip | Effect::Refuse) {
                 continue;
             }
 

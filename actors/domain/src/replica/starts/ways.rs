@@ -6,8 +6,9 @@ use super::{Decision, Start};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
-use crate::event::{Event, SkipReason};
+use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::binding::Binding;
+use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
@@ -15,10 +16,11 @@ use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backfills::Backfill;
 use crate::replica::backlog::LISTED_JOBS_MAX;
+use crate::replica::chains::ended_without_worker;
 use crate::start::{StartEvent, Way};
 use crate::task::decide::{self as task_rules, OpenExecutions};
 use crate::task::definition::Overlap;
-use crate::task::state::Task;
+use crate::task::state::{Phase, Task};
 use crate::timestamp::Timestamp;
 
 impl ApplyContext<'_> {
@@ -73,12 +75,7 @@ impl ApplyContext<'_> {
             return self.skip_if_blocked(task, events, task.next);
         }
 
-        let is_bounded = self.replica.supports(Capability::BoundedDecisions);
-        let listens = task.rules.listens.as_ref().filter(|it| !is_bounded || it.can_compare(name, payload));
-        let Some(matched) = listens.and_then(|it| it.first_match(name, payload, at)) else {
-            return Vec::new();
-        };
-
+        let Some((matched, error)) = self.match_filters(task, name, at, payload) else { return Vec::new() };
         let mut start = Start::new(Way::Event, task, Occurrence::Event(event), at);
         if let Some(definition) = task.definition_for_values() {
             self.charge(task.definition.size());
@@ -89,7 +86,61 @@ impl ApplyContext<'_> {
         if task_rules::is_last_run(task) {
             start.next_after_run = None;
         }
-        self.decide_start(task, start).into_events()
+
+        // An execution that fails at once takes no turn, so `overlap` neither skips it nor lets it replace another.
+        match error {
+            Some(error) if self.replica.obstacle(task, Way::Event, 1, false).is_none() => {
+                let failed = Event::TaskFailed {
+                    task: task.id,
+                    execution: start.execution,
+                    ended: ended_without_worker(self.at, self.at, Some((FailureClass::Inputs, error))),
+                    result: None,
+                    cause: GiveUpCause::FilterFailed { since: Since },
+                };
+                vec![start.scheduled(task, false), failed]
+            }
+            _ => self.decide_start(task, start).into_events(),
+        }
+    }
+
+    /// The position of the filter through which an event reaches a listener, and its error if it has no value.
+    fn match_filters(
+        &self,
+        task: &Task,
+        name: &str,
+        at: Timestamp,
+        payload: &Json,
+    ) -> Option<(usize, Option<String>)> {
+        let is_recorded = self.replica.supports(Capability::RecordedEvents);
+        let is_listening = match task.phase() {
+            Phase::Active => true,
+            Phase::Paused => {
+                self.replica.is_held(task) || is_recorded && !Defect::UnrecordedPausedEvent.is_planted()
+            }
+            Phase::Finished => false,
+        };
+        let listens = task.rules.listens.as_ref()?;
+
+        if !is_recorded {
+            let is_bounded = self.replica.supports(Capability::BoundedDecisions);
+            if is_bounded && !listens.can_compare(name, payload) {
+                return None;
+            }
+            let matched = listens.first_match(name, payload, at)?;
+            if !is_listening {
+                // These formats have charged for the values, and that decides how far one command gets.
+                self.charge(task.definition_for_values().map_or(0, |_| task.definition.size()));
+            }
+            return is_listening.then_some((matched, None));
+        }
+        if !is_listening {
+            return None;
+        }
+        match listens.evaluate(name, payload, at) {
+            Ok(matched) => Some((matched?, None)),
+            Err(_) if Defect::IgnoredFilterError.is_planted() => None,
+            Err(error) => Some((error.position, Some(error.message))),
+        }
     }
 
     /// Decides a due step of a chain. `unmet` says why its condition does not hold.

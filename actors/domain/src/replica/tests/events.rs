@@ -1,10 +1,15 @@
 //! An event matches each listening task exactly once, across duplicates and continuations.
 
+use std::collections::BTreeSet;
+
 use super::*;
+use crate::capability::Capability;
 use crate::command::Reopening;
+use crate::event::SkipReason;
 use crate::execution::state::Occurrence;
 use crate::extension::TriggerExtension;
 use crate::limits::LISTENERS_PER_COMMAND_MAX;
+use crate::start::UnstartedCause;
 
 /// A trigger on `build.finished` with this filter.
 pub(super) fn on_finished(filter: &[(&str, &str)]) -> Trigger {
@@ -66,7 +71,7 @@ fn listener_if(text: &str) -> Definition {
 }
 
 #[test]
-fn an_event_fires_a_task_only_if_its_expression_is_true() {
+fn an_event_starts_a_task_only_if_its_expression_is_true() {
     let mut world = World::new();
     let definitions = [
         "event.payload.ref.startsWith('v') && event.name == 'build.finished' && event.at > '1970'",
@@ -81,8 +86,58 @@ fn an_event_fires_a_task_only_if_its_expression_is_true() {
     through_a_snapshot(&mut world);
 
     let (event, ..) = publish(&mut world, r#"{"ref":"v1"}"#);
-    assert_eq!(fired(&world, event), [1, 5]);
+    assert_eq!(fired(&world, event), [1, 3, 4, 5]);
+    assert_eq!(Vec::from_iter(world.open().iter().map(|open| open.task.0).collect::<BTreeSet<_>>()), [1, 5]);
     assert_eq!(crate::codec::encode(&crate::task::rules::Rules::of(&definitions[0]))[0], 24);
+}
+
+/// Publishes an event, and returns why it did not start the tasks that it reached.
+fn unstarted(world: &mut World, payload: &str) -> Vec<UnstartedCause> {
+    match world.client(event("build.finished", payload)) {
+        Ok(Accepted::Event { unstarted, .. }) => unstarted.into_iter().map(|it| it.cause).collect(),
+        other => panic!("it is published: {other:?}"),
+    }
+}
+
+#[test]
+fn a_filter_without_a_value_fails_an_execution_and_leaves_the_others_alone() {
+    for overlap in [Overlap::Skip, Overlap::QueueAll, Overlap::CancelRunning] {
+        let mut world = World::new();
+        let task = world.create(1, &Definition { overlap, ..listener_if("event.payload.size > 1") }, None);
+        assert_eq!(unstarted(&mut world, r#"{"size":2}"#), []);
+        let first = world.only_open().id;
+
+        for payload in [r#"{"size":"2"}"#, "{}"] {
+            let causes = unstarted(&mut world, payload);
+            let names_value = |error: &str| error.contains("event.payload.size");
+            assert!(
+                matches!(&causes[..], [UnstartedCause::Failed(error)] if names_value(error)),
+                "{causes:?}"
+            );
+            assert_eq!(world.names(), ["EventPublished", "TaskScheduled", "TaskFailed", "EventHandedOut"]);
+        }
+        through_a_snapshot(&mut world);
+        assert_eq!((world.only_open().id, world.task(task).failures), (first, 2));
+    }
+}
+
+#[test]
+fn failed_filters_count_towards_an_automatic_pause_which_skips_the_next_event() {
+    let mut world = World::new();
+    world.create(1, &Definition { pause_after_failures: Some(1), ..listener_if("event.payload > 1") }, None);
+    assert!(matches!(unstarted(&mut world, "true")[..], [UnstartedCause::Failed(_)]));
+    assert_eq!(unstarted(&mut world, "true"), [UnstartedCause::Skipped(SkipReason::Paused)]);
+    assert_eq!(unstarted(&mut world, "0"), [], "it does not match");
+}
+
+#[test]
+fn older_formats_record_neither_a_failed_filter_nor_an_event_of_a_pause() {
+    let mut world = World::at(Capability::RecordedEvents.since() - 1);
+    world.create(1, &listener_if("event.payload > 1"), None);
+    let task = world.create(2, &listener(&[]), None);
+    world.client(Request::PauseTask { task, terms: crate::task::state::PauseTerms::NONE }).expect("paused");
+    assert_eq!(unstarted(&mut world, "true"), []);
+    assert_eq!(world.names(), ["EventPublished", "EventHandedOut"]);
 }
 
 #[test]
@@ -206,7 +261,7 @@ fn the_overlap_policy_applies_to_event_triggers() {
 }
 
 #[test]
-fn paused_and_finished_tasks_are_not_matched() {
+fn a_paused_task_skips_an_event_and_a_finished_one_is_not_matched() {
     let mut world = World::new();
     let paused = world.create(1, &listener(&[]), None);
     let twice = Definition { max_runs: Some(2), ..listener(&[]) };
@@ -214,9 +269,13 @@ fn paused_and_finished_tasks_are_not_matched() {
     world
         .client(Request::PauseTask { task: paused, terms: crate::task::state::PauseTerms::NONE })
         .expect("paused");
-    for expected in [1, 1, 0] {
+    for expected in [2, 2, 1] {
         assert_eq!(publish(&mut world, "null").1, expected);
     }
+    assert_eq!(
+        world.count(|event| matches!(event, Event::TaskSkipped { reason: SkipReason::Paused, .. })),
+        3
+    );
     assert_eq!(world.task(finite).phase(), crate::task::state::Phase::Finished);
     let more = Definition { max_runs: Some(3), ..listener(&[]) };
     world.client(update(finite, &more)).expect("updated");

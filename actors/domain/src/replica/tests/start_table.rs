@@ -199,8 +199,8 @@ impl Case {
         }
     }
 
-    /// What became of the start, judged by the records from a position on.
-    fn effect(&mut self, position: usize) -> Effect {
+    /// What became of the start, judged by the records from a position on. `None` if it has left no trace.
+    fn effect(&mut self, position: usize) -> Option<Effect> {
         let world = &mut self.world;
         let events = || world.records[position..].iter().map(|record| &record.event);
         let opened = events().filter(|event| {
@@ -210,7 +210,7 @@ impl Case {
 
         let Some(&first) = opened.first() else {
             let has_timer = world.replica.pending_timers(world.tenant(), TASK).is_some();
-            return match self.way {
+            return Some(match self.way {
                 _ if events().any(|event| matches!(event, Event::TaskSkipped { task: TASK, .. })) => {
                     Effect::Skip
                 }
@@ -221,11 +221,11 @@ impl Case {
                     Effect::Defer
                 }
                 Way::Schedule => Effect::Unfired,
-                _ => Effect::Ignore,
-            };
+                _ => return None,
+            });
         };
         if self.way == Way::Call && opened.len() == 1 {
-            return Effect::Throttle;
+            return Some(Effect::Throttle);
         }
 
         let queue = world
@@ -236,12 +236,12 @@ impl Case {
         if !queue.into_iter().any(|(_, id)| id == first)
             && world.replica.execution(first).is_some_and(|it| it.grant().is_none())
         {
-            return Effect::Wait;
+            return Some(Effect::Wait);
         }
         lease(world, "suites", "w", 1);
         match world.replica.execution(first).map(|open| &open.stage) {
-            Some(Stage::Queued | Stage::Running(_)) => Effect::Open,
-            _ => Effect::Cancel,
+            Some(Stage::Queued | Stage::Running(_)) => Some(Effect::Open),
+            _ => Some(Effect::Cancel),
         }
     }
 }
@@ -254,14 +254,15 @@ fn observe(way: Way, rule: Rule, overlap: Overlap) -> Effect {
     let outcome = case.start();
     let effect = case.effect(position);
     if outcome.is_err() {
-        assert_eq!(effect, Effect::Ignore, "a refused {way:?} has left a trace");
+        assert_eq!(effect, None, "a refused {way:?} has left a trace");
         return Effect::Refuse;
     }
 
+    let effect = effect.unwrap_or_else(|| panic!("{way:?} under {rule:?} has left no trace"));
     if matches!(effect, Effect::Wait | Effect::Defer | Effect::Throttle) {
         case.world.replica = restored(&case.world.replica);
         case.lift(rule);
-        assert_eq!(case.effect(position), Effect::Open, "{way:?} after {rule:?}");
+        assert_eq!(case.effect(position), Some(Effect::Open), "{way:?} after {rule:?}");
     }
     effect
 }

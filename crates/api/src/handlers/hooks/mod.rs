@@ -159,7 +159,12 @@ pub(crate) async fn deliver(
         // Slack shows `text` to the user of a command, and takes any other status for an error.
         let text = match &outcome {
             DeliveryOutcome::Published { name, event, .. } => {
-                format!("Published {name}; tasks that listen to it: {}", event.met)
+                let mut text = format!("Published {name}; tasks that listen to it: {}", event.met);
+                for unstarted in event.failed.iter().chain(&event.skipped) {
+                    text +=
+                        &format!("\nExecution {} did not start: {}", unstarted.execution, unstarted.reason);
+                }
+                text
             }
             _ => HookDelivery::from(outcome).detail,
         };

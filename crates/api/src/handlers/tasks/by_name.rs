@@ -109,7 +109,7 @@ pub(crate) async fn plan(call: Call, body: Content) -> HandlerResult {
     responses(
         (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
         (status = 404, description = "Task not found"),
-        (status = 409, description = "Several tasks have this name, a key waits with other values, or a calendar forbids the start"),
+        (status = 409, description = "Several tasks have this name, the start was skipped, a key waits with other values, or a calendar forbids the start"),
         (status = 422, description = "Validation failed, or the task has too many open executions"),
     )
 )]

@@ -267,7 +267,7 @@ pub(crate) async fn expected_version(
     responses(
         (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
         (status = 404, description = "Task not found"),
-        (status = 409, description = "A key waits with other values, or a calendar forbids the start"),
+        (status = 409, description = "The start was skipped, a key waits with other values, or a calendar forbids the start"),
         (status = 422, description = "A value is missing, unknown or invalid, or the task has too many open executions"),
     )
 )]

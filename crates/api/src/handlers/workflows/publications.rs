@@ -25,17 +25,6 @@ pub(crate) async fn publish(call: Call, body: Content) -> Result<HttpResponse, P
     let caller = call.writer(Some(node))?;
     let event = publication_input::publication(node).map_err(Problem::invalid)?;
     let name = event.name.clone();
-    let payload = (*event.payload).into();
     let published = call.service.workflow_service().publish(&caller, event).await?;
-    let warnings = call
-        .service
-        .workflow_service()
-        .report_filter_errors(&caller, name.clone(), payload, published.at)
-        .await;
-
-    let mut response = serde_json::json!(Published::of(&name, published));
-    if !warnings.is_empty() {
-        response["warnings"] = warnings.into();
-    }
-    Ok(HttpResponse::Accepted().json(response))
+    Ok(HttpResponse::Accepted().json(Published::of(&name, published)))
 }

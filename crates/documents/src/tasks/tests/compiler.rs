@@ -206,23 +206,3 @@ fn what_is_valid_and_cannot_do_what_was_meant_gets_a_warning() {
         assert_eq!(names, Vec::from_iter(expected), "{found:?}");
     }
 }
-
-#[test]
-fn catching_up_with_every_occurrence_needs_an_overlap_that_keeps_them() {
-    let trigger = json!({ "type": "cron", "expression": "@hourly" });
-    for (overlap, warnings) in
-        [("skip", 1), ("queue_one", 1), ("cancel_running", 1), ("queue_all", 0), ("allow", 0)]
-    {
-        let task = json!({ "name": "a", "script": "ls", "trigger": trigger, "misfire": "run_all", "overlap": overlap });
-        assert_eq!(warned(&task).len(), warnings, "{overlap}");
-    }
-}
-
-#[test]
-fn catching_up_with_every_occurrence_needs_a_window_that_has_several() {
-    let trigger = json!({ "type": "cron", "expression": "0 22 * * 1-5" });
-    for (misfire, warnings) in [(json!("run_all"), 1), (json!({ "policy": "run_all", "window": "1d" }), 0)] {
-        let task = json!({ "name": "a", "script": "ls", "trigger": trigger, "misfire": misfire, "overlap": "queue_all" });
-        assert_eq!(warned(&task).len(), warnings, "{misfire}");
-    }
-}

@@ -62,15 +62,3 @@ fn schedules_with_different_values_must_not_coincide() {
 
     accepted(&with_region(json!([cron("@daily", "north"), { "type": "cron", "expression": "@hourly" }])));
 }
-
-#[test]
-fn a_dropped_event_gets_a_warning_unless_a_schedule_does_the_same_work() {
-    for (parameters, expected) in
-        [(json!({}), 0), (json!({ "n": { "default": 1, "from": "/event/payload/n" } }), 1)]
-    {
-        let trigger =
-            json!([{ "type": "cron", "expression": "17 * * * *" }, { "type": "event", "name": "push" }]);
-        let task = json!({ "name": "job", "trigger": trigger, "parameters": parameters, "script": "ls" });
-        assert_eq!(warnings(&accepted(&task), "acme", &ProcessRules::default()).len(), expected);
-    }
-}

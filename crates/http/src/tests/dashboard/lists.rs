@@ -119,7 +119,8 @@ async fn a_task_is_marked_once_its_queue_has_gone_unserved() {
 async fn actions_apply_to_the_selection_and_deleting_asks_first() {
     let api = start();
     let first = create(&api, "a").await;
-    let second = create(&api, "b").await;
+    api.node.advance(1);
+    let second = text(&api.create(with(manual("b"), json!({ "overlap": "skip" }))).await, "id");
     create(&api, "c").await;
     let act = async |path: &str, field: (&str, &str)| {
         submit(
@@ -139,7 +140,7 @@ async fn actions_apply_to_the_selection_and_deleting_asks_first() {
     run(&api, &second).await;
     let overlapping = act("/task-selection", ("then", "run")).await.text;
     assert!(
-        overlapping.contains("1 of 2 tasks started") && overlapping.contains("skipped: "),
+        overlapping.contains("1 of 2 tasks started") && overlapping.contains("the start was skipped"),
         "{overlapping}"
     );
     assert!(act("/task-selection/delete", ("confirmed", "")).await.text.contains("Delete 2 tasks?"));

@@ -220,17 +220,21 @@ fn all_executions(api: &Client) -> Vec<Value> {
 }
 
 #[test]
-fn paused_and_finished_tasks_ignore_events() {
+fn a_paused_task_skips_events_and_a_finished_one_ignores_them() {
     let api = Client::start();
     let trigger = json!({ "type": "event", "name": "built" });
     let paused = api.create_id(&noop("paused", &trigger));
     let once = api.create_id(&with(noop("once", &trigger), json!({ "max_runs": 1 })));
     api.post(&format!("/api/scheduled-tasks/{paused}/pause"), &Value::Null).expect(200);
-    assert_eq!(publish(&api, "")["matched"], 1);
+    let published = publish(&api, "");
+    let skipped = &published["skipped"][0];
+    assert_eq!((&published["matched"], &skipped["task_name"]), (&json!(2), &json!("paused")));
+    assert_eq!(assert_status(&api, &text(skipped, "execution_id"), "skipped")["reason"], skipped["reason"]);
     api.succeed_running();
     assert_eq!(api.get(&format!("/api/scheduled-tasks/{once}"))["state"], "finished");
-    assert_eq!(publish(&api, "")["matched"], 0);
-    api.post(&format!("/api/scheduled-tasks/{paused}/resume"), &Value::Null).expect(200);
     assert_eq!(publish(&api, "")["matched"], 1);
-    assert_eq!(executions(&api, &paused).len(), 1);
+    api.post(&format!("/api/scheduled-tasks/{paused}/resume"), &Value::Null).expect(200);
+    assert_eq!(publish(&api, "")["skipped"], json!([]));
+    api.post(&format!("/api/executions/{}/retry", text(skipped, "execution_id")), &Value::Null).expect(202);
+    assert_eq!(executions(&api, &paused).len(), 3);
 }

@@ -15,7 +15,14 @@ fn stop_cancelled(api: &Client) {
 /// Starts a task three times in a row, and returns the executions in order.
 fn run_thrice(api: &Client, overlap: &str) -> [String; 3] {
     let task = api.create_id(&with(noop(overlap, &manual()), json!({ "overlap": overlap })));
-    [(); 3].map(|()| run(api, &task))
+    [(); 3].map(|()| {
+        let reply = api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null);
+        if reply.status == 409 {
+            text(&reply.expect(409), "execution_id")
+        } else {
+            text(&reply.expect(202), "id")
+        }
+    })
 }
 
 #[track_caller]

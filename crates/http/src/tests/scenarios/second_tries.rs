@@ -260,12 +260,10 @@ fn held_jobs_keep_their_version_unless_the_resume_asks_for_the_latest() {
 }
 
 #[test]
-fn a_start_warns_if_it_is_skipped_or_moves_a_watermark() {
+fn a_start_warns_if_it_moves_a_watermark() {
     let api = Client::start();
     let since = json!({ "since": { "from": "/previous/result/last", "default": 0 } });
     let task = api.create_id(&long("load", json!({ "overlap": "skip", "parameters": since })));
-    for remedy in ["task backfill", "overlap: queue_all"] {
-        let started = api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null).expect(202);
-        assert!(started["warnings"][0].as_str().is_some_and(|it| it.contains(remedy)), "{started}");
-    }
+    let started = api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null).expect(202);
+    assert!(started["warnings"][0].as_str().is_some_and(|it| it.contains("task backfill")), "{started}");
 }

@@ -88,14 +88,45 @@ fn times_that_several_schedules_share_fire_once() {
 }
 
 #[test]
-fn the_publisher_is_warned_of_a_filter_that_cannot_be_evaluated() {
+fn an_event_that_failed_its_filter_is_retried_only_if_it_passes_the_current_one() {
     let api = Client::start();
-    let trigger = json!({ "type": "event", "name": "push", "filter": "event.payload.branch == 'main'" });
-    api.create(&with(queued("build", "builds"), json!({ "trigger": trigger })));
+    let listener = |filter: &str| {
+        with(
+            queued("build", "builds"),
+            json!({ "trigger": { "type": "event", "name": "push", "filter": filter } }),
+        )
+    };
+    let task = api.create_id(&listener("event.payload.size > 1"));
     let publish =
         |payload| api.post("/api/events", &json!({ "name": "push", "payload": payload })).expect(202);
+    assert_eq!(publish(json!({ "size": 0 }))["matched"], 0);
 
-    assert_eq!(publish(json!({ "branch": "next" })).get("warnings"), None);
-    let warning = publish(json!({ "ref": "main" }))["warnings"][0].to_string();
-    assert!(warning.contains("`build`") && warning.contains("event.payload.branch"), "{warning}");
+    let published = publish(json!({ "size": "2" }));
+    let failed = &published["failed"][0];
+    assert_eq!((&failed["task_name"], &published["executions"]), (&json!("build"), &json!([])));
+    assert!(text(failed, "reason").contains("event.payload.size"), "{published}");
+    let id = text(failed, "execution_id");
+    assert_eq!(assert_status(&api, &id, "failed")["error"], failed["reason"]);
+
+    for (filter, status) in [("size > 1", 409), ("size == '1'", 409), ("size == '2'", 202)] {
+        let changed = listener(&format!("event.payload.{filter}")).to_string();
+        api.send("PUT", &format!("/api/scheduled-tasks/{task}"), Some(&changed)).expect(200);
+        api.post(&format!("/api/executions/{id}/retry"), &Value::Null).expect(status);
+    }
+}
+
+#[test]
+fn a_workflow_whose_filter_has_failed_has_no_steps_until_a_forced_retry() {
+    let api = Client::start();
+    let trigger = json!({ "type": "event", "name": "push", "filter": "event.payload > 1" });
+    let steps = json!({ "only": { "action": { "type": "builtin", "operation": "noop" } } });
+    api.create(&json!({ "name": "build", "trigger": trigger, "steps": steps }));
+    let published = api.post("/api/events", &json!({ "name": "push", "payload": "2" })).expect(202);
+    let id = text(&published["failed"][0], "execution_id");
+    assert_eq!(api.get(&format!("/api/runs/{id}"))["status"], "failed");
+
+    api.post(&format!("/api/runs/{id}/retry"), &Value::Null).problem(409, "unprepared");
+    api.post(&format!("/api/executions/{id}/retry?force=true"), &Value::Null).expect(202);
+    api.work(1_000);
+    assert_status(&api, &id, "succeeded");
 }

@@ -19,7 +19,6 @@ from .._call import Call
 from .._client import Client
 from .._errors import ApiError, EscapementError
 from .._exchange import CODES_WITHOUT_EFFECT, Exchange
-from .._task import describe_skip
 from .models import OutboxRow
 
 # The cluster remembers a key for an hour.
@@ -140,6 +139,9 @@ class Delivery:
             # The cluster has accepted this key before, from a process with another token.
             if error.code == "idempotency_key_reused":
                 return self.settle({})
+            # The cluster has recorded the skip under this key, so no earlier request has started the job.
+            if error.code == "start_skipped":
+                return self.keep(OutboxRow.State.REFUSED, _text(error))
 
             is_rejected = bool(error.code) and error.status < 500 and not error.retryable
             if not is_in_doubt and (is_rejected or error.code in CODES_WITHOUT_EFFECT):
@@ -153,7 +155,7 @@ class Delivery:
 
     def settle(self, execution: Mapping[str, Any]) -> None:
         if execution.get("status") == "skipped":
-            self.keep(OutboxRow.State.REFUSED, describe_skip(self.row.task, execution))
+            self.keep(OutboxRow.State.REFUSED, f"the start was skipped: {execution['reason']}")
         else:
             self.stored.delete()
 
