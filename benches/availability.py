@@ -232,6 +232,7 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> list[dict[str, Any
     cluster.form()
     EFFECTS.touch()
     common = {"trigger": {"type": "cron", "expression": "* * * * * *"}, "overlap": "allow", "misfire": "run_all"}
+    common["delivery"] = "at_least_once"
     script = f'echo "$NAME $ESCAPEMENT_SCHEDULED_AT $(date +%s.%N)" >> {EFFECTS.resolve()}'
     tasks = [{"name": name, "env": {"NAME": name}, "script": script, **common, **own} for name, own in TASKS.items()]
     Path("tasks.json").write_text(json.dumps({"tasks": tasks}))

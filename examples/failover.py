@@ -33,6 +33,8 @@ TASK = {
     "max_runs": SECONDS,
     # An attempt on the killed node stays open until its lease expires. The default, `skip`, would skip those seconds.
     "overlap": "allow",
+    # Running it twice would do no harm. By default, an attempt on the killed node would end as lost.
+    "delivery": "at_least_once",
     "action": {"type": "process", "program": PROGRAM},
 }
 

@@ -230,6 +230,14 @@ pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> D
         deadline: rng.per_mille(200).then(|| Deadline::After(Span(rng.between(500, 4_000)))),
         ..Definition::new("workflow", trigger, Action::Workflow { steps, since: Since })
     };
+    // As the compiler does, so that the steps of one run have different guarantees.
+    if definition.delivery == Delivery::AtMostOnce
+        && let Action::Workflow { steps, .. } = &mut definition.action
+    {
+        for step in steps.iter_mut().filter(|step| step.retry.is_some() && step.action().is_some()) {
+            step.extension.change(|extension| extension.delivery = Some(Delivery::AtLeastOnce));
+        }
+    }
     maybe_add_upstream(&mut definition, rng, tasks);
     definition
 }

@@ -139,7 +139,7 @@ fn a_restored_cluster_says_why_work_on_hosts_is_held_or_lacks_its_artifact() {
         { "name": "deploy", "action": { "type": "process", "shell": "true" } },
     ]);
     let release =
-        api.create_id(&json!({ "name": "release", "hosts": { "names": ["web-1"] }, "steps": steps }));
+        api.create_id(&json!({ "name": "release", "hosts": { "names": ["web-1"] }, "delivery": "at_least_once", "steps": steps }));
     let release = run(&api, &release);
     until("the approval waits", || !items(&api.get("/api/approvals")).is_empty());
     let file = cluster.scratch_dir().join("one.backup").display().to_string();

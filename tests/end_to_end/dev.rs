@@ -9,14 +9,14 @@ use serde_json::json;
 
 use crate::harness::api::items;
 use crate::harness::definitions::{
-    await_count, await_status, call, execution, executions, manual, run, script,
+    await_count, await_status, call, execution, executions, manual, once_in, repeatable_script, run, script,
 };
 use crate::harness::development::Development;
 use crate::harness::external_worker::lease;
 use crate::harness::ports::free_port;
 use crate::harness::program::{escapement, escapement_in};
 use crate::harness::target::Target;
-use crate::harness::wait::{eventually, until};
+use crate::harness::wait::{eventually, now_ms, until};
 
 #[test]
 fn a_development_node_prints_its_address_and_keeps_its_token_private() {
@@ -100,7 +100,7 @@ fn a_node_shuts_down_within_ten_seconds_and_hands_back_its_work() {
     let api = development.api();
     let mark = development.scratch_dir().join("mark");
     let once_only = format!("if [ -e {0} ]; then exit 0; fi; touch {0}; sleep 300", mark.display());
-    let task = api.create_id(&script("long", &manual(), &once_only));
+    let task = api.create_id(&repeatable_script("long", &manual(), &once_only));
     let id = run(&api, &task);
     until("the program runs", || mark.exists());
     let waits = {
@@ -115,6 +115,49 @@ fn a_node_shuts_down_within_ten_seconds_and_hands_back_its_work() {
     development.restart();
     let ended = await_status(&api, &id, "succeeded");
     assert_eq!(ended["attempt"], 2, "{ended}");
+}
+
+#[test]
+fn a_restart_does_not_repeat_a_script_without_retry() {
+    let mut development = Development::start();
+    let api = development.api();
+    for is_clean in [true, false] {
+        let payments = development.scratch_dir().join(format!("payments-{is_clean}"));
+        let pay =
+            json!({ "name": "pay", "script": format!("echo paid >> {}; sleep 300", payments.display()) });
+        let target = Target::start();
+        let report = json!({ "name": "report", "when": "failed", "action": { "type": "http", "url": target.url("/ok") } });
+        let id =
+            run(&api, &api.create_id(&json!({ "name": format!("job-{is_clean}"), "steps": [pay, report] })));
+        until("the script runs", || fs::read_to_string(&payments).is_ok_and(|text| !text.is_empty()));
+
+        if is_clean {
+            assert_eq!(development.node.terminate(Duration::from_secs(30)), Some(0));
+        } else {
+            development.node.kill();
+        }
+        development.restart();
+
+        await_status(&api, &id, "failed");
+        let steps = items(&api.get(&format!("/api/executions?run_id={id}")));
+        assert!(steps.iter().any(|step| step["step"] == "pay" && step["status"] == "lost"), "{steps:?}");
+        assert_eq!(fs::read_to_string(&payments).expect("readable"), "paid\n");
+        assert_eq!(target.calls().len(), 1);
+    }
+}
+
+#[test]
+fn a_script_that_was_due_during_a_crash_runs_after_it() {
+    let mut development = Development::start();
+    let api = development.api();
+    await_status(&api, &run(&api, &api.create_id(&script("first", &manual(), "true"))), "succeeded");
+    let task = api.create_id(&script("missed", &once_in(3_000), "true"));
+    let due_by = now_ms() + 3_000;
+    development.node.kill();
+    until("it is due", || now_ms() > due_by);
+
+    development.restart();
+    assert_eq!(await_count(&api, &task, "succeeded", 1)[0]["attempt"], 1);
 }
 
 #[test]

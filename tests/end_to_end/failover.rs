@@ -10,7 +10,7 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
     all_executions, await_count, await_pid_and_token, await_status, call, due_in, every_second, execution,
-    executions, manual, noop, reporting_script, run, script, with, worker_of,
+    executions, manual, noop, repeatable_script, reporting_script, run, with, worker_of,
 };
 use crate::harness::program::is_process_alive;
 use crate::harness::program::run_cli;
@@ -200,7 +200,8 @@ fn a_program_whose_node_dies_ends_with_it_and_runs_elsewhere_under_a_higher_toke
     let mut cluster = Cluster::start(3);
     let api = cluster.any();
     let place = cluster.scratch_dir().to_path_buf();
-    let task = api.create_id(&script("long", &manual(), &reporting_script(&place, "exec sleep 300")));
+    let task =
+        api.create_id(&repeatable_script("long", &manual(), &reporting_script(&place, "exec sleep 300")));
     let id = run(&api, &task);
     let (first, token) = await_pid_and_token(&place, 1);
     let victim = worker_of(&await_status(&api, &id, "running")).expect("a node");

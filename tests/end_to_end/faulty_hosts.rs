@@ -267,7 +267,7 @@ fn a_dead_host_holds_up_a_workflow_in_batches_only_for_lost_after() {
     let task = api.create_id(&json!({
         "name": "rollout",
         "trigger": every_second(),
-        "hosts": { "run": "each", "batch": [1] },
+        "hosts": { "run": "each", "batch": [1], "order": "by_step", "stop_after_failures": 2 },
         "lost_after": "5s",
         "steps": { "patch": { "action": action }, "check": { "needs": ["patch"], "action": action } },
     }));

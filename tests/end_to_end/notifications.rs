@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, manual, run, script, with};
+use crate::harness::definitions::{await_status, manual, repeatable_script, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::mail::MailServer;
 use crate::harness::program::run_cli;
@@ -107,7 +107,7 @@ fn a_leader_that_dies_in_a_storm_loses_no_message() {
     // Each message is rejected twice before it is accepted.
     let channel = json!({ "type": "webhook", "url": target.url("/fail/2") });
     put(&api, "hook", &json!({ "events": ["TaskFailed"], "channel": channel }));
-    let definition = |n: usize| script(&format!("t{n}"), &manual(), "exit 3");
+    let definition = |n: usize| repeatable_script(&format!("t{n}"), &manual(), "exit 3");
     let tasks: Vec<Value> = (0..40).map(definition).collect();
     let created = api.post("/api/scheduled-tasks/bulk", &json!(tasks)).expect(200);
     assert_eq!(items(&created).len(), 40);

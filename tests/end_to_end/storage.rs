@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    await_status, every_second, execution, manual, noop, run, script, unique, with,
+    await_status, every_second, execution, manual, noop, repeatable_script, run, script, unique, with,
 };
 use crate::harness::development::Development;
 use crate::harness::disk::{Disk, Mode};
@@ -243,7 +243,7 @@ fn a_node_that_stops_does_not_wait_for_a_disk_that_failed_meanwhile() {
     let disk = Disk::new(&development.data().join("raft-log"), Mode::SyncsFail);
     development.restart_on(&disk);
     let api = development.api();
-    let id = run(&api, &api.create_id(&script("long", &manual(), "sleep 300")));
+    let id = run(&api, &api.create_id(&repeatable_script("long", &manual(), "sleep 300")));
     await_status(&api, &id, "running");
     disk.fail();
     let code = development.node.terminate(Duration::from_secs(10));

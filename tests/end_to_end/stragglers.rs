@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    await_pid_and_token, await_status, call, execution, manual, refused_tokens, reporting_script, run,
-    script, with, worker_of,
+    await_pid_and_token, await_status, call, execution, manual, refused_tokens, repeatable_script,
+    reporting_script, run, with, worker_of,
 };
 use crate::harness::external_worker::{lease, path, queued, succeed};
 use crate::harness::program::is_process_alive;
@@ -127,7 +127,7 @@ fn a_late_report_of_a_node_is_rejected_and_audited_with_both_tokens() {
     cluster.make_leader(3);
     let api = cluster.any();
     let place = cluster.scratch_dir().to_path_buf();
-    let id = run(&api, &api.create_id(&script("late", &manual(), &gated_script(&place))));
+    let id = run(&api, &api.create_id(&repeatable_script("late", &manual(), &gated_script(&place))));
     let (_, first) = await_pid_and_token(&place, 1);
     let holder = worker_of(&execution(&api, &id)).expect("a node");
     let others: Vec<u64> = cluster.running().into_iter().filter(|node| *node != holder).collect();
@@ -161,7 +161,7 @@ fn a_frozen_node_kills_its_program_when_it_resumes_and_reports_nothing() {
     let cluster = Cluster::start(3);
     let api = cluster.any();
     let place = cluster.scratch_dir().to_path_buf();
-    let id = run(&api, &api.create_id(&script("long", &manual(), &gated_script(&place))));
+    let id = run(&api, &api.create_id(&repeatable_script("long", &manual(), &gated_script(&place))));
     let (program, first) = await_pid_and_token(&place, 1);
     let holder = worker_of(&execution(&api, &id)).expect("a node");
     cluster.node(holder).freeze();

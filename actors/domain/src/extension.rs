@@ -308,6 +308,9 @@ pub struct StepExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub poll: Option<Box<crate::workflow::Poll>>,
+    /// Replaces the task's `delivery`.
+    #[serde(with = "Since::<26>")]
+    pub delivery: Option<crate::task::definition::Delivery>,
     /// Only in a plan: see [`BindingExtension::is_whole_task`].
     #[serde(skip)]
     pub is_whole_task: bool,
@@ -385,6 +388,7 @@ sparse! {
         split: None,
         wait: None,
         poll: None,
+        delivery: None,
         reads_commit: false,
         rollout: None,
         is_whole_task: false,

@@ -77,6 +77,14 @@ uuid_identifier! {
 const UUID_VERSION_BITS: u128 = 0xf << 76;
 const STEP_UUID_VERSION: u128 = 8 << 76;
 
+impl Incarnation {
+    /// When it began, by the clock of its node.
+    #[must_use]
+    pub fn began_at(self) -> Timestamp {
+        Timestamp(i64::try_from(self.0 >> 80).unwrap_or(i64::MAX))
+    }
+}
+
 impl ExecutionId {
     /// Derives the execution ID of an occurrence: a UUIDv7 of the scheduled time, with a hash of task and
     /// occurrence in place of the random bits. Every node computes the same ID.

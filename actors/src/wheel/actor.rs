@@ -63,6 +63,8 @@ pub(super) struct WheelActor {
     dependencies: WheelDependencies,
     counters: Arc<WheelCounters>,
     leadership: watch::Receiver<Leadership>,
+    /// When this node was started.
+    started_at: Timestamp,
     /// Incremented on each leadership change and refill. Work started in an earlier epoch is ignored.
     epoch: u64,
     running_wheel: Option<RunningWheel>,
@@ -98,10 +100,19 @@ impl WheelActor {
     pub(super) fn new(
         dependencies: WheelDependencies,
         counters: Arc<WheelCounters>,
+        started_at: Timestamp,
         lifeline: Lifeline,
     ) -> Self {
         let leadership = dependencies.log.leadership();
-        Self { dependencies, counters, leadership, epoch: 0, running_wheel: None, _lifeline: lifeline }
+        Self {
+            dependencies,
+            counters,
+            leadership,
+            started_at,
+            epoch: 0,
+            running_wheel: None,
+            _lifeline: lifeline,
+        }
     }
 
     fn leads(&self, term: u64) -> bool {
@@ -126,7 +137,7 @@ impl WheelActor {
     fn begin(&mut self, term: u64, ctx: &mut Context<Self>) {
         self.stop(ctx);
         let epoch = self.epoch;
-        let filled = fill(self.dependencies.clone(), self.leadership.clone(), term);
+        let filled = fill(self.dependencies.clone(), self.leadership.clone(), term, self.started_at);
         ctx.spawn(wrap_future(filled).map(move |filled, actor: &mut Self, ctx| {
             if let Some(filled) = filled
                 && actor.epoch == epoch

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
+use escapement_domain::identifier::NodeId;
 use escapement_domain::notification::NotificationRequest;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::replica::Replica;
+use escapement_domain::replica::placement::Condition;
 use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::Timestamp;
 use tokio::sync::{mpsc, watch};
 
 use super::WheelDependencies;
@@ -24,6 +27,9 @@ const FILL_BATCH: usize = 128;
 /// Delay before retrying a failed read barrier.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
+/// How long it takes to notice that a lease has expired, and to record that.
+const LEASE_SWEEP_MARGIN: Duration = Duration::from_millis(500);
+
 /// A filled wheel, and the stream of entries applied since.
 pub(super) struct Filled {
     pub(super) timers: Timers,
@@ -38,6 +44,7 @@ pub(super) async fn fill(
     dependencies: WheelDependencies,
     leadership: watch::Receiver<Leadership>,
     term: u64,
+    started_at: Timestamp,
 ) -> Option<Filled> {
     let leads = || {
         let present = *leadership.borrow();
@@ -54,6 +61,9 @@ pub(super) async fn fill(
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
+    let own = leadership.borrow().leader;
+    await_crashed_workers(&dependencies, own, started_at).await;
+
     let ((tasks, waiting), records) = dependencies.machine.subscribe(|replica, _| {
         let open = replica.executions().values();
         let waiting: Vec<_> = open.filter(|open| open.waits().next().is_some()).cloned().collect();
@@ -80,6 +90,29 @@ pub(super) async fn fill(
         timers.arm_waits(&execution, true);
     }
     Some(Filled { timers, pauses, expiries, records })
+}
+
+/// Waits for the workers that a crash of the cluster has left in the state to be replaced or lost.
+///
+/// A missed occurrence that went to one of them would count as begun, and a program would end as lost without having run. The
+/// sign of such a crash is that nobody has removed the worker of this node's previous process.
+async fn await_crashed_workers(dependencies: &WheelDependencies, own: Option<NodeId>, started_at: Timestamp) {
+    let WheelDependencies { machine, clock, .. } = dependencies;
+    let ready = || {
+        machine.read(|replica| {
+            let ready = replica.workers().iter().filter(|(_, worker)| worker.condition == Condition::Ready);
+            Vec::from_iter(ready.map(|(key, _)| *key).filter(|(_, it)| it.began_at() < started_at))
+        })
+    };
+    if !ready().iter().any(|(node, _)| Some(*node) == own) {
+        return;
+    }
+
+    // A worker that is still ready after a whole lease has renewed it.
+    let until = clock.monotonic() + Duration::from(machine.read(Replica::node_lease)) + LEASE_SWEEP_MARGIN;
+    while !ready().is_empty() && clock.monotonic() < until {
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
 }
 
 /// A cluster that is held fires nothing, but must send the notification that says so.

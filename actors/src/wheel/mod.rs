@@ -85,8 +85,9 @@ impl WheelHandle {
     pub fn start(dependencies: WheelDependencies) -> Self {
         let counters = Arc::new(WheelCounters::default());
         let shared = counters.clone();
+        let started_at = dependencies.clock.now();
         let actor = Supervised::start("wheel", move |lifeline| {
-            WheelActor::new(dependencies.clone(), shared.clone(), lifeline)
+            WheelActor::new(dependencies.clone(), shared.clone(), started_at, lifeline)
         });
         Self { counters, _actor: actor }
     }

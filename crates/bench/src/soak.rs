@@ -142,6 +142,7 @@ pub(crate) async fn measure(
 fn task(number: u64, first: Timestamp, rate: u64, seconds: u64, url: &str) -> Value {
     let mut task = every_second(number, first, rate, seconds);
     task["name"] = format!("bench soak {number}").into();
+    task["delivery"] = "at_least_once".into();
     match number % 50 {
         0 => task["action"] = json!({ "type": "process", "program": PROGRAM, "args": ["0"] }),
         25 => {

@@ -154,6 +154,10 @@ impl<'a> Section<'a> {
         let task = with_defaults(&self.task_with(field, None));
         let value = task.pointer(&format!("{}/{field}", self.pointer)).filter(|value| !value.is_null());
         match (value, text.split_once(" Default: ")) {
+            // This task shows only one case of a default that depends on other fields.
+            (Some(_), Some((text, default))) if default.contains("otherwise") => {
+                (default.trim_end_matches('.').into(), text.into())
+            }
             (Some(value), _) => (code(value), text.replace(&format!(" Default: {}.", code(value)), "")),
             // Only the description knows what the absence of a value means.
             (None, Some((text, default))) => (default.trim_end_matches('.').into(), text.into()),

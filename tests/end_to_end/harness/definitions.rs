@@ -52,6 +52,11 @@ pub(crate) fn script(name: &str, trigger: &Value, script: &str) -> Value {
             "action": { "type": "process", "program": "/bin/sh", "args": ["-c", script, "sh"] } })
 }
 
+/// As [`script`], for a task whose interrupted attempts start again.
+pub(crate) fn repeatable_script(name: &str, trigger: &Value, line: &str) -> Value {
+    with(script(name, trigger, line), json!({ "delivery": "at_least_once" }))
+}
+
 /// A task whose first step leaves this many MiB in its workspace, and whose second step fails.
 pub(crate) fn failing_in_workspace(name: &str, mib: u32) -> Value {
     let step = |name, line: &str| {

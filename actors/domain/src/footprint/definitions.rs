@@ -85,7 +85,7 @@ footprint! {
     }
     StepExtension, 120 {
         heap: description, expression, exclude, rollout, wait, poll;
-        flat: is_join, allows_failure, workspace, split, is_whole_task, reads_commit;
+        flat: is_join, allows_failure, workspace, split, delivery, is_whole_task, reads_commit;
     }
     ActionExtension, 304 {
         heap: script, inherited, workspace, uses, path, checkout;

@@ -261,7 +261,7 @@ impl Definition {
 
     /// The name of the only step of a task that runs on each host.
     pub const HOSTS_STEP: &'static str = "hosts";
-    /// How long an attempt may take by default.
+    /// How long an attempt may take by default, unless it runs a program.
     pub const TIMEOUT: Span = Span::minutes(5);
     /// The priority by default.
     pub const PRIORITY: u8 = 5;

@@ -269,6 +269,7 @@ impl Step {
                 split: _,
                 wait,
                 poll: _,
+                delivery: _,
                 is_whole_task: _,
                 reads_commit: _,
                 rollout: _,

@@ -331,7 +331,7 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         max_losses,
         circuit_breaker: workflow.circuit_breaker.filter(|_| step.poll().is_none()),
         execution_timeout: step.poll().map(|poll| poll.within).or(step.wait().and_then(Wait::within)),
-        delivery: workflow.delivery,
+        delivery: step.extension.delivery.unwrap_or(workflow.delivery),
         priority: workflow.priority,
         resources: step.resources.clone(),
         author: workflow.author.clone(),

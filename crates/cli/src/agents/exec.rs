@@ -46,7 +46,7 @@ const EXAMPLES: &str = "Examples:
   escapement exec --on-each role=web -- sh -c uptime
   escapement exec --on db-1 -- /usr/local/bin/backup --full
   escapement exec --on-each role=web --script check.sh --user deploy
-  escapement exec --on-each role=web --batch 1,25% --stop-after-failures 1 -- /usr/local/bin/patch
+  escapement exec --on-each role=web --batch 1,25% -- /usr/local/bin/patch
 
 Each host's allow list decides whether the program runs. A name without a path means the program of that name that the hosts allow, or else the one in /usr/bin. Standard input is not passed on, so input that is piped to it is refused. The command starts at most once on a host. Ctrl-C cancels it. The exit status is 0 only if it succeeded on every host.";
 
@@ -59,14 +59,14 @@ pub(crate) struct ExecCommand {
     /// Sizes of consecutive batches of hosts, such as 1,25%; the last size repeats
     #[arg(long, value_name = "SIZES", value_delimiter = ',', requires = "on_each", conflicts_with = "on")]
     batch: Vec<String>,
-    /// Start no further host after this many have failed
+    /// Start no further host after this many have failed [default: 1 with --batch]
     #[arg(long, value_name = "NUMBER", requires = "on_each", conflicts_with = "on")]
     stop_after_failures: Option<u32>,
     /// Wait this long for a host that is offline or busy [default: an offline host fails at once, a busy one after
     /// 1m]
     #[arg(long, value_name = "DURATION")]
     wait: Option<String>,
-    /// Time limit on each host [default: 5m]
+    /// Time limit on each host [default: 6h]
     #[arg(long, value_name = "DURATION")]
     timeout: Option<String>,
     /// A label of the temporary task, for an API key that is limited to labels; can be repeated

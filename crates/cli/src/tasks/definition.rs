@@ -9,7 +9,7 @@ use clap::Args;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::zone::Zone;
-use escapement_documents::tasks::SCRIPT_FIELDS;
+use escapement_documents::tasks::{SCRIPT_FIELDS, defaults, minimal_fields};
 use escapement_domain::timestamp::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -570,6 +570,28 @@ impl DefinitionOptions {
         let mut task: Fields = serde_json::from_str(task).map_err(Failure::stopped)?;
         name.iter().for_each(|name| task.set("name", name));
         self.put_into(&mut task, client).await?;
+        text_of(&task)
+    }
+
+    /// Leaves out the `timeout` and `delivery` that were only the defaults of a stored task's former action or retry policy.
+    ///
+    /// # Errors
+    /// [`Failure`] if a text is not a JSON object.
+    pub(crate) fn without_former_defaults(&self, stored: &str, changed: String) -> Result<String, Failure> {
+        let stored: Value = serde_json::from_str(stored).map_err(Failure::stopped)?;
+        let mut task: Fields = serde_json::from_str(&changed).map_err(Failure::stopped)?;
+        let has_same_action = task.kind("action").as_deref() == stored["action"]["type"].as_str();
+        if has_same_action && self.retry.is_none() && self.max_losses.is_none() {
+            return Ok(changed);
+        }
+
+        let chosen = minimal_fields(&stored, &defaults());
+        if !chosen.contains_key("timeout") && self.timeout.is_none() {
+            task.0.remove("timeout");
+        }
+        if !chosen.contains_key("delivery") {
+            task.0.remove("delivery");
+        }
         text_of(&task)
     }
 }

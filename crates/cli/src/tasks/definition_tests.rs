@@ -178,3 +178,16 @@ fn a_variable_is_changed_where_it_is_defined() {
     assert_eq!(env(program, &["--url", "u", "--unset-env", "A"]).expect("accepted"), json!([{}, null]));
     assert!(env(steps, &["--unset-env", "B"]).is_err());
 }
+
+#[test]
+fn a_default_follows_a_new_retry_policy_and_a_chosen_value_stays() {
+    let stored = |timeout: &str| {
+        json!({ "action": { "type": "process" }, "timeout": timeout, "delivery": "at_most_once" }).to_string()
+    };
+    let sent = |options: &[&str], task: String| {
+        parsed(options).without_former_defaults(&task, task.clone()).expect("JSON")
+    };
+    assert_eq!(sent(&["--retry", "3"], stored("6h")), r#"{"action":{"type":"process"}}"#);
+    assert_eq!(sent(&["--retry", "3"], stored("5m")), r#"{"action":{"type":"process"},"timeout":"5m"}"#);
+    assert_eq!(sent(&["--description", "new"], stored("6h")), stored("6h"));
+}

@@ -158,7 +158,7 @@ tasks:
   labels: {demo: "true", team: ops}
   kind: maintenance
   trigger: {type: manual}
-  hosts: {match: {demo: "true"}, run: each, batch: [1], stop_after_failures: 1}
+  hosts: {match: {demo: "true"}, run: each, batch: [1]}
   action:
     type: process
     env: {HOST: "{{matrix.host}}"}

@@ -1,7 +1,5 @@
 //! `--on` and `--on-each`, which choose the hosts of a task or of a one-off command.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_domain::agent::HostSelector;
@@ -78,7 +76,10 @@ impl HostOptions {
         });
         let labels: Map<String, Value> =
             selector.labels.iter().map(|(name, value)| (name.to_string(), json!(&**value))).collect_tree();
-        let names: BTreeSet<&str> = selector.names.iter().map(|name| &**name).collect();
+        // The node refuses batches whose names are written in another order than it would take them in.
+        let mut unlisted = selector.names.clone();
+        let names =
+            Vec::from_iter(self.on.iter().chain(&self.on_each).filter(|term| unlisted.remove(term.as_str())));
         let mut hosts = Value::Object(present);
         hosts["match"] = labels.into();
         hosts["names"] = json!(Some(names).filter(|names| !names.is_empty()));
@@ -104,7 +105,7 @@ mod tests {
     #[test]
     fn labels_and_names_are_told_apart() {
         let found = hosts(&["--on-each", "role=web,web-2", "--on-each", "web-1"], json!({}));
-        let expected = json!({ "match": { "role": "web" }, "names": ["web-1", "web-2"], "run": "each" });
+        let expected = json!({ "match": { "role": "web" }, "names": ["web-2", "web-1"], "run": "each" });
         assert_eq!(found.expect("accepted"), Some(expected));
         let all = json!({ "match": {}, "names": null, "run": "one" });
         assert_eq!(hosts(&["--on", "*"], json!({})).expect("accepted"), Some(all));

@@ -350,7 +350,10 @@ async fn update(
             (read.body, version)
         }
     };
-    let changed = definition.changed_task(&text, None, client).await?;
+    let mut changed = definition.changed_task(&text, None, client).await?;
+    if file.is_none() {
+        changed = definition.without_former_defaults(&text, changed)?;
+    }
     file.iter_mut().for_each(|file| file.set_sent(&changed));
     let mut request = Request::put(task.path(&[])).with_fresh_key()?.body(changed);
     if let Some(version) = if_version.or(read_version) {

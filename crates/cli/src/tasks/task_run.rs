@@ -182,9 +182,6 @@ impl RunOptions {
     ) -> Result<(), Failure> {
         note_options(started, screen)?;
         let execution: Execution = started.parse()?;
-        if !self.on.is_empty() {
-            warn_of_other_hosts(&execution.task_id, client).await;
-        }
         if let Some(date) = &self.date {
             warn_of_coming(&execution.task_id, date, client).await;
         }
@@ -355,26 +352,6 @@ async fn warn_of_coming(task: &str, date: &str, client: &Client) {
         note(&visible(&format!(
             "warning: the task is still due for {date}, at {scheduled_at}, and will run for that date again"
         )));
-    }
-}
-
-/// Names the steps that may run on hosts which `--on` left out. A caller who may only start the task gets no warning.
-async fn warn_of_other_hosts(task: &str, client: &Client) {
-    let Ok(task) = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", task])).await else {
-        return;
-    };
-    for section in ["steps", "finally"] {
-        let Some(steps) = task.definition.action[section].as_object() else { continue };
-        for (name, step) in steps {
-            let name = visible(name);
-            if step["hosts"]["run"] == "each" {
-                note(&format!(
-                    "warning: --on does not narrow the step `{name}`, which runs on each of its own hosts"
-                ));
-            } else if !step["call"].is_null() {
-                note(&format!("warning: --on does not narrow the task that the step `{name}` calls"));
-            }
-        }
     }
 }
 

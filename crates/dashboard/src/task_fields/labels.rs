@@ -237,7 +237,7 @@ const TRIGGER_OPTIONS: &[Label] = &[
 
 const FAILURE: &[Label] = &[
     label("retry.max_attempts", "Attempts", "Default: 1"),
-    label("timeout", "Attempt timeout", "Default: `5m`"),
+    label("timeout", "Attempt timeout", "Default: `6h` for a program, otherwise `5m`"),
     label("deadline", "Deadline", "Optional, such as `09:00` or `2h`"),
     label("notify", "Notifications", "Separated by commas").with(Words),
 ];
@@ -262,7 +262,8 @@ const RETRY: &[Label] = &[
 ];
 
 const FAILURE_OPTIONS: &[Label] = &[
-    label("delivery", "If a worker is lost, run", ""),
+    label("delivery", "If a worker is lost, run", "Default: at most once for a program with one attempt")
+        .with(Control::Choice(" at_least_once at_most_once")),
     label("execution_timeout", "Execution timeout", "For all attempts together"),
     label("queue_timeout", "Queue timeout", "The longest wait for a worker, or a monitor's grace period"),
     label("lost_after", "Lost after", "Time without contact. Default on hosts: `10m`"),
@@ -299,9 +300,9 @@ const HOSTS: &[Label] = &[
     label("hosts.names", "Host names", "Separated by commas. Default: any").with(Words),
     label("hosts.match", "Host labels", "One `name=value` per line"),
     label("hosts.run", "Matching hosts to run on", ""),
-    label("hosts.order", "Order", "`by_host` takes a batch through all steps before the next"),
+    label("hosts.order", "Order", "By default, a batch goes through all steps before the next"),
     label("hosts.batch", "Batches", "Such as `1, 25%`. Default: all at once").with(Sizes),
-    label("hosts.stop_after_failures", "Stop after failed hosts", ""),
+    label("hosts.stop_after_failures", "Stop after failed hosts", "Default: 1 with batches"),
     label("hosts.if_offline", "If a host is offline", ""),
     label("hosts.wait", "Wait for a host", "Such as `1h`"),
 ];
@@ -352,6 +353,7 @@ const STEP_OPTIONS: &[Label] = &[
     label("split", "Shards", "`escapement tests split` prints the tests of each"),
     label("max_parallel", "Parallel matrix items", "Default: 1000"),
     label("timeout", "Step timeout", "Default: that of the task"),
+    label("delivery", "If a worker is lost, run", "Default: as the task does"),
     label("resources", "Shares of pools", "One `pool: 1` per line"),
     label("retry.max_attempts", "Step attempts", "With no retry field set, those of the task apply"),
 ];

@@ -57,9 +57,9 @@ fn every_label_has_a_field_and_every_choice_begins_with_its_default() {
         if let (control::Control::Choice(words), Some(default)) =
             (field.control, defaults.pointer(&field.pointer()))
         {
-            // The default of `overlap` depends on the trigger, so its control begins with no value.
-            let expected = if field.path == "overlap" { Some("") } else { default.as_str() };
-            assert_eq!(words.split(' ').next(), expected, "{}", field.path);
+            // The empty choice leaves a default that depends on other fields to the compiler.
+            let first = words.split(' ').next();
+            assert!(first == default.as_str() || first == Some(""), "{}", field.path);
             count += 1;
         }
     }

@@ -30,12 +30,7 @@ pub fn hint(task: &Value, pointer: &str) -> Option<String> {
         (["hosts"], Value::String(_) | Value::Array(_)) => {
             "write `hosts: {names: [web-1]}` or `hosts: {match: {role: web}}`"
         }
-        (["serial" | "max_fail_percentage"], _) => {
-            "write `hosts: {run: each, order: by_host, batch: 1, stop_after_failures: 1}`"
-        }
-        (["delivery"], _) if pointer != "/delivery" => {
-            "`delivery` applies to a whole task; to protect one step, make it a task with `delivery`, and `call` that"
-        }
+        (["serial" | "max_fail_percentage"], _) => "write `hosts: {run: each, batch: 1}`",
         (["retries"], _) => "`retry` counts the first attempt too, so two retries are `retry: 3`",
         (["timeout"], Value::Number(_)) => "add a unit, such as `90s` or `10m`",
         _ => return None,

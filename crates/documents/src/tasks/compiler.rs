@@ -1,7 +1,7 @@
 //! The passes that turn a task's document into its definition.
 //!
 //! 1. Read each field, in its long or its short form. An invalid field is left out, or replaced with a placeholder.
-//! 2. Give the task's `env` and `workspace` to its actions.
+//! 2. Fill in the defaults that depend on other fields, and give the task's `env` and `workspace` to its actions.
 //! 3. Expand the short forms of references, and the escapes of braces that are text.
 //! 4. Resolve names, and check the fields against each other.
 //!
@@ -17,10 +17,10 @@ use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 
 use super::action::is_placeholder;
 use super::{
-    Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, dates, hosts,
-    http_call, inputs, literal_braces, mistakes, monitors, no_occurrence_error, offline, parameter_kinds,
-    parameters, predecessors, rates, references, script_checks, step_references, task_env, trigger_settings,
-    trigger_values, waiting, watermarks, workspace, written_pointer,
+    Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, attempt_defaults,
+    dates, hosts, http_call, inputs, literal_braces, mistakes, monitors, no_occurrence_error, offline,
+    parameter_kinds, parameters, predecessors, rates, references, script_checks, step_references, task_env,
+    trigger_settings, trigger_values, waiting, watermarks, workspace, written_pointer,
 };
 
 /// The result of all passes.
@@ -125,6 +125,8 @@ fn distribute(
     let env = body.env.take();
     let shared = body.workspace.take();
     let mut definition = body.into_definition();
+    attempt_defaults::fill(&mut definition, task);
+    hosts::fill_order(&mut definition);
     trigger_values::store_filters(&mut definition);
     dates::read(&mut definition, task, context.now, errors);
 

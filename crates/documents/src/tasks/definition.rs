@@ -91,7 +91,8 @@ request_body! {
         /// How long the task's agent keeps to the schedule without the cluster, from `1m` to `31d`. `hosts.names`
         /// must name exactly that agent. Default: it starts nothing without the cluster.
         offline: Option<Span> as Option<String> = optional(read::span(OFFLINE_RANGE)),
-        /// How long one attempt may take, at most `7d`. Default: `5m`, or the grace period of a monitor.
+        /// How long one attempt may take, at most `7d`. Default: `6h` for a script, program or container, the grace period for a
+        /// monitor, and otherwise `5m`.
         timeout: Span as String = optional(read::span(Span(1)..=TIMEOUT_MAX)) or Definition::TIMEOUT,
         /// How long an execution may take in total, from its fire to its end. Default: unlimited.
         execution_timeout: Option<Span> as Option<String> = optional(read::span(Span(1)..=SPAN_MAX)),
@@ -116,8 +117,8 @@ request_body! {
             let default = super::overlap::default(trigger.as_ref(), misfire.as_ref().map(|it| it.policy));
             Some(fields.read("overlap", errors, Field::word).unwrap_or(default))
         }),
-        /// What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
-        /// `at_least_once`.
+        /// What happens to an attempt whose worker is lost or whose outcome is unknown. Default: for a script, program or
+        /// container without `retry`, `at_most_once`, otherwise `at_least_once`.
         delivery: domain::Delivery as Delivery = optional(Field::word) or domain::Delivery::default(),
         /// From 0 (lowest) to 9. Default: `5`.
         #[schema(minimum = 0, maximum = 9)]
@@ -173,6 +174,7 @@ impl TaskDefinition {
     /// Builds the document for a definition and its state.
     pub fn of(mut definition: Definition, state: Phase) -> Self {
         references::shorten(&mut definition);
+        let order = hosts::order_of(&definition);
         Self {
             env: task_env::of(&definition),
             timeout: super::monitors::shown_timeout(&definition),
@@ -185,7 +187,7 @@ impl TaskDefinition {
             title: definition.title,
             action: definition.action,
             inputs: definition.inputs,
-            hosts: definition.hosts.map(|it| hosts::with_order(it, definition.extension.host_order)),
+            hosts: definition.hosts.map(|it| hosts::with_order(it, order)),
             lost_after: definition.lost_after,
             offline: definition.offline,
             delete_after: definition.delete_after,

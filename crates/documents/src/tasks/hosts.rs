@@ -12,9 +12,8 @@ use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
 use escapement_domain::words::Words as _;
-use escapement_domain::workflow::When;
-use escapement_domain::workflow::{HostOrder, Step};
-use escapement_formats::json::{Encode, Field, ValidationErrors, read, shown};
+use escapement_domain::workflow::{HostOrder, Step, When};
+use escapement_formats::json::{Encode, Field, ValidationErrors, read};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -32,6 +31,8 @@ pub(super) const HOST_AXIS: &str = "host";
 const ORDER_KEY: &str = "";
 /// Maximum number of batch sizes.
 const BATCH_SIZES_MAX: usize = 32;
+/// A `stop_after_failures` that stops no run, because none has more hosts.
+const NO_FAILURE_LIMIT: u32 = MATRIX_ITEMS_MAX as u32;
 const ACTIONS_ALLOWED: &str = "an action of type `http`, `process` or `container`";
 
 /// The hosts that run an action. Without `match` and `names`, every agent matches.
@@ -41,21 +42,21 @@ pub(crate) struct TaskHosts {
     #[serde(rename = "match", default)]
     #[schema(example = json!({ "role": "web" }))]
     labels: BTreeMap<String, String>,
-    /// The names that a host may have. A node is named `node-ID`. Default: any.
+    /// The names that a host may have. A node is named `node-ID`. With `batch`, they must be sorted. Default: any.
     #[schema(min_items = 1)]
     names: Option<Vec<String>>,
     /// Whether the least busy matching host runs the action, or each of them. Default: `one`.
     #[schema(required = false)]
     run: RunOn,
     /// For a task with `run: each`: whether all hosts finish a step before the next step begins (`by_step`), or a batch finishes
-    /// all steps before the next batch begins (`by_host`). Default: `by_step`.
+    /// all steps before the next batch begins (`by_host`). Default: with `batch` and steps, `by_host`, otherwise `by_step`.
     #[serde(skip_serializing_if = "Option::is_none")]
     order: Option<super::enums::HostOrder>,
     /// With `run: each`, the sizes of consecutive batches, as numbers of hosts or percentages such as `25%`. The
     /// last size repeats. Default: all hosts at once.
     #[schema(value_type = Option<Vec<serde_json::Value>>, example = json!([1, "25%"]))]
     batch: Option<Vec<Value>>,
-    /// With `run: each`, no further host starts after this many have failed.
+    /// With `run: each`, no further host starts after this many have failed. Default: `1` with `batch`, otherwise no limit.
     #[schema(minimum = 1)]
     stop_after_failures: Option<u32>,
     /// What happens when the host is offline, drained or unknown. Default: `wait`.
@@ -79,7 +80,10 @@ impl From<&Hosts> for TaskHosts {
             run: RunOn(hosts.run),
             order: None,
             batch: (!hosts.batch.is_empty()).then(|| hosts.batch.iter().map(size).collect()),
-            stop_after_failures: hosts.stop_after_failures,
+            // Batches that were stored without a limit must not get the default when the document is saved again.
+            stop_after_failures: hosts
+                .stop_after_failures
+                .or((!hosts.batch.is_empty()).then_some(NO_FAILURE_LIMIT)),
             if_offline: IfOffline(hosts.if_offline),
             wait: hosts.wait.map(|wait| wait.to_string()),
         }
@@ -106,6 +110,24 @@ pub(super) fn take_order(hosts: &mut Hosts) -> Option<HostOrder> {
     [HostOrder::ByStep, HostOrder::ByHost].into_iter().find(|order| *order.word() == *name)
 }
 
+/// Whether a workflow goes host by host unless it has an `order`.
+fn is_batched_workflow(definition: &Definition) -> bool {
+    definition.hosts.as_ref().is_some_and(|hosts| !hosts.batch.is_empty())
+        && !definition.action.steps().is_empty()
+}
+
+/// Writes the default order into a definition.
+pub(super) fn fill_order(definition: &mut Definition) {
+    if definition.extension.host_order.is_none() && is_batched_workflow(definition) {
+        definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
+    }
+}
+
+/// The order for a document. A definition that was stored without one goes step by step, whatever the default is.
+pub(super) fn order_of(definition: &Definition) -> Option<HostOrder> {
+    definition.extension.host_order.or(is_batched_workflow(definition).then_some(HostOrder::ByStep))
+}
+
 /// The context for the action of a task or a step. If it has `hosts`, they decide on programs and users.
 pub(super) fn context_of<'a>(owner: &Field<'_>, context: &ValidationContext<'a>) -> ValidationContext<'a> {
     let programs = if owner.has("hosts") { &ProgramsOffered::ByHosts } else { context.programs };
@@ -128,8 +150,9 @@ pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> 
     let labels = fields.read("match", errors, labels).unwrap_or_default();
     let labels = labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect_tree();
     let names = fields.read("names", errors, names).unwrap_or_default();
-    let hosts = Hosts {
-        selector: HostSelector { labels, names },
+    let is_sorted = names.is_sorted();
+    let mut hosts = Hosts {
+        selector: HostSelector { labels, names: names.into_iter().collect() },
         run: fields.read("run", errors, Field::word).unwrap_or_default(),
         batch: fields.read("batch", errors, batch).unwrap_or_default(),
         stop_after_failures: fields.read("stop_after_failures", errors, read::integer(1..=u32::MAX)),
@@ -149,20 +172,33 @@ pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> 
     if hosts.wait.is_some() && hosts.if_offline != domain::IfOffline::Wait {
         errors.add(field.pointer_to("wait"), "`wait` is only allowed with `if_offline: wait`");
     }
+    if !hosts.batch.is_empty() {
+        hosts.stop_after_failures.get_or_insert(1);
+        if let Some(first) = hosts.selector.names.first().filter(|_| !is_sorted) {
+            let detail = format!(
+                "batches take the hosts in alphabetical order, beginning with `{first}`; sort the list, or start with other \
+                 hosts by `task run --on`"
+            );
+            errors.add(field.pointer_to("names"), detail);
+        }
+    }
     (errors.len() == before).then(|| with_order(Box::new(hosts), order))
 }
 
-fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeSet<Arc<str>>> {
+/// The names in the order in which they are written.
+fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<str>>> {
     let elements = field.elements_up_to(MATRIX_ITEMS_MAX, "hosts", errors)?;
     if elements.is_empty() {
         // A generated list that turns out empty must not select every agent.
         errors.add(&field.pointer, "at least one name is required; leave `names` out to allow any");
     }
     let allowed = format!(" of {NAMES_ALLOWED}");
-    let mut names = BTreeSet::new();
+    let mut names = Vec::new();
+    let mut seen = BTreeSet::new();
     for element in elements {
         let Some(name) = element.text(1..=AGENT_NAME_BYTES_MAX, is_name, &allowed, errors) else { continue };
-        if !names.insert(name.as_str().into()) {
+        names.push(name.as_str().into());
+        if !seen.insert(name.clone()) {
             errors.add(&element.pointer, format!("`{name}` is listed twice"));
         }
     }
@@ -222,8 +258,13 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         );
         errors.add(format!("{}/hosts/names", task.pointer), detail);
     }
+    if definition.is_rollout() && !is_batched_workflow(definition) {
+        let detail = "without `batch`, all hosts would go through the steps at once; set `batch: 1`, or `batch: 100%` if that is meant";
+        errors.add(format!("{}/hosts/order", task.pointer), detail);
+    }
     for (place, step) in placed_steps(task, steps) {
         check_step(step, definition, &place, errors);
+        check_step_by_step(step, definition, &place, errors);
     }
 }
 
@@ -237,7 +278,10 @@ fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut Va
     }
     // `max_parallel` without a matrix has been refused already.
     if let Some((field, detail)) = conflict_with_rollout(step, definition) {
-        errors.add(format!("{place}/{field}"), format!("with `order: by_host`, {detail}"));
+        errors.add(
+            format!("{place}/{field}"),
+            format!("in a rollout, {detail}, or set `order: by_step` in the task's `hosts`"),
+        );
     } else if hosts.is_some_and(Hosts::is_each) && !step.matrix.is_empty() {
         let detail = "a step that runs on each host cannot have `matrix` or `max_parallel`; use `hosts.batch`, \
                       or give the step `hosts` with `run: one`";
@@ -283,62 +327,36 @@ fn conflict_with_rollout(step: &Step, definition: &Definition) -> Option<(&'stat
     })
 }
 
-/// Warns that a drain, an upgrade and an enable could leave all hosts drained.
-pub(super) fn order_warning(definition: &Definition) -> Option<String> {
-    let is_batched = |hosts: &Hosts| !hosts.batch.is_empty();
-    if let Some(hosts) = definition.hosts.as_deref().filter(|_| definition.is_rollout()) {
-        let detail = match hosts.stop_after_failures {
-            _ if !is_batched(hosts) => {
-                "without `batch`, all hosts go through the steps at once; set `batch: [1]`, or `[\"100%\"]` to keep this"
-            }
-            None if hosts.batch != [BatchSize::Percent(100)] => {
-                "without `stop_after_failures`, a step that always fails is tried on every host"
-            }
-            _ => return None,
-        };
-        return Some(format!("/hosts: {detail}"));
+/// Refuses a step that seems to follow each host on its own, although all of its hosts finish the earlier steps first.
+fn check_step_by_step(step: &Step, definition: &Definition, place: &str, errors: &mut ValidationErrors) {
+    let each_host = |step| definition.hosts_of(step).filter(|hosts| hosts.is_each());
+    let Some(hosts) = each_host(step).filter(|_| !definition.is_rollout()) else { return };
+    let earlier = definition.action.steps().iter().take_while(|other| other.name != step.name);
+    let on_same_hosts =
+        earlier.filter(|other| each_host(other).is_some_and(|it| it.selector == hosts.selector));
+    let is_batched = |step| each_host(step).is_some_and(|hosts| !hosts.batch.is_empty());
+    let is_watched =
+        |other: &Step| if step.is_finally { !other.is_finally } else { step.needs.contains(&other.name) };
+
+    if step.when == When::Failed
+        && let Some(Step { name, .. }) = on_same_hosts.clone().find(|other| is_watched(other))
+    {
+        let detail = format!(
+            "after `{name}` has failed on one host, this step would run on all of them; to run it only where a step has failed, \
+             give the task `hosts` with a `batch` such as `1` or `100%`, and no `order`; to run it everywhere, write \
+             `when: always` and `if: steps.{name}.status != 'succeeded'`"
+        );
+        errors.add(format!("{place}/when"), detail);
+    } else if definition.extension.host_order.is_none()
+        && is_batched(step)
+        && let Some(Step { name, .. }) = on_same_hosts.clone().find(|other| is_batched(other))
+    {
+        let detail = format!(
+            "all hosts would finish `{name}` before any begins this step; move `hosts` to the task, which then takes each batch \
+             through all steps unless it has `order: by_step`"
+        );
+        errors.add(format!("{place}/hosts/batch"), detail);
     }
-
-    let steps =
-        definition.action.steps().iter().filter(|step| step.approval().is_none() && step.wait().is_none());
-    let batched =
-        steps.filter(|step| step.hosts.iter().chain(&definition.hosts).any(|hosts| is_batched(hosts)));
-    (definition.extension.host_order.is_none() && batched.count() > 1).then(|| {
-        "/hosts: `batch` counts for each step, so all hosts finish one step before any begins the next; in the task's `hosts`, set \
-         `order: by_host` to take a batch through all steps, or `order: by_step` to keep this"
-            .to_owned()
-    })
-}
-
-/// Warns of the steps that would undo a change on all hosts, because it has failed on one.
-pub(super) fn handler_warnings(definition: &Definition) -> Vec<String> {
-    let is_everywhere = |step: &&Step| {
-        step.when == When::Failed
-            && !definition.is_rollout()
-            && definition.hosts_of(step).is_some_and(Hosts::is_each)
-    };
-    let warning = |step: &Step| {
-        format!(
-            "/action/steps/{0}/when: after a failure on one host, `{0}` runs on all of them; to run it only where a step has \
-             failed, set `order: by_host` in the task's `hosts`",
-            step.name
-        )
-    };
-    definition.action.steps().iter().filter(is_everywhere).map(warning).collect()
-}
-
-/// Warns of a list of names that suggests another order than that of its batches. `hosts` is the field as it was written.
-pub(super) fn names_warning(hosts: &Value) -> Option<String> {
-    let mut names = Vec::from_iter(hosts["names"].as_array()?.iter().filter_map(Value::as_str));
-    if hosts["run"] != "each" || hosts["batch"].is_null() || names.is_sorted() {
-        return None;
-    }
-    names.sort_unstable();
-    Some(format!(
-        "batches take the hosts in alphabetical order, beginning with `{}`, and not in the order of this list; sort the list, or \
-         give the first hosts a task or a step of their own",
-        shown(names.first()?)
-    ))
 }
 
 /// A callback goes to the cluster, so it could not end an attempt that a host supervises.
@@ -362,6 +380,10 @@ fn check_completion(
 /// Removes default values from the document of `hosts`.
 pub(super) fn shorten(hosts: &mut Value) {
     let Some(fields) = hosts.as_object_mut() else { return };
-    let default_values = json!({ "match": {}, "run": "one", "if_offline": "wait" });
+    let mut default_values = json!({ "match": {}, "run": "one", "if_offline": "wait" });
+    if fields.get("batch").is_some_and(Value::is_array) {
+        default_values["order"] = "by_host".into();
+        default_values["stop_after_failures"] = 1.into();
+    }
     fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
 }

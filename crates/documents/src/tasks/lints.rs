@@ -18,9 +18,6 @@ macro_rules! lints {
 lints! {
     Calendar = "calendar", true;
     Deadline = "deadline", true;
-    FailureHandler = "failure-handler", false;
-    HostNames = "host-names", false;
-    HostOrder = "host-order", true;
     Hosts = "hosts", true;
     IgnoredFailure = "ignored-failure", true;
     Join = "join", false;

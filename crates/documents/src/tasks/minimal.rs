@@ -7,7 +7,7 @@ use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Approval, Step, StepWork};
 use serde_json::{Map, Value, json};
 
-use super::{READ_ONLY, TaskDefinition, hosts, monitors, reusable, step_order};
+use super::{READ_ONLY, TaskDefinition, attempt_defaults, hosts, monitors, reusable, step_order};
 
 /// A task document with all default values.
 pub fn defaults() -> Value {
@@ -20,9 +20,17 @@ pub fn defaults() -> Value {
 /// Returns only the fields needed to recreate a task; `defaults` holds the default values.
 pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     let mut fields = task.as_object().cloned().unwrap_or_default();
+    if defaults.get("timeout").is_some() {
+        attempt_defaults::omit(&mut fields);
+        // The default of a monitor is its grace period.
+        if monitors::grace_in(task).is_some() {
+            fields.extend(task.get("timeout").map(|timeout| ("timeout".to_owned(), timeout.clone())));
+        }
+    }
     fields.retain(|name, value| {
         let default = match monitors::grace_in(task) {
             Some(grace) if name == "timeout" => Some(grace),
+            _ if name == "timeout" || name == "delivery" => None,
             _ => defaults.get(name),
         };
         let is_default = !["trigger", "action"].contains(&name.as_str()) && default == Some(value);

@@ -108,7 +108,10 @@ fn check_inputs(definition: &Definition, task: &Field<'_>, errors: &mut Validati
 
 fn check_retry(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let place = task.pointer_to("retry");
-    if definition.max_losses.is_some_and(|most| most > 1) && definition.delivery == Delivery::AtMostOnce {
+    let mut steps = definition.action.steps().iter();
+    let is_never_repeated = definition.delivery == Delivery::AtMostOnce
+        && steps.all(|step| step.extension.delivery != Some(Delivery::AtLeastOnce));
+    if definition.max_losses.is_some_and(|most| most > 1) && is_never_repeated {
         errors.add(
             format!("{place}/max_losses"),
             "an `at_most_once` execution ends with its first lost attempt; remove this, or set `delivery: at_least_once`",

@@ -7,6 +7,7 @@
 //! replicated state, such as which calendars exist.
 
 mod action;
+mod attempt_defaults;
 mod call;
 mod coincidence;
 mod compiler;
@@ -118,7 +119,7 @@ pub use self::{
     lints::{Lint, Warning, silenced_in},
     reusable::{is_file as is_step_file, new_step_versions},
     standard_steps::{StandardStep, standard_step, standard_steps},
-    warnings::{named_warnings, warnings_of_document},
+    warnings::named_warnings,
     without_cluster::{compile_without_cluster, errors_beside},
 };
 use escapement_executor::ProcessRules;

@@ -24,7 +24,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::call::{self, StepCall};
-use super::enums::StepWorkspace;
+use super::enums::{Delivery, StepWorkspace};
 use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
 use super::waiting::{self, StepPoll, StepWait};
@@ -78,6 +78,9 @@ pub(crate) struct WorkflowStep {
     timeout: Option<String>,
     /// How failed attempts are retried. Default: that of the task.
     retry: Option<Retry>,
+    /// What happens to an attempt whose worker is lost or whose outcome is unknown. Default: that of the task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delivery: Option<Delivery>,
     /// Shares of pools that the step, or each item of its matrix, holds while it runs.
     #[serde(default)]
     resources: BTreeMap<String, u32>,
@@ -187,6 +190,7 @@ impl From<domain::Step> for WorkflowStep {
             max_parallel: step.max_parallel,
             timeout: step.timeout.map(|timeout| timeout.to_string()),
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
+            delivery: step.extension.delivery.map(Delivery),
             resources: step.resources,
             hosts: step.hosts.as_deref().map(Into::into),
             workspace: Some(step.extension.workspace)
@@ -365,6 +369,7 @@ fn step(
     extension.is_join = written_when == Some(StepWhen::NoneFailed);
     extension.allows_failure = fields.read("allow_failure", errors, Field::boolean).unwrap_or(false);
     extension.expression = expression;
+    extension.delivery = fields.read("delivery", errors, Field::word);
     extension.split = split.and_then(|field| read::integer(1..=domain::split::SHARDS_MAX)(&field, errors));
     extension.workspace = fields.read("workspace", errors, Field::word).unwrap_or_default();
     // An invalid matrix has been reported.
@@ -539,6 +544,9 @@ fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut 
             field.pointer_to("when"),
             "the `when` of a `finally` step refers to the run; write `succeeded`",
         );
+    }
+    if step.extension.delivery.is_some() && (step.action().is_none() || step.wait().is_some()) {
+        errors.add(field.pointer_to("delivery"), "`delivery` requires a step with a script or an action");
     }
     let of_attempts = [
         ("timeout", step.timeout.is_some()),

@@ -1,5 +1,6 @@
 //! Validation errors, with their pointers and messages.
 
+mod attempt_defaults;
 mod compiler;
 mod containers;
 mod dates;

@@ -259,11 +259,12 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         return;
     }
     for (place, step) in placed_steps(task, definition.action.steps()) {
-        if step.poll().is_some() && definition.delivery == Delivery::AtMostOnce {
+        if step.poll().is_some()
+            && step.extension.delivery.unwrap_or(definition.delivery) == Delivery::AtMostOnce
+        {
             errors.add(
                 format!("{place}/poll"),
-                "`poll` repeats its action, which `delivery: at_most_once` forbids; move the steps that must not be repeated \
-                 into a task of their own, and `call` it",
+                "`poll` repeats its action, which `delivery: at_most_once` forbids; give this step `delivery: at_least_once`",
             );
         }
         if step.wait().is_some() && definition.is_rollout() {

@@ -9,9 +9,8 @@ use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::definition::Definition;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::shown;
-use serde_json::Value;
 
-use super::{Compiled, Lint, Warning, placed_actions, written};
+use super::{Compiled, Lint, Warning, placed_actions};
 
 /// The warnings about the texts of one definition.
 const TEXT_WARNINGS_MAX: usize = 20;
@@ -37,8 +36,6 @@ pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules
         Lint::Program.each(program),
         of_texts(definition),
         Lint::OutdatedStep.each(super::reusable::outdated_warnings(definition)),
-        Lint::HostOrder.each(super::hosts::order_warning(definition)),
-        Lint::FailureHandler.each(super::hosts::handler_warnings(definition)),
         Lint::Deadline.each(of_deadline(definition)),
     ];
     found.concat()
@@ -60,16 +57,6 @@ impl Compiled {
             None => Vec::new(),
         }
     }
-}
-
-/// The warnings about the parts of a task's document that its definition does not keep.
-#[must_use]
-pub fn warnings_of_document(task: &Value) -> Vec<Warning> {
-    let steps = written::steps_of(task).map(|(name, step)| (format!("/action/steps/{name}"), step));
-    let owners = [(String::new(), task)].into_iter().chain(steps);
-    Lint::HostNames.each(owners.filter_map(|(place, owner)| {
-        Some(format!("{place}/hosts/names: {}", super::hosts::names_warning(&owner["hosts"])?))
-    }))
 }
 
 /// Whether the action at a JSON Pointer runs on chosen hosts, where this node's rules do not apply.

@@ -43,7 +43,7 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
     for (field, overlaps, advice) in [
         ("overlap", definition.overlap == Overlap::Allow, "use `skip`, `queue_one` or `queue_all`"),
         ("trigger", matches!(definition.trigger, Trigger::Timer { .. }), "timers ignore `overlap`"),
-        ("hosts", definition.is_rollout(), "with `order: by_host`, each host has its own results"),
+        ("hosts", definition.is_rollout(), "in a rollout, each host has its own results"),
         ("hosts", is_per_host, "with `run: each`, `overlap` applies to each host on its own"),
     ] {
         if overlaps {

@@ -1,6 +1,6 @@
 //! Resolves the `on` of a manual start to names of hosts.
 //!
-//! Invariant: the result is a non-empty subset of the hosts that the task selects.
+//! Invariant: the result is a non-empty subset of the hosts that the task selects, and no called task can run on the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use escapement_domain::limits::HOST_NAMES_BYTES_MAX;
 use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::Task;
+use escapement_domain::workflow::Step;
 use escapement_formats::json::ValidationError;
 
 use super::TaskService;
@@ -21,8 +22,12 @@ use crate::TaskView;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
-/// The hosts that a task selects, with their labels.
-type Candidates = BTreeMap<Arc<str>, Arc<Labels>>;
+/// The hosts that a task selects.
+struct Candidates {
+    labels: BTreeMap<Arc<str>, Arc<Labels>>,
+    /// The hosts that a start cannot leave out, each with a step that selects it regardless of `on`.
+    required_by: BTreeMap<Arc<str>, String>,
+}
 
 impl TaskService<'_> {
     /// The hosts that a start with this `on` would have now.
@@ -39,7 +44,7 @@ impl TaskService<'_> {
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
         let hosts = self.candidates(tenant, &task.definition).and_then(|candidates| match on {
             Some(on) => narrowed(&candidates, on),
-            None => Ok(candidates.into_keys().collect_tree()),
+            None => Ok(candidates.labels.into_keys().collect_tree()),
         });
         hosts.map_err(|detail| invalid(Way::Manual, 0, detail))
     }
@@ -86,17 +91,54 @@ impl TaskService<'_> {
             return Err("no step runs on the task's `hosts`, and a step's own cannot be narrowed".into());
         }
 
-        Ok(self.deps.machine.read(|replica| {
+        let labels: BTreeMap<Arc<str>, Arc<Labels>> = self.deps.machine.read(|replica| {
             let labelled = |name: Arc<str>| {
                 let agent = replica.agents().get(&agent_id(tenant, &name)).filter(|agent| !agent.is_revoked);
                 (name, agent.map(|agent| agent.labels.clone()).unwrap_or_default())
             };
             replica.hosts_matching(tenant, &hosts.selector).into_iter().map(labelled).collect_tree()
-        }))
+        });
+
+        let mut required_by = BTreeMap::new();
+        for (selector, step) in self.selectors_beyond_on(tenant, steps) {
+            for (name, _) in labels.iter().filter(|(name, labels)| selector.matches(name, labels)) {
+                required_by.entry(name.clone()).or_insert_with(|| step.name.clone());
+            }
+        }
+        Ok(Candidates { labels, required_by })
+    }
+
+    /// The selectors that `on` does not narrow: a step's own with `run: each`, and all that its calls lead to.
+    fn selectors_beyond_on(self, tenant: TenantId, steps: &[Step]) -> BTreeMap<HostSelector, &Step> {
+        let mut selectors = BTreeMap::new();
+        let mut visited = BTreeSet::new();
+        for step in steps {
+            if let Some(hosts) = step.hosts.as_ref().filter(|hosts| hosts.is_each()) {
+                selectors.insert(hosts.selector.clone(), step);
+            }
+
+            let mut pending = Vec::from_iter(step.call().map(|call| call.task));
+            while let Some(id) = pending.pop() {
+                if !visited.insert(id) {
+                    continue;
+                }
+                // A call of a deleted or unreadable task fails, and runs nowhere.
+                let sealed =
+                    self.deps.machine.read(|replica| Some(replica.task(tenant, id)?.definition.clone()));
+                let Some(called) = sealed.and_then(|sealed| sealed.open_definition().ok()) else { continue };
+                let called_steps = called.action.steps();
+                for hosts in called_steps.iter().flat_map(|it| &it.hosts).chain(&called.hosts) {
+                    selectors.insert(hosts.selector.clone(), step);
+                }
+                pending.extend(called_steps.iter().filter_map(|it| Some(it.call()?.task)));
+            }
+        }
+        selectors
     }
 }
 
 fn narrowed(candidates: &Candidates, on: &HostSelector) -> Result<BTreeSet<Arc<str>>, String> {
+    let Candidates { labels: candidates, required_by } = candidates;
     if candidates.is_empty() {
         return Err("no host matches the task's `hosts`".into());
     }
@@ -116,6 +158,12 @@ fn narrowed(candidates: &Candidates, on: &HostSelector) -> Result<BTreeSet<Arc<s
     let hosts: BTreeSet<Arc<str>> = matching.map(|(name, _)| name.clone()).collect_tree();
     if hosts.is_empty() {
         return Err(format!("{} matches none of the task's hosts, which are {}", described(on), all()));
+    }
+    if let Some((host, step)) = required_by.iter().find(|(host, _)| !hosts.contains(*host)) {
+        return Err(format!(
+            "the step `{step}` could still run on `{host}`, because `on` narrows neither a called task nor a step's own `hosts`; \
+             select that host too, or let the step use the task's `hosts`"
+        ));
     }
     Ok(hosts)
 }

@@ -13,7 +13,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_documents::files::{Environment, FileError, Reader, SourceFile};
-use escapement_documents::tasks::{Warning, errors_beside, warnings_of_document};
+use escapement_documents::tasks::{Warning, errors_beside};
 use escapement_domain::ledger::Day;
 use escapement_formats::text;
 
@@ -107,7 +107,7 @@ pub(crate) struct Loader {
 impl Loader {
     fn of(mut reader: Reader) -> Self {
         reader.finish();
-        let Reader { tasks, incomplete, settings, mut errors, misreadings, mut warnings, .. } = reader;
+        let Reader { tasks, incomplete, settings, mut errors, misreadings, warnings, .. } = reader;
         errors.extend(misreadings);
         let mut found = Definitions { lists_settings: !settings.is_empty(), ..Definitions::default() };
 
@@ -122,9 +122,7 @@ impl Loader {
             }
         }
         for (task, origin) in tasks {
-            let manifest = Manifest::new(task, origin);
-            warnings.extend(manifest.shown_warnings(warnings_of_document(&manifest.task)));
-            found.tasks.push(manifest);
+            found.tasks.push(Manifest::new(task, origin));
         }
         for (task, origin, unresolved) in incomplete {
             let mut manifest = Manifest::new(task, origin);

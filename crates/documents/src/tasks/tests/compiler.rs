@@ -19,8 +19,7 @@ pub(super) fn pointers(task: &Value) -> Vec<String> {
 }
 
 fn warned(task: &Value) -> Vec<String> {
-    let warnings = compiled(task).warnings().into_iter().chain(warnings_of_document(task));
-    warnings.map(|warning| warning.to_string()).collect()
+    compiled(task).warnings().iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -187,22 +186,7 @@ fn references_to_the_run_mark_a_definition_and_are_printed_as_written() {
 }
 
 #[test]
-fn what_is_valid_and_cannot_do_what_was_meant_gets_a_warning() {
-    let each = json!({ "names": ["north", "south"], "run": "each" });
-    let undo = json!([{ "name": "a", "script": "ls" }, { "name": "b", "when": "failed", "script": "ls" }]);
-    for (fields, expected) in [
-        (json!({ "hosts": each, "steps": undo }), Some("[failure-handler]")),
-        (
-            json!({ "hosts": { "names": ["web-2", "web-10"], "run": "each", "batch": 1 }, "script": "ls" }),
-            Some("[host-names]"),
-        ),
-        (json!({ "hosts": { "names": ["web-2", "web-10"], "run": "each" }, "script": "ls" }), None),
-        (json!({ "env": { "A": "{{.Id}} {{json .Config.Env}}" }, "script": "ls '{{item.name}}'" }), None),
-    ] {
-        let mut task = fields.clone();
-        task["name"] = "job".into();
-        let found = warned(&task);
-        let names = Vec::from_iter(found.iter().filter_map(|warning| warning.rsplit(' ').next()));
-        assert_eq!(names, Vec::from_iter(expected), "{found:?}");
-    }
+fn the_braces_of_other_template_languages_get_no_warning() {
+    let env = json!({ "A": "{{.Id}} {{json .Config.Env}}" });
+    assert_eq!(warned(&json!({ "name": "job", "env": env, "script": "ls '{{item.name}}'" })), [""; 0]);
 }

@@ -66,6 +66,7 @@ fn each_mistake_in_hosts_names_its_field() {
         (json!({ "run": "each", "batch": 0 }), "/hosts/batch", "a number of hosts"),
         (json!({ "run": "each", "batch": [0] }), "/hosts/batch/0", "a number of hosts"),
         (json!({ "run": "each", "batch": [1, "101%"] }), "/hosts/batch/1", "`100%`"),
+        (json!({ "run": "each", "batch": 1, "names": ["web-2", "web-10"] }), "/hosts/names", "with `web-10`"),
         (json!({ "if_offline": "skip", "wait": "1h" }), "/hosts/wait", "`if_offline: wait`"),
     ] {
         refused(&with("/hosts", hosts), pointer, detail);
@@ -127,13 +128,14 @@ fn a_rollout_keeps_its_order_and_refuses_steps_that_cannot_run_for_one_host() {
     let rollout = |order: Option<&str>, mut second: Value| {
         second["name"] = "two".into();
         let steps = json!([{ "name": "one", "script": "ls" }, second]);
-        json!({ "name": "patch", "hosts": { "run": "each", "batch": [1], "stop_after_failures": 1, "order": order }, "steps": steps })
+        json!({ "name": "patch", "hosts": { "run": "each", "batch": [1], "order": order }, "steps": steps })
     };
     for order in [None, Some("by_step"), Some("by_host")] {
         let definition = accepted(&rollout(order, json!({ "script": "ls" })));
         assert_eq!(accepted(&definition_json(&definition)), definition);
-        assert_eq!(definition.is_rollout(), order == Some("by_host"));
-        assert_eq!(crate::tasks::hosts::order_warning(&definition).is_some(), order.is_none());
+        assert_eq!(accepted(&minimal_fields(&definition_json(&definition), &defaults()).into()), definition);
+        assert_eq!(definition.is_rollout(), order != Some("by_step"));
+        assert_eq!(definition.hosts.expect("hosts").stop_after_failures, Some(1));
     }
 
     for (field, step) in [
@@ -141,6 +143,55 @@ fn a_rollout_keeps_its_order_and_refuses_steps_that_cannot_run_for_one_host() {
         ("matrix", json!({ "script": "ls", "matrix": { "n": [1] } })),
         ("hosts/run", json!({ "script": "ls", "hosts": { "run": "each" } })),
     ] {
-        refused(&rollout(Some("by_host"), step), &format!("/steps/1/{field}"), "order: by_host");
+        refused(&rollout(None, step), &format!("/steps/1/{field}"), "in a rollout");
     }
+}
+
+#[test]
+fn batches_that_were_stored_without_an_order_and_a_limit_keep_their_meaning() {
+    let steps = json!([{ "name": "stop", "script": "ls" }, { "name": "start", "script": "ls" }]);
+    let mut stored = accepted(&workflow(json!({ "run": "each", "batch": 1 }), steps));
+    stored.extension.change(|extension| extension.host_order = None);
+    stored.hosts.as_mut().expect("hosts").stop_after_failures = None;
+
+    let response = definition_json(&stored);
+    for document in [minimal_fields(&response, &defaults()).into(), response.clone()] {
+        let saved = accepted(&document);
+        assert_eq!(definition_json(&saved), response);
+        assert!(!saved.is_rollout());
+        assert_eq!(saved.hosts.expect("hosts").stop_after_failures, Some(10_000));
+    }
+}
+
+#[test]
+fn a_failure_handler_never_runs_on_hosts_where_nothing_failed() {
+    let steps = json!([{ "name": "a", "script": "ls" }, { "name": "b", "when": "failed", "script": "ls" }]);
+    assert!(accepted(&workflow(json!({ "run": "each", "batch": "100%" }), steps.clone())).is_rollout());
+    for hosts in [json!({ "run": "each" }), json!({ "run": "each", "batch": 1, "order": "by_step" })] {
+        refused(&workflow(hosts, steps.clone()), "/steps/1/when", "`when: always`");
+    }
+    let mut last = workflow(json!({ "run": "each" }), json!([steps[0]]));
+    last["finally"] = json!([steps[1]]);
+    refused(&last, "/finally/0/when", "`when: always`");
+
+    let mut everywhere = steps.clone();
+    everywhere[1]["when"] = "always".into();
+    everywhere[1]["if"] = "steps.a.status != 'succeeded'".into();
+    accepted(&workflow(json!({ "run": "each" }), everywhere));
+    let mut elsewhere = steps;
+    elsewhere[1]["hosts"] = json!({ "names": ["balancer"] });
+    accepted(&workflow(json!({ "run": "each" }), elsewhere));
+}
+
+#[test]
+fn batches_that_would_take_all_hosts_out_of_service_are_refused() {
+    let hosts = json!({ "run": "each", "batch": 1 });
+    let step = |name: &str| json!({ "name": name, "script": "ls", "hosts": hosts });
+    let steps = json!([step("stop"), step("start")]);
+    refused(&workflow(Value::Null, steps.clone()), "/steps/1/hosts/batch", "move `hosts` to the task");
+    accepted(&workflow(json!({ "run": "each", "order": "by_step" }), steps));
+
+    let unbatched =
+        workflow(json!({ "run": "each", "order": "by_host" }), json!([{ "name": "a", "script": "ls" }]));
+    refused(&unbatched, "/hosts/order", "`batch: 1`");
 }

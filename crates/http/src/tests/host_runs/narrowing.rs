@@ -81,6 +81,32 @@ async fn a_selection_that_widens_is_empty_or_has_no_effect_is_refused() {
 }
 
 #[actix_web::test]
+async fn a_start_is_refused_if_a_call_or_a_step_could_reach_a_host_that_it_leaves_out() {
+    let (api, everywhere) = fleet(json!({ "run": "each" }), program()).await;
+    let calling = |task: &str| json!({ "call": { "task": task } });
+    let indirect = api.create(json!({ "name": "indirect", "steps": { "a": calling(&everywhere) } })).await;
+    let apart =
+        api.create(json!({ "name": "apart", "hosts": { "names": ["other"] }, "action": program() })).await;
+
+    for (name, step, status) in [
+        ("direct-call", calling(&everywhere), 422),
+        ("nested-call", calling(&text(&indirect, "id")), 422),
+        ("own-hosts", json!({ "hosts": { "run": "each" }, "action": program() }), 422),
+        ("other-hosts", calling(&text(&apart, "id")), 202),
+    ] {
+        let steps = json!({ "first": { "action": program() }, "second": step });
+        let hosts = json!({ "names": HOSTS[..3], "run": "each" });
+        let task = api.create(json!({ "name": name, "hosts": hosts, "steps": steps })).await;
+        let response = start_on(&api, &text(&task, "id"), json!(["web-1"]), status).await;
+        assert_eq!(
+            response.to_string().contains("`second` could still run on `web-2`"),
+            status == 422,
+            "{response}"
+        );
+    }
+}
+
+#[actix_web::test]
 async fn each_job_of_a_bulk_start_has_its_own_hosts() {
     let (api, task) = fleet(json!({}), program()).await;
     let path = format!("/api/scheduled-tasks/{task}/runs");
@@ -137,7 +163,7 @@ async fn a_step_that_runs_elsewhere_is_named_after_the_host_of_the_rollout() {
         "drain": { "hosts": { "names": ["other"] }, "action": program() },
         "patch": { "needs": ["drain"], "action": program() },
     });
-    let hosts = json!({ "run": "each", "order": "by_host" });
+    let hosts = json!({ "run": "each", "batch": ["100%"] });
     let (api, task) = fleet(hosts, json!({ "type": "workflow", "steps": steps })).await;
     let run = text(&start_on(&api, &task, json!(["web-2"]), 202).await, "id");
     fail(&api, "other");

@@ -347,6 +347,7 @@ impl Case {
         step.extension.change(|extension| {
             extension.exclude = (0..EXCLUSIONS_MAX).map(long_number).collect();
             extension.split = Some(2);
+            extension.delivery = Some(Delivery::AtLeastOnce);
         });
         step
     }

@@ -57,7 +57,7 @@ impl Seen {
             hosts, is_finally, extension
         } }
         note! { self, &*step.extension, StepExtension {
-            description, is_join, allows_failure, expression, exclude, workspace, split, wait, poll; is_whole_task, reads_commit, rollout
+            description, is_join, allows_failure, expression, exclude, workspace, split, wait, poll, delivery; is_whole_task, reads_commit, rollout
         } }
         match &step.work {
             StepWork::Action(_) => {}
