@@ -100,7 +100,7 @@ fn a_warning_fails_a_strict_check_and_a_comment_silences_it() {
     };
     let job =
         "name: job\nsteps:\n- name: a\n  script: |\n    ls\n    ls $(a)\n- name: b\n  script: ls $(b)\n";
-    let warned = check(job, "--strict=all").expect(1).err;
+    let warned = check(job, "--strict").expect(1).err;
     assert!(
         warned.contains("job.yaml:6:5: ") && warned.matches("[ignored-failure]").count() == 2,
         "{warned}"
@@ -108,7 +108,7 @@ fn a_warning_fails_a_strict_check_and_a_comment_silences_it() {
 
     let comment = "# escapement: ignore ignored-failure\n";
     let of_step =
-        check(&job.replace("- name: a", &format!("{comment}- name: a")), "--strict=all").expect(1).err;
+        check(&job.replace("- name: a", &format!("{comment}- name: a")), "--strict").expect(1).err;
     assert!(of_step.contains("if `b`") && !of_step.contains("if `a`"), "{of_step}");
     check(&format!("{comment}{job}"), "--strict=all").expect(0);
 

@@ -3,39 +3,39 @@
 use std::fmt;
 
 macro_rules! lints {
-    ($($lint:ident = $name:literal, $is_strict:literal;)+) => {
+    ($($lint:ident = $name:literal;)+) => {
         /// A kind of warning. `docs/reference/warnings.md` describes each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Lint {
             $(#[doc = $name] $lint,)+
         }
 
-        /// Each kind with its name, and whether it fails a plain `--strict`. A new kind does not, so that files keep passing.
-        const LINTS: &[(Lint, &str, bool)] = &[$((Lint::$lint, $name, $is_strict)),+];
+        /// Each kind with its name.
+        const LINTS: &[(Lint, &str)] = &[$((Lint::$lint, $name)),+];
     };
 }
 
 lints! {
-    Calendar = "calendar", true;
-    Deadline = "deadline", true;
-    Hosts = "hosts", true;
-    IgnoredFailure = "ignored-failure", true;
-    Join = "join", false;
-    MissingSecret = "missing-secret", true;
-    NoOccurrence = "no-occurrence", true;
-    OutdatedStep = "outdated-step", false;
-    PlainCredential = "plain-credential", true;
-    Program = "program", true;
-    Syntax = "syntax", true;
-    TimeZone = "time-zone", false;
-    UnknownWarning = "unknown-warning", false;
+    Calendar = "calendar";
+    Deadline = "deadline";
+    Hosts = "hosts";
+    IgnoredFailure = "ignored-failure";
+    Join = "join";
+    MissingSecret = "missing-secret";
+    NoOccurrence = "no-occurrence";
+    OutdatedStep = "outdated-step";
+    PlainCredential = "plain-credential";
+    Program = "program";
+    Syntax = "syntax";
+    TimeZone = "time-zone";
+    UnknownWarning = "unknown-warning";
 }
 
 impl Lint {
     /// All names.
     #[must_use]
     pub fn names() -> Vec<&'static str> {
-        LINTS.iter().map(|(_, name, _)| *name).collect()
+        LINTS.iter().map(|(_, name)| *name).collect()
     }
 
     /// The name that messages and comments have.
@@ -47,7 +47,7 @@ impl Lint {
     /// A warning of this kind.
     #[must_use]
     pub fn warning(self, text: String) -> Warning {
-        Warning { lint: self, text, is_strict: LINTS[self as usize].2 }
+        Warning { lint: self, text }
     }
 
     /// A warning of this kind for each text.
@@ -63,8 +63,6 @@ pub struct Warning {
     pub lint: Lint,
     /// Its message, after the JSON Pointer of its field if it has one.
     pub text: String,
-    /// Whether it fails a plain `--strict`. The later cases of an old kind do not.
-    pub is_strict: bool,
 }
 
 impl Warning {
@@ -72,7 +70,7 @@ impl Warning {
     #[must_use]
     pub fn parse(message: &str) -> Option<Self> {
         let (text, name) = message.strip_suffix(']')?.rsplit_once(" [")?;
-        LINTS.iter().find(|(_, known, _)| *known == name).map(|(lint, ..)| lint.warning(text.to_owned()))
+        LINTS.iter().find(|(_, known)| *known == name).map(|(lint, _)| lint.warning(text.to_owned()))
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
@@ -41,7 +41,7 @@ const NEXT_TIMES: usize = 3;
 
 const EXAMPLES: &str = "Examples:
   escapement check tasks.yaml
-  escapement check --strict=all tasks/ --var-file production.yaml     in CI
+  escapement check --strict tasks/ --var-file production.yaml     in CI
 
 It needs no node, and validates tasks and settings with the node's own code. What only a cluster knows is left to \
 `apply --dry-run`: its allowed programs and users, secrets, permissions, and definitions that are not in the files.";
@@ -59,18 +59,9 @@ pub struct CheckCommand {
     #[command(flatten)]
     variables: VariableOptions,
     /// Exit with 1 if there is a warning
-    ///
-    /// --strict without a value counts the basic kinds, and --strict=all counts every kind.
-    #[arg(long, value_name = "WHICH", num_args = 0..=1, require_equals = true, default_missing_value = "basic")]
-    strict: Option<Strictness>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Strictness {
-    /// A fixed set of warnings, so that a file that passes also passes after an upgrade
-    Basic,
-    /// Every warning
-    All,
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "all")]
+    #[arg(value_name = "all", value_parser = ["all"], hide_possible_values = true)]
+    strict: Option<String>,
 }
 
 /// The valid definitions of the files.
@@ -103,10 +94,7 @@ impl CheckCommand {
 
         let valid = Valid::of(&found, now, &mut errors, &mut warnings);
 
-        let is_fatal = |warning: &Warning| {
-            self.strict.is_some_and(|which| warning.is_strict || which == Strictness::All)
-        };
-        let has_failed = !errors.is_empty() || warnings.iter().any(is_fatal);
+        let has_failed = !errors.is_empty() || (self.strict.is_some() && !warnings.is_empty());
         let warnings = Vec::from_iter(warnings.into_iter().map(|warning| warning.text));
 
         let tasks: Vec<Value> =
