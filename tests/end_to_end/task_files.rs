@@ -21,7 +21,13 @@ env: {DB_PASSWORD: hunter2}
 steps:
   one: {script: make}
   two: {script: make, user: somebody}
-  three: {call: {task: dump-shop, parameters: {day: 1}}}
+  three: {script: 'tar cf $(cat name) .'}
+";
+
+const MISMATCHED: &str = "\
+name: mismatched
+steps:
+  one: {call: {task: dump-shop, parameters: {day: 1}}}
 ";
 
 fn directory() -> tempfile::TempDir {
@@ -31,6 +37,7 @@ fn directory() -> tempfile::TempDir {
         ("dump.yaml", DUMP),
         ("dump.sh", "pg_dump\n"),
         ("careless.yaml", CARELESS),
+        ("mismatched.yaml", MISMATCHED),
         ("foreign.yaml", foreign),
     ] {
         fs::write(directory.path().join(name), text).expect("written");
@@ -50,10 +57,13 @@ fn check_shows_schedules_and_fails_on_warnings_only_if_it_is_strict() {
     check(&["dump.yaml", "careless.yaml"]).expect(0);
     let strict = check(&["--strict", "dump.yaml", "careless.yaml"]).expect(1).err;
     for part in
-        ["warning: careless.yaml:2:7: ", "DB_PASSWORD: ***", "careless.yaml:6:48: ", "0 errors, 2 warnings"]
+        ["warning: careless.yaml:2:7: ", "DB_PASSWORD: ***", "careless.yaml:6:11: ", "0 errors, 2 warnings"]
     {
         assert!(strict.contains(part), "{part}: {strict}");
     }
+
+    let mismatched = check(&["dump.yaml", "mismatched.yaml"]).expect(1).err;
+    assert!(mismatched.contains("error: mismatched.yaml:3:46: "), "{mismatched}");
 
     let foreign = check(&["foreign.yaml"]).expect(1).err;
     for (line, name) in [(2, "trigger"), (5, "script"), (6, "needs")] {
@@ -107,8 +117,7 @@ fn a_warning_fails_a_strict_check_and_a_comment_silences_it() {
     );
 
     let comment = "# escapement: ignore ignored-failure\n";
-    let of_step =
-        check(&job.replace("- name: a", &format!("{comment}- name: a")), "--strict").expect(1).err;
+    let of_step = check(&job.replace("- name: a", &format!("{comment}- name: a")), "--strict").expect(1).err;
     assert!(of_step.contains("if `b`") && !of_step.contains("if `a`"), "{of_step}");
     check(&format!("{comment}{job}"), "--strict=all").expect(0);
 

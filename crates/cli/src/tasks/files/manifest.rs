@@ -66,8 +66,12 @@ impl Manifest {
     /// Formats an error at a JSON Pointer into the task, with its file, line and excerpt.
     #[must_use]
     pub fn error(&self, pointer: &str, text: &str) -> String {
-        let message = self.located(pointer, text);
-        match hint(&self.task, pointer) {
+        // A check of the compiled task, such as that of its calls, does not know that the file has `steps` at the top.
+        let is_compiled = pointer.starts_with("/action/steps/") && self.task.get("action").is_none();
+        let pointer = if is_compiled { self.written_pointer(pointer) } else { pointer.to_owned() };
+
+        let message = self.located(&pointer, text);
+        match hint(&self.task, &pointer) {
             Some(hint) => format!("{message}\n  help: {}", visible(&hint)),
             None => message,
         }
@@ -120,12 +124,12 @@ impl Manifest {
     /// A warning's pointer into the task as it is written, and its text. Its own pointer is into the task as responses have it.
     fn split_warning<'a>(&self, warning: &'a str) -> (String, &'a str) {
         let (pointer, text) = split_pointer(warning);
+        (self.written_pointer(pointer), text)
+    }
+
+    fn written_pointer(&self, pointer: &str) -> String {
         let task = self.task.to_string();
-        (
-            json::parse(task.as_bytes())
-                .map_or_else(|_| pointer.into(), |task| written_pointer(task, pointer)),
-            text,
-        )
+        json::parse(task.as_bytes()).map_or_else(|_| pointer.into(), |task| written_pointer(task, pointer))
     }
 
     fn subject(&self) -> String {
