@@ -250,7 +250,7 @@ fn artifacts_follow_the_periods_of_their_task_even_after_its_deletion() {
         let id = text(&execution, "id");
         assert_eq!(download(&api, &id, "path=file").status, 200);
         let listed = &items(&api.get(&format!("/api/executions/{id}/artifacts")))[0];
-        let time = |of: &Value, field| text(of, field).parse::<Timestamp>().expect("a time");
+        let time = |of: &Value, field| Timestamp::parse(&text(of, field)).expect("a time");
         assert_eq!(
             time(listed, "expires_at").since(time(&execution, "finished_at")),
             Span::seconds(days * 86_400)
@@ -258,7 +258,9 @@ fn artifacts_follow_the_periods_of_their_task_even_after_its_deletion() {
         assert!(run_cli(&api, &["artifact", "list", &id], None).expect(0).out.contains("EXPIRES"));
     }
 
-    let longer = json!({ "name": "a", "script": "true", "keep_executions": "1d", "keep_artifacts": "2d" });
+    let longer = json!({
+        "name": "a", "action": keeping(&["file"], "echo > file"), "keep_executions": "1d", "keep_artifacts": "2d",
+    });
     assert_eq!(
         api.post("/api/scheduled-tasks/", &longer).expect(422)["errors"][0]["pointer"],
         "/keep_artifacts"

@@ -169,7 +169,8 @@ fn a_freeze_and_a_hold_outlast_an_unchanged_file() {
     let api = development.api();
     let cli = |line: &str| run_cli(&api, &Vec::from_iter(line.split(' ')), None).expect(0).out;
     let window = "2020-01-01T18:00/2200-01-01T06:00";
-    let fields = json!({ "calendars": ["freeze"], "labels": { "team": "ops" }, "state": "active" });
+    let fields =
+        json!({ "calendars": ["freeze"], "labels": { "team": "ops" }, "state": "active", "overlap": "skip" });
     let file = json!({
         "calendars": [{ "name": "freeze", "timezone": "UTC", "windows": [window, "22:00-23:00"], "enforce": true }],
         "tasks": [with(noop("deploy", &json!({ "type": "event", "name": "push" })), fields)],
@@ -198,5 +199,6 @@ fn a_freeze_and_a_hold_outlast_an_unchanged_file() {
     assert!(notes("task run deploy --override-calendar outage --wait").contains("1 older execution "));
     cli("task pause deploy --hold");
     assert!(notes("task run deploy --override-calendar outage").contains("held until"));
-    assert!(notes("task run deploy --override-calendar outage").contains("overlap"));
+    let skipped = run_cli(&api, &["task", "run", "deploy", "--override-calendar", "outage"], None).expect(1);
+    assert!(skipped.err.contains("overlap"), "{}", skipped.err);
 }

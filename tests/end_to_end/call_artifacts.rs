@@ -30,7 +30,7 @@ tasks:
   labels: {team: web}
   steps:
     parts: {matrix: {part: [a, b]}, call: {task: build}}
-    notes: {needs: parts, interpreter: /bin/sh, script: "echo > notes", artifacts: [notes], retry: {max_attempts: 1}}
+    notes: {needs: parts, interpreter: [/bin/sh, -e], script: "echo > notes", artifacts: [notes], retry: {max_attempts: 1}}
 - name: release
   labels: {team: web}
   steps:

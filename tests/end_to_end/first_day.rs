@@ -115,17 +115,23 @@ fn the_cli_accepts_task_names_and_common_command_aliases() {
 fn a_second_crontab_leaves_the_jobs_of_the_first_alone() {
     let development = Development::start();
     let api = development.api();
-    let import = |text: &str| run_cli(&api, &["import", "crontab", "-", "--apply"], Some(text)).expect(0).err;
+    let import = |text: &str, flags: &[&str], code| {
+        run_cli(&api, &[&["import", "crontab", "-", "--apply"], flags].concat(), Some(text)).expect(code).err
+    };
     let one = "0 1 * * * /bin/echo one\n";
     let two = "0 5 * * * /bin/echo two\n61 * * * * /bin/bad\n";
-    import(one);
-    let stderr = import(two);
-    assert!(stderr.contains("named `echo-2`") && stderr.contains("crontab:2: not imported"), "{stderr}");
-    import(one);
-    import(two);
+    import(one, &[], 0);
+    let stderr = import(two, &[], 1);
+    assert!(stderr.contains("beside the task `echo`") && stderr.contains("--prefix"), "{stderr}");
+
+    let prefix = ["--prefix", "second-"];
+    let stderr = import(two, &prefix, 0);
+    assert!(stderr.contains("crontab:2: not imported"), "{stderr}");
+    import(one, &[], 0);
+    import(two, &prefix, 0);
     let tasks = items(&api.get("/api/scheduled-tasks/"));
     let found: Vec<_> = tasks.iter().map(|task| json!([task["name"], task["version"]])).collect();
-    assert_eq!(found, [json!(["echo", 1]), json!(["echo-2", 1])]);
+    assert_eq!(found, [json!(["echo", 1]), json!(["second-echo", 1])]);
 }
 
 #[test]

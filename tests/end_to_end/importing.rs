@@ -125,7 +125,7 @@ fn an_edited_crontab_is_refused_until_the_old_task_is_deleted() {
     let edited = "0 1 1 1 * /bin/echo new\n";
     assert!(refused_import(&api, "crontab", &path, edited).contains("beside the task `echo`"));
     assert_versions(&api, &[("echo", 1)]);
-    run_cli(&api, &["task", "delete", "echo", "--yes"], None).expect(0);
+    run_cli(&api, &["task", "delete", "echo"], None).expect(0);
     import_file(&api, "crontab", &path, edited, &[]);
     assert_versions(&api, &[("echo", 1)]);
 }

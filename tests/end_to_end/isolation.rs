@@ -53,7 +53,7 @@ fn a_tenants_programs_run_as_its_configured_user() {
         "a user without a home directory gets the working directory"
     );
     let run_as = |user: &str| {
-        let mut task = inspect.clone();
+        let mut task = with(inspect.clone(), json!({ "name": unique("who") }));
         task["action"]["user"] = json!(user);
         task
     };
@@ -70,7 +70,8 @@ fn a_tenants_programs_run_as_its_configured_user() {
         command.env(variable, r#"{ globex = "61234:61235" }"#);
         command
     });
-    let (refused, lines) = run_and_read_output(&development.api(), &inspect, "failed");
+    let again = with(inspect, json!({ "name": unique("who") }));
+    let (refused, lines) = run_and_read_output(&development.api(), &again, "failed");
     assert!(text(&refused, "error").contains("execution.process_users") && lines.is_empty(), "{refused}");
 }
 

@@ -112,7 +112,8 @@ fn open_breakers_and_held_shares_survive_a_leader_change() {
     put(&api, "/api/pools/staging", &json!({ "capacity": 2 }));
     let failing = api.create_id(&task_with_breaker("failing", &target.url("/status/503"), "4s"));
     let good = api.create_id(&task_with_breaker("good", &target.url("/ok"), "4s"));
-    let holding = api.create_id(&long("holding", json!({ "resources": { "staging": 2 } })));
+    let fields = json!({ "resources": { "staging": 2 }, "delivery": "at_least_once" });
+    let holding = api.create_id(&long("holding", fields));
     let first = run(&api, &holding);
     await_status(&api, &first, "running");
     for _ in 0..2 {

@@ -199,7 +199,8 @@ fn a_task_gets_an_artifact_of_its_predecessor_and_of_no_other_task() {
         api.create_id(&shell(name, r#"cat "$PARAM_ORDERS""#, more))
     };
     let readers = [reader("a", "plain", "d/a.csv"), reader("b", "flow", "make/b.csv")];
-    let misspelled = reader("c", "flow", "b.csv");
+    // Saving accepts this path, because an item of a matrix or a host can add a directory.
+    let misspelled = reader("c", "flow", "make/0/b.csv");
     let only_execution = |task: &str, status: &str| {
         let list = format!("/api/executions?task_id={task}");
         await_status(
@@ -217,7 +218,7 @@ fn a_task_gets_an_artifact_of_its_predecessor_and_of_no_other_task() {
     });
     assert_eq!(printed, ["plain", "step"]);
     let failed = only_execution(&misspelled, "failed").to_string();
-    assert!(failed.contains("its predecessor has not kept the file `b.csv`"), "{failed}");
+    assert!(failed.contains("its predecessor has not kept the file `make/0/b.csv`"), "{failed}");
 
     let path = format!("/api/scheduled-tasks/{misspelled}");
     let mut corrected = api.get(&path);

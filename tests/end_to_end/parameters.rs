@@ -255,13 +255,15 @@ fn the_retry_of_a_skipped_run_moves_the_watermark_and_a_new_pointer_gets_a_warni
     let mut load = json!({
         "name": "load",
         "parameters": { "n": { "type": "integer", "default": 0, "from": "/previous/result/n" } },
+        "overlap": "skip",
         "env": { "GATE": gate },
         "script": r#"until test -e "$GATE"; do sleep 0.05; done; echo "n=$((PARAM_N + 1))" >> "$ESCAPEMENT_RESULT_FILE""#,
     });
     let task = api.create_id(&load);
     let first = run(&api, &task);
     await_status(&api, &first, "running");
-    let skipped = run(&api, &task);
+    let refused = api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null).expect(409);
+    let skipped = text(&refused, "execution_id");
     std::fs::write(gate, "").expect("written");
     await_status(&api, &first, "succeeded");
 

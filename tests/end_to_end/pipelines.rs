@@ -293,7 +293,7 @@ tasks:
 - {name: noop, trigger: {type: manual}, action: {type: builtin, operation: noop}}
 - {name: on-node, trigger: {type: manual}, action: {type: process, shell: exit 0}}
 - {name: on-agent, trigger: {type: manual}, hosts: {match: {role: web}}, action: {type: process, shell: exit 0}}
-- {name: busy, trigger: {type: event, name: push}, action: {type: queue, queue: unattended}}
+- {name: busy, trigger: {type: event, name: push}, overlap: skip, action: {type: queue, queue: unattended}}
 - name: hook
   trigger: {type: event, name: push}
   parameters: {target: {enum: [staging], from: /event/payload}}

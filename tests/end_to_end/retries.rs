@@ -102,7 +102,7 @@ fn automatic_and_manual_retries_of_a_call_receive_the_failed_items() {
     let suite = call("suite", &manual(), &target.url("/items"));
     let id = run(&api, &api.create_id(&with(suite.clone(), json!({ "retry": quick(json!({})) }))));
     await_status(&api, &id, "succeeded");
-    let once = run(&api, &api.create_id(&suite));
+    let once = run(&api, &api.create_id(&with(suite, json!({ "name": "once" }))));
     let ended = await_status(&api, &once, "failed");
     assert_eq!(ended["retry_items"], failed, "{ended}");
     api.post(&format!("/api/executions/{once}/retry"), &Value::Null).expect(202);

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items};
 use crate::harness::cluster::{Cluster, Hosts, Settings};
 use crate::harness::definitions::{
-    await_pid_and_token, await_status, execution, manual, noop, reporting_script, run, script, with,
-    worker_of,
+    await_pid_and_token, await_status, execution, manual, noop, repeatable_script, reporting_script, run,
+    script, with, worker_of,
 };
 use crate::harness::program::run_cli;
 use crate::harness::wait::until;
@@ -26,7 +26,7 @@ fn run_on(api: &Api, node: u64, line: &str) -> String {
         }
     };
     order_others("drain");
-    let id = run(api, &api.create_id(&script("job", &manual(), line)));
+    let id = run(api, &api.create_id(&repeatable_script("job", &manual(), line)));
     assert_eq!(worker_of(&await_status(api, &id, "running")), Some(node));
     order_others("undrain");
     id

@@ -39,7 +39,7 @@ fn a_backfill_has_the_dates_of_its_zone_in_steps_and_calls() {
 }
 
 #[test]
-fn a_retry_keeps_the_number_of_its_run_and_an_older_form_gets_only_variables() {
+fn a_retry_keeps_the_number_of_its_run_and_a_shell_line_gets_variables_and_references() {
     let development = Development::start();
     let api = development.api();
     let line = r#"set -e; echo "[$ESCAPEMENT_RUN_NUMBER, \"$ESCAPEMENT_RUN_URL\", \"{{run.id}}\"]" > "$ESCAPEMENT_RESULT_FILE"; test $ESCAPEMENT_ATTEMPT = 2"#;
@@ -50,7 +50,7 @@ fn a_retry_keeps_the_number_of_its_run_and_an_older_form_gets_only_variables() {
 
     run_cli(&api, &["execution", "retry", &first], None).expect(0);
     let retried = await_status(&api, &first, "succeeded");
-    assert_eq!((&retried["result"][0], &retried["result"][2]), (&json!(1), &json!("{{run.id}}")));
+    assert_eq!((&retried["result"][0], &retried["result"][2]), (&json!(1), &json!(first)));
     let url = retried["result"][1].as_str().expect("a URL");
     assert!(
         url.starts_with("http://") && url.ends_with(&format!("/executions/{}", text(&retried, "id"))),

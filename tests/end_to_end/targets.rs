@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, text};
-use crate::harness::definitions::{await_status, call, manual, run, with};
+use crate::harness::definitions::{await_status, call, manual, run, unique, with};
 use crate::harness::development::Development;
 use crate::harness::notice::skip;
 use crate::harness::program::prefixed;
@@ -23,7 +23,7 @@ const HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent
 fn ended(api: &Api, url: &str, timeout: &str, status: &str) -> Value {
     let retry = json!({ "max_attempts": 2, "initial_delay": "50ms", "jitter": 0,
                         "retry_on": { "connection": true } });
-    let task = with(call(url, &manual(), url), json!({ "retry": retry, "timeout": timeout }));
+    let task = with(call(&unique(url), &manual(), url), json!({ "retry": retry, "timeout": timeout }));
     let id = run(api, &api.create_id(&task));
     await_status(api, &id, status)
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::campaign::skip;
 use crate::harness::agent::{Agent, CountingJob, join_token, output_lines};
 use crate::harness::cluster::{Cluster, Hosts as _, Settings};
-use crate::harness::definitions::{execution, manual, run, script, with};
+use crate::harness::definitions::{execution, manual, repeatable_script, run, with};
 use crate::harness::wait::{now_ms, until, within};
 use crate::network::Network;
 
@@ -38,8 +38,10 @@ fn a_job_outlives_its_agent_a_rolling_restart_and_a_partition() {
     // The job is not bound to its host, so the cluster would start it again if it took it for lost.
     let job = CountingJob::new();
     let hosts = json!({ "hosts": { "match": { "role": "web" } }, "timeout": "10m" });
-    let id =
-        run(&api, &api.create_id(&with(script("backup", &manual(), &job.script("0.5", LINES_MIN)), hosts)));
+    let id = run(
+        &api,
+        &api.create_id(&with(repeatable_script("backup", &manual(), &job.script("0.5", LINES_MIN)), hosts)),
+    );
     let stored = || output_lines(&api, &id).map_or(0, |lines| lines.len());
     let await_upload = || {
         let printed = job.printed().len();
