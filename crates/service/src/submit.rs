@@ -8,7 +8,7 @@ use escapement_formats::json::ValidationError;
 
 use super::Service;
 use super::caller::Caller;
-use crate::access::visibility::named_tasks;
+use crate::access::visibility::names_other_tasks;
 use crate::error::ServiceError;
 
 /// The result of a command, and its log index.
@@ -78,10 +78,10 @@ impl Service {
         let accepted = match response.outcome {
             Ok(accepted) => accepted,
             Err(mut rejection) => {
-                if caller.is_limited() && named_tasks(&mut rejection).is_some() {
+                if caller.is_limited() && names_other_tasks(&mut rejection) {
                     // This node must know the labels of every task that the rejection names.
                     self.await_applied(response.index).await?;
-                    self.access_service().remove_hidden_tasks(caller, &mut rejection);
+                    return Err(self.access_service().without_hidden_tasks(caller, rejection));
                 }
                 return Err(rejection.into());
             }

@@ -59,6 +59,22 @@ async fn of_two_simultaneous_tasks_with_one_name_the_second_is_refused_and_learn
 }
 
 #[actix_web::test]
+async fn a_limited_key_that_loses_a_name_to_a_hidden_task_does_not_learn_its_id() {
+    let api = Api::start_with(None);
+    let key = api.key("limited", json!({ "labels": { "team": "qa" } })).await;
+    let task = manual("nightly");
+    let own = super::with(task.clone(), json!({ "labels": { "team": "qa" } }));
+
+    let (created, refused) = futures::future::join(
+        api.post("/api/scheduled-tasks", &task),
+        api.send(ApiRequest::of(Method::POST, "/api/scheduled-tasks").json(&own).token(&key)),
+    )
+    .await;
+    assert_eq!(refused.problem(422, "invalid"), ["/name"]);
+    assert!(!refused.text.contains(&text(&created.expect(201), "id")), "{}", refused.text);
+}
+
+#[actix_web::test]
 async fn a_node_without_a_configuration_file_has_nothing_to_reload() {
     let reload = ApiRequest::of(Method::POST, "/api/cluster/configuration/reload");
     Api::start().send_as_admin(reload).await.subcode(409, "refused", "no_configuration_file");

@@ -2,6 +2,7 @@
 
 use escapement_boxed::boxed;
 use escapement_documents::tasks::TaskNames;
+use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::action::Action;
@@ -16,7 +17,7 @@ use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 
 /// The tasks in a rejection that the request did not name.
-pub(crate) fn named_tasks(rejection: &mut Rejection) -> Option<&mut Vec<TaskId>> {
+fn named_tasks(rejection: &mut Rejection) -> Option<&mut Vec<TaskId>> {
     match rejection {
         Rejection::TaskAwaited { tasks } | Rejection::ChainCycle { tasks } => Some(tasks),
         Rejection::ChangeRefused { cause, .. } => named_tasks(cause),
@@ -24,13 +25,41 @@ pub(crate) fn named_tasks(rejection: &mut Rejection) -> Option<&mut Vec<TaskId>>
     }
 }
 
+/// The pointer of the task that was refused a name, that name, and the task that has it.
+fn taken_name(rejection: &Rejection) -> Option<(&str, &str, TaskId)> {
+    match rejection {
+        Rejection::Extension(RejectionExtension::NameTaken(name, holder, _)) => Some(("", &**name, *holder)),
+        Rejection::ChangeRefused { pointer, cause, .. } => {
+            taken_name(cause).map(|(_, name, holder)| (&**pointer, name, holder))
+        }
+        _ => None,
+    }
+}
+
+/// Whether a rejection identifies a task that the request did not name.
+pub(crate) fn names_other_tasks(rejection: &mut Rejection) -> bool {
+    taken_name(rejection).is_some() || named_tasks(rejection).is_some()
+}
+
 impl<'a> AccessService<'a> {
-    /// Leaves the hidden tasks out of a rejection. A task that does not exist is one that the request would have created.
-    pub(crate) fn remove_hidden_tasks(self, caller: &Caller, rejection: &mut Rejection) {
-        let Some(tasks) = named_tasks(rejection) else { return };
-        tasks.retain(|id| {
-            self.task_service().find_task(caller.tenant(), *id).is_none_or(|it| caller.reaches(&it))
-        });
+    /// Converts a rejection to an error that identifies no hidden task.
+    pub(crate) fn without_hidden_tasks(self, caller: &Caller, mut rejection: Rejection) -> ServiceError {
+        // The check before the command misses a task that is created meanwhile, or whose bulk is still being created.
+        if let Some((pointer, name, holder)) = taken_name(&rejection)
+            && !self.reaches_task(caller, holder)
+        {
+            let detail = format!("another task has the name `{name}`; choose another name");
+            let error = ValidationError { pointer: format!("{pointer}/name"), detail };
+            return ServiceError::Invalid { faults: vec![error] };
+        }
+
+        // A task that does not exist is one that the request would have created.
+        if let Some(tasks) = named_tasks(&mut rejection) {
+            tasks.retain(|id| {
+                self.task_service().find_task(caller.tenant(), *id).is_none_or(|it| caller.reaches(&it))
+            });
+        }
+        rejection.into()
     }
 
     /// Whether a task is in the caller's scope. A deleted task's labels are unknown, so it is outside any

@@ -50,11 +50,10 @@ impl TaskService<'_> {
     ) -> Result<Changed, TaskChangeError> {
         self.limit_service().may_store(caller, &Intent::ChangeTasks(changes.clone()))?;
         let response = dry_run(&self.deps.machine, &self.client(caller, None), changes);
-        let mut outcome = response.map_err(ServiceError::from)?.outcome;
-        if let Err(rejection) = &mut outcome {
-            self.access_service().remove_hidden_tasks(caller, rejection);
-        }
-        change_result(outcome.map_err(ServiceError::from), &named_by(changes))
+        let outcome = response.map_err(ServiceError::from)?.outcome;
+        let outcome =
+            outcome.map_err(|rejection| self.access_service().without_hidden_tasks(caller, rejection));
+        change_result(outcome, &named_by(changes))
     }
 }
 

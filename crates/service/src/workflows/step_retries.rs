@@ -82,6 +82,7 @@ impl<'a> WorkflowService<'a> {
             None => Ok(None),
         };
         let from = self.execution_service().refuse_made_up(caller, &row).and(from);
+        let from = self.refuse_unfiltered(caller, &row).and(from);
         self.reopen_workflow(caller, &row, from, as_of).await?;
         self.changed_run(caller, id).await
     }
