@@ -4,7 +4,7 @@ use actix_web::http::Method;
 use escapement_security::Role;
 use serde_json::{Value, json};
 
-use super::{Api, ApiRequest, Reply, interval, items, manual, text, with};
+use super::{Api, ApiRequest, FORMAT_WITH_SHARED_NAMES, Reply, interval, items, manual, text, with};
 
 const APPLY: &str = "/api/scheduled-tasks/apply";
 const DRY: &str = "/api/scheduled-tasks/apply?dry_run=true";
@@ -97,7 +97,7 @@ async fn overdue_occurrences_are_settled_and_the_state_changes_with_the_definiti
 
 #[actix_web::test]
 async fn a_repeated_idempotency_key_returns_the_original_response() {
-    let api = Api::start();
+    let api = Api::in_format(FORMAT_WITH_SHARED_NAMES);
     api.create(manual("first")).await;
     let keyed = |path, body: Value| {
         api.send_as_admin(ApiRequest::of(Method::POST, path).header("Idempotency-Key", path).json(&body))
@@ -182,7 +182,7 @@ async fn a_task_put_by_name_may_omit_the_name_from_the_body() {
 
 #[actix_web::test]
 async fn many_names_find_the_existing_tasks_of_the_tenant_alone() {
-    let api = Api::start();
+    let api = Api::in_format(FORMAT_WITH_SHARED_NAMES);
     let other = api.token("bob", "other", &[escapement_security::Role::Admin]);
     api.send(ApiRequest::of(Method::POST, "/api/scheduled-tasks").json(&manual("t7")).token(&other))
         .await

@@ -144,6 +144,7 @@ async fn a_bulk_names_the_task_whose_calendar_is_missing() {
         let pointer = format!("/calendars/{place}");
         assert_eq!(each["items"][1]["errors"][place]["pointer"], json!(pointer), "{each}");
     }
+    let bulk = json!([manual("three"), missing]);
     let all = api.post("/api/scheduled-tasks/bulk?atomic=true", &bulk).await;
     assert_eq!(all.problem(422, "invalid"), ["/1/calendars/0", "/1/calendars/1"]);
     let all = api.post("/api/scheduled-tasks/bulk?atomic=true", &json!({ "items": bulk })).await;

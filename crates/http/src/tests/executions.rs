@@ -88,6 +88,8 @@ async fn a_manual_start_that_is_skipped_is_an_error_also_when_it_is_repeated() {
 
     let refused = start().await.expect(409);
     assert_eq!(refused["code"], "start_skipped");
+    assert_eq!(refused["title"], "Start skipped");
+    assert!(refused["detail"].as_str().expect("a detail").starts_with("it will not run, because"));
     assert!(text(&refused, "detail").contains("overlap: queue_all"), "{refused}");
     let skipped = api.get(&format!("/api/executions/{}", text(&refused, "execution_id"))).await.expect(200);
     assert_eq!(skipped["status"], "skipped");

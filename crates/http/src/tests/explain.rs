@@ -272,7 +272,7 @@ async fn a_queued_execution_reports_why_it_waits() {
 
 /// The next fires of a cron task that starts at a given time, or the rejection.
 async fn next_of(api: &Api, trigger: Value, start: &str) -> Result<Vec<String>, Vec<String>> {
-    let task = with(manual("cron"), json!({ "trigger": trigger, "start_at": start }));
+    let task = with(manual(&super::unique("cron")), json!({ "trigger": trigger, "start_at": start }));
     let reply = api.post("/api/scheduled-tasks/", &task).await;
     if reply.status != 201 {
         return Err(reply.problem(422, "invalid"));

@@ -71,7 +71,7 @@ async fn no_route_shows_another_task_to_a_user_with_only_grants() {
         json!({ "trigger": { "type": "interval", "every": "1m" } }),
         json!({ "trigger": { "type": "timer" } }),
     ] {
-        let task = api.create(with(labelled("payroll", "pay"), fields)).await;
+        let task = api.create(with(labelled(&super::unique("payroll"), "pay"), fields)).await;
         hidden.push((text(&task, "id"), text(&start(&api, &admin, &task).await.expect(202), "id")));
     }
     let token = member(&api, "admin").await;

@@ -38,7 +38,7 @@ async fn listen(api: &Api, filter: Value, inputs: Value) {
         "trigger": { "type": "event", "name": "push", "filter": filter },
         "action": { "type": "queue", "queue": "builds" }, "inputs": inputs, "overlap": "allow",
     });
-    api.create(with(manual("build"), fields)).await;
+    api.create(with(manual(&super::unique("build")), fields)).await;
 }
 
 async fn events(api: &Api) -> Vec<Value> {

@@ -109,7 +109,7 @@ async fn every_valid_queue_name_can_be_leased_from() {
         [("a%b", "a%25b"), ("a+b", "a%2Bb"), ("c++", "c++"), ("%2F", "%252F"), ("a:b?", "a:b%3F")]
     {
         let action = json!({ "action": { "type": "queue", "queue": name } });
-        let task = api.create(with(queued("named"), action)).await;
+        let task = api.create(with(queued(&super::unique("named")), action)).await;
         run(&api, &task).await;
         let path = format!("/api/workers/{written}/lease");
         let leased = api.post(&path, &json!({ "worker": "w" })).await.expect(200);

@@ -61,6 +61,9 @@ use tokio::sync::OnceCell;
 
 use crate::application::{RESOURCES, application};
 
+/// The last format in which a task can get the name of another.
+pub(crate) const FORMAT_WITH_SHARED_NAMES: u8 = 25;
+
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef";
 
 /// A node with its API. The only test code that knows how the app is put together.
@@ -286,6 +289,14 @@ impl Reply {
         let errors = body["errors"].as_array().cloned().unwrap_or_default();
         errors.iter().map(|error| error["pointer"].as_str().expect("a pointer").to_owned()).collect()
     }
+}
+
+/// A name that no other task of this test has.
+pub(crate) fn unique(stem: &str) -> String {
+    thread_local! {
+        static ISSUED: std::cell::Cell<u32> = const { std::cell::Cell::new(0) };
+    }
+    format!("{stem}-{}", ISSUED.replace(ISSUED.get() + 1))
 }
 
 /// A no-op task with a manual trigger.

@@ -76,7 +76,7 @@ async fn a_task_has_the_fields_that_are_described() {
     .map(str::to_owned);
     assert!(omitted.iter().all(|name| answered.insert(name)));
     assert_eq!(described, answered);
-    api.create(task.clone()).await;
+    api.create(super::with(task.clone(), json!({ "name": "two" }))).await;
     assert_eq!(definition["required"], json!(["name", "trigger", "action"]));
 }
 

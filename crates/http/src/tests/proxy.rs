@@ -64,7 +64,7 @@ fn every_link_in_a_template_starts_with_the_base_path() {
 async fn the_api_hands_out_public_urls_whether_or_not_the_proxy_removes_the_path() {
     let api = Api::behind(PUBLIC_URL);
     for path in ["/api/scheduled-tasks", "/cron/api/scheduled-tasks", "/cron/api/v1/scheduled-tasks/"] {
-        let created = api.post(path, &manual("one")).await;
+        let created = api.post(path, &manual(&super::unique("one"))).await;
         let location = format!("/cron/api/scheduled-tasks/{}", text(&created.expect(201), "id"));
         assert_eq!(created.header("location"), Some(&*location));
     }

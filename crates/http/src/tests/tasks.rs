@@ -143,7 +143,8 @@ async fn a_repeated_key_returns_the_original_response_and_rejects_another_body()
     let first = create("one", "k-1").await.expect(201);
     assert_eq!(create("one", "k-1").await.expect(201)["id"], first["id"]);
     create("two", "k-1").await.problem(422, "idempotency_key_reused");
-    assert_ne!(create("one", "k-2").await.expect(201)["id"], first["id"]);
+    create("one", "k-2").await.subcode(409, "task_exists", "name_taken");
+    assert_ne!(create("two", "k-3").await.expect(201)["id"], first["id"]);
     create("one", &"k".repeat(256)).await.problem(400, "invalid_header");
     let reordered =
         r#"{"action":{"operation":"noop","type":"builtin"}, "trigger":{"type":"manual"},"name":"one"}"#;

@@ -140,7 +140,7 @@ async fn actions_apply_to_the_selection_and_deleting_asks_first() {
     run(&api, &second).await;
     let overlapping = act("/task-selection", ("then", "run")).await.text;
     assert!(
-        overlapping.contains("1 of 2 tasks started") && overlapping.contains("the start was skipped"),
+        overlapping.contains("1 of 2 tasks started") && overlapping.contains("it will not run, because"),
         "{overlapping}"
     );
     assert!(act("/task-selection/delete", ("confirmed", "")).await.text.contains("Delete 2 tasks?"));

@@ -190,7 +190,7 @@ fn invalid_pool_shares_are_rejected_with_a_pointer() {
         (json!("staging"), all.clone()),
         (json!(1), all),
     ] {
-        let body = with_resources(resources).to_string();
+        let body = with(with_resources(resources), json!({ "name": "other" })).to_string();
         check(&api, &body, Some(&pointer));
         assert_rejected(&api, "PUT", &task, &body, Some(&pointer));
     }
@@ -201,7 +201,7 @@ fn invalid_pool_shares_are_rejected_with_a_pointer() {
 fn invalid_process_limits_are_rejected_with_a_pointer() {
     let api = Client::start();
     let limited = |limits: Value| {
-        let mut task = script("limited", &manual(), "true");
+        let mut task = script(&unique("limited"), &manual(), "true");
         task["action"]["limits"] = limits;
         task
     };

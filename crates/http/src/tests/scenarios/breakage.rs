@@ -35,6 +35,7 @@ fn update_apply_rollback_and_undo_name_a_broken_caller() {
     let plain = label(json!({}));
     let task = api.create_id(&plain);
     let path = format!("/api/scheduled-tasks/{task}");
+    replace(&api, &task, &label(colour()));
     api.create(&parcel(json!({ "colour": "green" })));
     let ways: [&dyn Fn() -> Reply; 4] = [
         &|| api.send("PUT", &path, Some(&plain.to_string())),

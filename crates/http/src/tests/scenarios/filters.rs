@@ -107,7 +107,8 @@ fn listen(api: &Client, filters: &[&str]) -> Vec<String> {
     let task = |filter: &&str| {
         let trigger = format!(r#"{{"type": "event", "name": "built", "filter": {filter}}}"#);
         let action = r#"{"type": "builtin", "operation": "noop"}"#;
-        format!(r#"{{"name": "listens", "trigger": {trigger}, "action": {action}}}"#)
+        let name = unique("listens");
+        format!(r#"{{"name": "{name}", "trigger": {trigger}, "action": {action}}}"#)
     };
     let tasks: Vec<String> = filters.iter().map(task).collect();
     let body = format!("[{}]", tasks.join(","));

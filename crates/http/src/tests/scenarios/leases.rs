@@ -92,7 +92,7 @@ fn the_first_completion_of_an_attempt_wins() {
         (json!({}), "failed", "failed"),
         (retry, "failed", "retrying"),
     ] {
-        let id = run(&api, &api.create_id(&with(queued("suite", "suites"), fields)));
+        let id = run(&api, &api.create_id(&with(queued(&unique("suite"), "suites"), fields)));
         let mine = lease(&api, "suites", &json!({ "worker": "w" })).remove(0);
         let end = |outcome: &str, result: u32| {
             let body = json!({ "lease_token": mine["lease_token"], "outcome": outcome, "result": result });

@@ -17,7 +17,7 @@ fn a_limit_on_a_queue_holds_over_all_of_its_workers() {
     assert!(message.contains("the limit on the queue `ios`"), "{message}");
     let limit = api.get("/api/limits/queue/ios");
     assert_eq!((&limit["running"], &limit["waiting"]), (&json!(1), &json!(1)), "{limit}");
-    let elsewhere = run(&api, &api.create_id(&queued("suite", "android")));
+    let elsewhere = run(&api, &api.create_id(&queued("other-suite", "android")));
     assert_eq!(ids(&lease(&api, "android", &json!({ "worker": "w2" }))), [elsewhere]);
     succeed(&api, &leased[0]);
     assert_eq!(ids(&lease(&api, "ios", &json!({ "worker": "w2" }))), [second]);
@@ -146,9 +146,8 @@ fn an_execution_gets_all_of_its_pools_or_none_in_its_turn() {
 #[test]
 fn a_success_resets_the_failure_count_and_pausing_is_off_by_default() {
     let api = Client::start();
-    let test = noop("test", &manual());
-    let poison = api.create_id(&with(test.clone(), json!({ "pause_after_failures": 3 })));
-    let never_paused = api.create_id(&test);
+    let poison = api.create_id(&with(noop("poison", &manual()), json!({ "pause_after_failures": 3 })));
+    let never_paused = api.create_id(&noop("test", &manual()));
 
     let state = |task: &str| text(&api.get(&format!("/api/scheduled-tasks/{task}")), "state");
     for _ in 0..2 {

@@ -10,7 +10,7 @@ fn beat() -> Value {
 /// Creates a task that fires every second, with this misfire policy.
 fn task(api: &Client, policy: &str, window: &str) -> String {
     let misfire = json!({ "policy": policy, "grace": "500ms", "window": window });
-    api.create_id(&with(noop(policy, &beat()), json!({ "misfire": misfire, "overlap": "allow" })))
+    api.create_id(&with(noop(&unique(policy), &beat()), json!({ "misfire": misfire, "overlap": "allow" })))
 }
 
 /// Seconds since the test began.

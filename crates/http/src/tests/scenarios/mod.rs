@@ -40,6 +40,7 @@ mod workflows;
 use std::rc::Rc;
 
 use actix_web::rt::{System, SystemRunner};
+use escapement_domain::codec;
 use escapement_domain::command::{AttemptOutcome, LeaseEnd, Programs, Request};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::replica::placement::BreakerState;
@@ -48,7 +49,7 @@ use escapement_security::Role;
 use escapement_service::testing::{NOW, TestNode};
 use serde_json::{Value, json};
 
-use super::{Api, ApiRequest, Reply, text, with};
+use super::{Api, ApiRequest, FORMAT_WITH_SHARED_NAMES, Reply, text, unique, with};
 
 /// The step in which time passes while the node works.
 const TICK_MS: i64 = 50;
@@ -64,8 +65,21 @@ struct Client {
 
 impl Client {
     fn start() -> Self {
+        Self::on(|| Api::start_with(None))
+    }
+
+    /// A client of a node on which tasks can share a name until [`Client::adopt_newest_format`].
+    fn with_shared_names() -> Self {
+        Self::on(|| Api::in_format(FORMAT_WITH_SHARED_NAMES))
+    }
+
+    fn adopt_newest_format(&self) {
+        self.node().scheduler(Request::AdoptFormat { version: codec::VERSION, since: codec::Since });
+    }
+
+    fn on(start: impl FnOnce() -> Api) -> Self {
         let system = System::new();
-        let api = system.block_on(async { Api::start_with(None) });
+        let api = system.block_on(async { start() });
         api.node.worker(Programs::Any);
         Self {
             api: api.into(),

@@ -25,7 +25,7 @@ fn moment(api: &Client, ms: i64, ahead_ms: i64) -> String {
 /// Creates a task that fires every second, restricted by these calendars.
 #[track_caller]
 fn within(api: &Client, calendars: &[&str]) -> String {
-    api.create_id(&with(noop("beat", &every_second()), json!({ "calendars": calendars })))
+    api.create_id(&with(noop(&unique("beat"), &every_second()), json!({ "calendars": calendars })))
 }
 
 /// Asserts that a calendar has skipped two occurrences of a task, and that none ran.

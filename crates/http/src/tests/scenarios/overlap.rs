@@ -136,7 +136,7 @@ fn a_large_claim_on_a_pool_is_not_starved_by_small_ones_that_came_later() {
     let held = [begin("one", 1), begin("two", 1)];
     held.iter().for_each(|id| drop(assert_status(&api, id, "running")));
     let large = begin("large", 3);
-    let small = [begin("small", 1), begin("small", 1)];
+    let small = [begin("small", 1), begin("tiny", 1)];
     let waits = |id: &str| assert_eq!(execution(&api, id)["attempt"], 0, "{id} waits in line");
     [&large, &small[0], &small[1]].into_iter().for_each(|id| waits(id));
     assert_eq!(api.get("/api/pools/licence")["held"], 2, "one share is reserved for the first in line");

@@ -119,7 +119,7 @@ fn an_edit_cannot_borrow_the_owners_identity_or_exceed_its_key() {
     let of_admin = admin.create_id(&signed);
     signed["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:https://billing.example}}" });
     assert_eq!(refused(&limited, &of_admin, &signed), "/action/headers/Authorization");
-    limited.create(&signed);
+    limited.create(&with(signed, json!({ "name": "own" })));
 
     let of_key = limited.create_id(&with(builtin("report", "report", json!({})), qa()));
     let compliance = with(builtin("report", "report", json!({ "compliance": true })), qa());
@@ -131,7 +131,7 @@ fn an_editor_retries_only_its_own_dead_letters() {
     let api = Client::start();
     let editor = api.user("edd", "acme", Role::Editor);
     let [own, others] = [&editor, &api].map(|api| {
-        let id = run(api, &api.create_id(&noop("fails", &manual())));
+        let id = run(api, &api.create_id(&noop(&unique("fails"), &manual())));
         api.node().fail(id.parse().expect("an id"));
         id
     });

@@ -10,7 +10,7 @@ fn cron(expression: &str, timezone: &str, dst: &Value) -> Value {
 /// Creates a task with this trigger and start time, and returns its first `count` fires.
 #[track_caller]
 fn fires(api: &Client, trigger: &Value, start: &str, count: usize) -> Vec<String> {
-    let task = api.create_id(&with(noop("some", trigger), json!({ "start_at": start })));
+    let task = api.create_id(&with(noop(&unique("some"), trigger), json!({ "start_at": start })));
     let upcoming = api.get(&format!("/api/scheduled-tasks/{task}/next?count={count}"));
     let instants = upcoming["fires"].as_array().expect("a list").iter();
     instants.map(|fire| fire.as_str().expect("an instant").to_owned()).collect()

@@ -92,8 +92,9 @@ fn a_task_that_is_called_or_awaited_stays_hidden() {
 fn a_report_stays_within_its_owners_labels_whoever_edits_it() {
     let admin = Client::start();
     let access = admin.node().service.access_service();
-    let report = of_qa("weekly", json!({ "action": { "type": "builtin", "operation": "report" } }));
     for owner in editors(&admin) {
+        let name = unique("weekly");
+        let report = of_qa(&name, json!({ "action": { "type": "builtin", "operation": "report" } }));
         let task = owner.create_id(&report);
         let assert_confined = || {
             attempt(&admin, &task, |order| {
@@ -108,7 +109,7 @@ fn a_report_stays_within_its_owners_labels_whoever_edits_it() {
             replace(&admin, &task, &with(report.clone(), json!({ "timeout": timeout })));
             assert_confined();
         }
-        replace(&admin, &task, &with(noop("weekly", &manual()), qa()));
+        replace(&admin, &task, &with(noop(&name, &manual()), qa()));
         undo_last_change(&admin);
         assert_confined();
     }

@@ -157,7 +157,9 @@ fn a_corrected_run_keeps_its_successes_and_asks_for_its_approval_again() {
 fn an_approval_that_is_asked_for_again_reads_the_results_of_kept_steps() {
     let api = Client::start();
     let mut definition = release(&["build", "gate", "deploy"]);
-    definition["steps"][1]["if"] = json!({ "/steps/build/result/passed": 7 });
+    for step in [1, 2] {
+        definition["steps"][step]["if"] = json!({ "/steps/build/result/passed": 7 });
+    }
     let id = run(&api, &api.create_id(&definition));
     fail_at_deploy(&api, &id, &["build", "gate"]);
 

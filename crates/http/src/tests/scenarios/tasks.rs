@@ -62,7 +62,7 @@ fn a_repeated_create_returns_its_first_response_even_after_its_time_has_passed()
     let tasks = "/api/scheduled-tasks/";
     let bodies = [
         (tasks.to_owned(), 201, noop("once", &soon)),
-        (format!("{tasks}bulk"), 200, json!([noop("once", &soon), noop("manual", &manual())])),
+        (format!("{tasks}bulk"), 200, json!([noop("each", &soon), noop("manual", &manual())])),
         (format!("{tasks}bulk?atomic=true"), 200, json!([noop("all", &soon), noop("or none", &manual())])),
     ];
     let create = |which: usize| {
@@ -254,8 +254,7 @@ fn an_update_with_a_stale_version_is_rejected() {
 #[test]
 fn a_bulk_create_is_partial_unless_it_is_atomic() {
     let api = Client::start();
-    let good =
-        |count: usize| (0..count).map(|n| noop(&format!("bulk-{n:04}"), &manual())).collect::<Vec<_>>();
+    let good = |count: usize| (0..count).map(|_| noop(&unique("bulk"), &manual())).collect::<Vec<_>>();
     let mut mixed = good(3);
     mixed[1]["trigger"] = json!({ "type": "cron", "expression": "61 * * * *" });
     let path = "/api/scheduled-tasks/bulk";

@@ -39,10 +39,11 @@ fn a_limited_key_is_refused_the_name_of_a_hidden_task() {
 
 #[test]
 fn a_task_keeps_a_name_that_a_hidden_task_has_too() {
-    let admin = Client::start();
+    let admin = Client::with_shared_names();
     let key = admin.key("limited", "editor", qa());
     let task = key.create_id(&own("deploy"));
     admin.create_id(&queued("deploy", "work"));
+    admin.adopt_newest_format();
 
     replace(&key, &task, &with(own("deploy"), json!({ "description": "changed" })));
 }

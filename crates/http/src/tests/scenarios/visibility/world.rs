@@ -80,7 +80,7 @@ pub(super) const FORM_WITH_FILES: &str = "multipart/form-data; boundary=b";
 
 impl World {
     pub(super) fn new() -> Self {
-        let admin = Client::start();
+        let admin = Client::with_shared_names();
         admin.system.block_on(async {
             admin.node().accept_uploads();
             tokio::task::spawn_local(TestResultService::record_history(admin.node().service.clone()));
@@ -102,7 +102,9 @@ impl World {
             markers: facts.map(|(relation, fact)| (marker(relation, fact), (relation, fact))).collect(),
             serial: Cell::new(0),
         };
-        let roots = [world.add_chains(), world.add_calls(), world.add_neighbours()].concat();
+        let twins = world.add_twins();
+        world.admin.adopt_newest_format();
+        let roots = [world.add_chains(), world.add_calls(), twins, vec![world.add_leased()]].concat();
         for outcome in ["succeeded", "failed"] {
             world.start(&roots);
             while QUEUES.map(|queue| world.complete_jobs(queue, outcome)).contains(&true) {}
@@ -234,14 +236,18 @@ impl World {
         vec![release, self.add(Some(Caller), "", json!({ "steps": steps })), library]
     }
 
-    /// Tasks that compete for a pool or a queue.
-    fn add_neighbours(&mut self) -> Vec<String> {
+    /// A hidden and a visible task that share a name and compete for a pool.
+    fn add_twins(&mut self) -> Vec<String> {
         let pooled = json!({ "resources": { "staging": 1 }, "name": "twin" });
         vec![
             self.add(Some(Unrelated), "", with(job(Some(Unrelated), "shared"), pooled.clone())),
             self.add(None, "", with(job(None, "shared"), pooled)),
-            self.add(Some(Leased), "", job(Some(Leased), "named")),
         ]
+    }
+
+    /// A hidden task on a queue that the key names.
+    fn add_leased(&mut self) -> String {
+        self.add(Some(Leased), "", job(Some(Leased), "named"))
     }
 
     /// A hidden and a visible task of each other kind, and hidden ones that were visible or are deleted.
