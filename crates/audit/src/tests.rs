@@ -440,7 +440,7 @@ fn a_replay_matches_the_replica_hash_and_reports_a_task() {
     assert_eq!(replayed.state_hash, machine.read(Replica::state_hash));
     let report = replayed.to_json();
     assert_eq!(report["task"]["state"], "paused");
-    assert_eq!(report["task"]["name"], "nightly, \"quoted\"");
+    assert_eq!(report["task"]["name"], "nightly, \"quoted\" 2");
     assert_eq!((report["tasks"].as_u64(), report["running"].as_u64()), (Some(3), Some(0)));
     let shown = String::from_utf8(out).expect("UTF-8");
     let types: Vec<Value> = shown

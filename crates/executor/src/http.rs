@@ -49,7 +49,6 @@ use super::{ArtifactExchange, AttemptFiles, ExecutorError, failed, failure};
 use connector::Connector;
 use pool::{Pool, SendFailure};
 pub use proxy::Route;
-pub use request::BodyFormat;
 use request::request;
 use server::Server;
 use target::{Target, Targets};

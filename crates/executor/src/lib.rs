@@ -68,7 +68,7 @@ pub use escapement_formats::pattern::ArtifactPattern;
 pub use escapement_formats::schema::{ParameterSchema, check_schema_cost, count_patterns};
 pub use file_rules::{FileRules, NO_SANDBOX_FACT, Sandbox};
 pub use files::{AttemptFiles, FileContent};
-pub use http::{BodyFormat, HttpExecutor, Route};
+pub use http::{HttpExecutor, Route};
 #[doc(hidden)]
 pub use input_retry::retry_input;
 pub use launcher::{LAUNCH_PROCESS, launch_process};

@@ -103,6 +103,9 @@ async fn a_bulk_repeated_with_its_key_keeps_its_results_after_a_task_time_has_pa
     let ada = with_key("the bulk");
     let bulk = |passed: &[usize]| {
         let mut tasks: Vec<ValidatedTask> = (0..3).map(|_| noop(&node.service)).collect();
+        for (index, task) in tasks.iter_mut().enumerate() {
+            task.definition.name = format!("n{index}");
+        }
         passed.iter().for_each(|index| tasks[*index].definition.trigger = long_ago());
         tasks.into_iter().map(Ok).collect()
     };
@@ -136,13 +139,13 @@ async fn a_partly_rejected_bulk_is_not_created_again_by_a_delayed_earlier_try() 
         .await
         .expect("tried");
     assert!(matches!(outcomes[..], [BulkOutcome::Created(_), BulkOutcome::Invalid(_)]), "{outcomes:?}");
-    let draft = || Draft {
+    let draft = |name: &str| Draft {
         task: node.service.fresh_task(),
-        definition: noop(&node.service).definition,
+        definition: Definition { name: name.into(), ..noop(&node.service).definition },
         paused: false,
     };
     node.service
-        .execute(&ada, Intent::CreateTasks(vec![draft(), draft()]))
+        .execute(&ada, Intent::CreateTasks(vec![draft("n"), draft("m")]))
         .await
         .expect("the original response");
     assert_eq!(node.machine.read(|replica| replica.tasks().len()), 1);

@@ -395,8 +395,7 @@ impl<'a> ApplyContext<'a> {
         match request {
             Request::CreateTasks(tasks) => self.create(tasks),
             Request::UpdateTask { task, expected_version, rules, definition, next } => {
-                self.check_renaming(*task, definition)?;
-                self.update(*task, *expected_version, rules, definition, *next)
+                self.update_alone(*task, *expected_version, rules, definition, *next)
             }
             Request::PauseTask { task, terms } => self.pause(*task, terms),
             Request::ResumeTask { task } => self.resume(*task),

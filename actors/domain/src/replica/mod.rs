@@ -88,6 +88,7 @@ pub mod shards;
 pub mod slots;
 pub mod snapshot;
 mod snapshot_executions;
+mod snapshot_hash;
 mod snapshot_parts;
 mod snapshot_timers;
 mod stages;

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::accounts::Accounts;
@@ -481,25 +480,6 @@ impl Snapshot {
         let run = self.workflows.binary_search_by_key(&open.run(), |(id, _)| *id).ok()?;
         let matrix = Some(Sealed::in_clear(self.workflows[run].1.item_of(open.occurrence)?.into_bytes()));
         Some(Execution { binding: Some(Arc::new(Binding { matrix, ..(**binding).clone() })), ..open.clone() })
-    }
-
-    /// The hash of the state.
-    #[must_use]
-    pub fn state_hash(&self) -> Hash {
-        struct Digesting(Context);
-        impl Write for Digesting {
-            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-                self.0.update(bytes);
-                Ok(bytes.len())
-            }
-            fn flush(&mut self) -> io::Result<()> {
-                Ok(())
-            }
-        }
-        let mut digesting = Digesting(Context::new(&SHA256));
-        let written = self.write_to(&mut digesting);
-        debug_assert!(written.is_ok(), "digesting cannot fail");
-        Hash::finish(digesting.0)
     }
 }
 

@@ -129,13 +129,20 @@ impl ApplyContext<'_> {
         Ok(Accepted::Task { task, version })
     }
 
-    /// Rejects the renaming of a task to a name that is taken. Atomic changes check their names together instead.
-    pub(super) fn check_renaming(&self, task: TaskId, definition: &Sealed) -> Result<(), Rejection> {
+    /// Updates a task, unless it gets a name that is taken. Atomic changes check their names together instead.
+    pub(super) fn update_alone(
+        &mut self,
+        task: TaskId,
+        expected_version: Option<u32>,
+        rules: &Rules,
+        definition: &Sealed,
+        next: Option<Timestamp>,
+    ) -> Result<Accepted, Rejection> {
         // The update itself reports a missing task.
-        if self.own_task(task).is_err() {
-            return Ok(());
+        if self.own_task(task).is_ok() {
+            NameCheck::new(self.replica, self.tenant, [definition]).check(self.replica, task, definition)?;
         }
-        NameCheck::new(self.replica, self.tenant, [definition]).check(self.replica, task, definition)
+        self.update(task, expected_version, rules, definition, next)
     }
 
     pub(super) fn update(

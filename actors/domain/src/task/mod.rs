@@ -7,6 +7,7 @@
 //! (see [`replica`](crate::replica)).
 
 pub mod action;
+pub mod body_format;
 pub mod claims;
 pub mod clock_skew;
 pub mod coming;

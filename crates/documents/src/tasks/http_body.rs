@@ -8,7 +8,7 @@
 use escapement_domain::braces;
 use escapement_domain::json::quoted;
 use escapement_domain::task::action::HttpAction;
-use escapement_executor::BodyFormat;
+use escapement_domain::task::body_format::BodyFormat;
 use escapement_formats::json::{self, Field, ValidationErrors};
 
 /// The stored form of the body of a call with these headers.

@@ -203,6 +203,8 @@ mod tests {
         let mut task = defaults();
         task["id"] = "7".into();
         task["name"] = "nightly".into();
+        task["timeout"] = "6h".into();
+        task["delivery"] = "at_most_once".into();
         task["action"] = json!({ "type": "process", "program": "/bin/sh", "args": ["-c", "ls"], "env": { "EMPTY": "" },
                                  "stdin": null, "limits": { "memory": null } });
         let expected = json!({ "name": "nightly", "trigger": { "type": "manual" },

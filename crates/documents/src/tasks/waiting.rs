@@ -259,7 +259,9 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         return;
     }
     for (place, step) in placed_steps(task, definition.action.steps()) {
+        // `check_step` refuses a poll without an action.
         if step.poll().is_some()
+            && step.action().is_some()
             && step.extension.delivery.unwrap_or(definition.delivery) == Delivery::AtMostOnce
         {
             errors.add(

@@ -25,7 +25,7 @@ const STOP_MARKS: [&str; 7] = [
 static FAIL_FAST_OPTION: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let long = "--bail|--?fail-?fast|--stop-on-failure|-Dsurefire.skipAfterFailureCount";
     let short = r"(?:mocha|jest)\b[^;|&\n]* -b|(?:xmlrunner|unittest)\b[^;|&\n]* -f";
-    Regex::new(&format!(r"(?:{long}|{short})\b")).ok()
+    Regex::new(&format!(r"(?:(?:^|[^\w-])(?:{long})|{short})\b")).ok()
 });
 
 /// The last line of a run of pytest that has filtered out cases.

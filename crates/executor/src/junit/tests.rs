@@ -333,10 +333,13 @@ fn a_retry_that_runs_no_case_fails_and_keeps_its_items() {
         assert_eq!(ended.error, "exit code 0, but the retry ran no test case");
         assert!(ended.failed_items.is_none_or(|items| items == r#"["a"]"#));
     }
-    // The last is a retry after a collection error, whose name no later report has.
-    for (cases, given) in [("", None), ("", Some("[]")), ("<testcase name='a'/>", Some(r#"["module"]"#))] {
-        assert_eq!(apply(&read(suite(cases)), SUCCEEDED, retry(given), &mut |_| {}), SUCCEEDED);
+    for given in [None, Some("[]")] {
+        let (ended, _) = judge(&suite(""), SUCCEEDED, retry(given));
+        assert_eq!(ended.error, "exit code 0, but the report has no test case");
     }
+    // A retry after a collection error, whose name no later report has.
+    let report = read(suite("<testcase name='a'/>"));
+    assert_eq!(apply(&report, SUCCEEDED, retry(Some(r#"["module"]"#)), &mut |_| {}), SUCCEEDED);
 }
 
 #[test]

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 
 use escapement_domain::json::{Json, quoted};
 use escapement_domain::task::action::HttpAction;
+use escapement_domain::task::body_format::BodyFormat;
 use escapement_domain::template::as_text;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::super::http::BodyFormat;
 use super::json_cursor::JsonCursor;
 
 /// Why [`Place::encode`] returned `None`.

@@ -15,11 +15,8 @@ fn create(world: &mut World, task: u128, tasks: &[u128]) -> Result<TaskId, Rejec
 }
 
 fn update(world: &mut World, task: u128, tasks: &[u128]) -> Result<Accepted, Rejection> {
-    let definition = after(tasks, AllDone);
-    let rules = Box::new(Rules::of(&definition));
-    let sealed = Sealed::definition(&definition);
-    let task = TaskId(task);
-    world.client(Request::UpdateTask { task, expected_version: None, rules, definition: sealed, next: None })
+    let NewTask { task, rules, definition, .. } = new_task(task, &after(tasks, AllDone), None);
+    world.client(Request::UpdateTask { task, expected_version: None, rules, definition, next: None })
 }
 
 fn ids(tasks: &[u128]) -> Vec<TaskId> {

@@ -339,15 +339,8 @@ fn without_metering_more_steps_than_one_command_may_begin_are_continued() {
 fn a_task_whose_dependencies_are_removed_is_not_started() {
     let mut world = chain(&[(1, &[], AllDone), (2, &[1], AllSucceeded)]);
     let run = world.run(1);
-    let rules = Box::new(Rules::of(&manual()));
-    let sealed = Sealed::definition(&manual());
-    let update = Request::UpdateTask {
-        task: TaskId(2),
-        expected_version: None,
-        rules,
-        definition: sealed,
-        next: None,
-    };
+    let NewTask { task, rules, definition, .. } = new_task(2, &manual(), None);
+    let update = Request::UpdateTask { task, expected_version: None, rules, definition, next: None };
     world.client(update).expect("updated");
     world.succeed(run, 1);
     assert_eq!(world.began(run), []);

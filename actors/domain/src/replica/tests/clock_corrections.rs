@@ -13,10 +13,15 @@ const DAY: i64 = 24 * 60 * MINUTE;
 /// The first minute in which tasks here are due.
 const FIRST: i64 = 17 * MINUTE;
 
+/// With `run_all` it catches up one hour, so that a clock which jumps by a day skips instants under every policy.
 fn every_minute(policy: MisfirePolicy) -> Definition {
+    let mut misfire = Misfire::of(policy);
+    if policy == MisfirePolicy::RunAll {
+        misfire.window = Span::hours(1);
+    }
     Definition {
         trigger: Trigger::Interval { every: Span::minutes(1), anchor: Some(Timestamp(0)) },
-        misfire: Misfire::of(policy),
+        misfire,
         ..definition()
     }
 }

@@ -284,13 +284,8 @@ fn a_paused_task_skips_an_event_and_a_finished_one_is_not_matched() {
 }
 
 fn update(task: TaskId, definition: &Definition) -> Request {
-    Request::UpdateTask {
-        task,
-        expected_version: None,
-        rules: Box::new(Rules::of(definition)),
-        definition: Sealed::definition(definition),
-        next: None,
-    }
+    let NewTask { rules, definition, .. } = new_task(task.0, definition, None);
+    Request::UpdateTask { task, expected_version: None, rules, definition, next: None }
 }
 
 #[test]

@@ -349,11 +349,11 @@ pub(super) fn definition() -> Definition {
 }
 
 /// A task to create. Without a next instant it is due long after the test. Only task 1 keeps the name of
-/// [`definition`]; the others get their ID after it.
+/// a shared fixture, such as [`definition`]; the others get their ID after it.
 pub(super) fn new_task(id: u128, definition: &Definition, next: Option<i64>) -> NewTask {
     let mut definition = definition.clone();
-    if definition.name == "nightly" && id != 1 {
-        definition.name = format!("nightly {id}");
+    if ["nightly", "patch"].contains(&definition.name.as_str()) && id != 1 {
+        definition.name = format!("{} {id}", definition.name);
     }
     let definition = &definition;
     let rules = Box::new(Rules::of(definition));

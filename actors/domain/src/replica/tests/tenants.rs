@@ -95,7 +95,11 @@ fn world() -> World {
         }),
         Request::Alert(AlertRequest::Put { name: name.clone(), rule: name.clone(), since }),
         Request::CreateTasks(vec![new_task(1, &waiting(PLANTED), None)]),
-        Request::CreateTasks(vec![new_task(2, &Definition { name: PLANTED.into(), ..definition() }, None)]),
+        Request::CreateTasks(vec![new_task(
+            2,
+            &Definition { name: format!("{PLANTED} 2"), ..definition() },
+            None,
+        )]),
         Request::StageTasks { bulk: CommandId(9), part: 0, tasks: vec![new_task(3, &waiting("x"), None)] },
         Request::RunTask { task: TaskId(1) },
         Request::RunTask { task: TaskId(2) },

@@ -28,6 +28,7 @@ use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
 use super::apply_order::{missing_task, sort_by_dependency};
+use super::apply_prune::{delete, to_prune};
 use super::apply_report::{locate, note_kept_pauses, note_past_starts, note_unchecked, print_changes};
 use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
@@ -560,42 +561,6 @@ async fn differences(client: &Client, name: &str, planned: &Value) -> Result<Vec
         after: after.clone(),
     };
     Ok(fields.filter(|(field, value)| present[*field] != **value).map(change).collect())
-}
-
-/// The tasks with a label that are in none of the files.
-async fn to_prune(
-    label: &str,
-    names: &BTreeSet<&str>,
-    client: &Client,
-) -> Result<Vec<(String, String)>, Failure> {
-    let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
-    let tasks: Vec<Task> = client.fetch_all(&request).await?;
-    let others = tasks.into_iter().filter(|task| !names.contains(task.definition.name.as_str()));
-    Ok(others.map(|task| (task.id, task.definition.name)).collect())
-}
-
-/// Deletes tasks, predecessors last.
-async fn delete(mut tasks: Vec<(String, String)>, client: &Client) -> Result<(), Failure> {
-    while !tasks.is_empty() {
-        let mut awaited = Vec::new();
-        let before = tasks.len();
-        let mut refusal = None;
-        for (id, name) in tasks {
-            match client.execute(&Request::delete(["api", "scheduled-tasks", &id]).with_fresh_key()?).await {
-                Ok(_) => {}
-                Err(Failure::Refused(problem)) if problem.code == "task_awaited" => {
-                    awaited.push((id, name));
-                    refusal = Some(Failure::Refused(problem));
-                }
-                Err(failure) => return Err(failure),
-            }
-        }
-        if awaited.len() == before {
-            return refusal.map_or(Ok(()), Err);
-        }
-        tasks = awaited;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub(crate) mod action_difference;
 pub(crate) mod apply;
 pub(crate) mod apply_order;
+mod apply_prune;
 pub(crate) mod apply_report;
 pub(crate) mod apply_settings;
 mod backtest;

@@ -45,7 +45,8 @@ async fn an_unset_variable_and_a_failure_in_a_substitution_stop_a_script_unless_
     for text in ["echo \"/srv/$CUSTOMER\"", "name=$(false; echo a)\necho \"$name\""] {
         let (end, stdout) = run_with(&Script::DEFAULT_INTERPRETER[1..], text).await;
         assert!(matches!(end, AttemptEnd::Failed(_)) && stdout.is_empty(), "{text}: {end:?}");
-        assert_eq!(run_script(text).await.0, AttemptEnd::Succeeded { result: None }, "{text}");
+        let result = Some(r#"{"exit_code":0}"#.into());
+        assert_eq!(run_script(text).await.0, AttemptEnd::Succeeded { result }, "{text}");
     }
 }
 

@@ -322,7 +322,8 @@ mod tests {
 
     async fn create(node: &TestNode, trigger: &Value) -> TaskId {
         let ada = caller("ada", "acme", &[Role::Admin]);
-        let task = json!({ "name": "n", "trigger": trigger, "overlap": "allow", "action": { "type": "builtin", "operation": "noop" } });
+        let name = node.machine.read(|replica| replica.tasks().len()).to_string();
+        let task = json!({ "name": name, "trigger": trigger, "overlap": "allow", "action": { "type": "builtin", "operation": "noop" } });
         let task = task.to_string();
         let checked = node
             .service

@@ -48,8 +48,10 @@ fn definition(choices: &mut Choices, now: Timestamp) -> String {
     };
     let max_runs = choices.of(&[None, None, Some(1), Some(4)]);
     let end_at = choices.of(&[None, None, Some(90_u64)]).map(|end| now.plus(Span::minutes(end)).to_string());
+    // The generator's state does not repeat, so neither does the name.
+    let name = choices.0.to_string();
     json!({
-        "name": "n", "trigger": trigger, "action": { "type": "builtin", "operation": "noop" },
+        "name": name, "trigger": trigger, "action": { "type": "builtin", "operation": "noop" },
         "overlap": choices.of(&["skip", "queue_one", "allow"]),
         "misfire": { "policy": choices.of(&["skip", "run_latest", "run_all"]), "grace": "1m", "window": "30m" },
         "jitter": choices.of(&["0s", "0s", "90s"]), "max_runs": max_runs, "end_at": end_at,

@@ -79,7 +79,7 @@ impl World {
         let task = new_task(0, definition, Some(self.now + 1));
         let ids = Vec::from_iter((1..=count as u128).map(|number| TaskId(OTHER.0 + number)));
         for ids in ids.chunks(CREATES_PER_COMMAND_MAX) {
-            let tasks = ids.iter().map(|id| NewTask { task: *id, ..task.clone() }).collect();
+            let tasks = ids.iter().map(|id| copy_of(&task, definition, *id)).collect();
             let created = self.client(Request::CreateTasks(tasks));
             assert_eq!(created, Ok(Accepted::Tasks(ids.iter().copied().map(Ok).collect())));
             self.records.clear();

@@ -147,6 +147,16 @@ impl World {
     }
 }
 
+/// A copy of a task under another ID. Its name is unique and as long as before, so that the size stays the same.
+fn copy_of(task: &NewTask, definition: &Definition, id: TaskId) -> NewTask {
+    let name = format!("{:n>width$}", id.0, width = definition.name.len());
+    NewTask {
+        task: id,
+        definition: Sealed::definition(&Definition { name, ..definition.clone() }),
+        ..task.clone()
+    }
+}
+
 impl Case {
     /// Creates copies of the task, and starts them in one entry.
     fn start(self, copies: u128) -> World {
@@ -158,7 +168,7 @@ impl Case {
         assert!(task.definition.size() <= DEFINITION_BYTES_MAX);
         let tasks = Vec::from_iter((0..copies).map(TaskId));
         for id in &tasks {
-            let request = Request::CreateTasks(vec![NewTask { task: *id, ..task.clone() }]);
+            let request = Request::CreateTasks(vec![copy_of(&task, &definition, *id)]);
             let created = if copies == 1 { step(|| world.client(request)) } else { world.client(request) };
             assert_eq!(created, Ok(Accepted::Tasks(vec![Ok(*id)])));
         }
