@@ -962,7 +962,9 @@ class Operations:
 
     @Operation
     def plan_task_by_name(self, name: str, body: m.TaskDefinition) -> Call[m.TaskPlan]:
-        """Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing."""
+        """Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing. The task is
+        not compared with the tasks and settings that it uses, which the same deployment may change; a dry run of
+        `apply_tasks` does that."""
         return Call("POST", "/api/scheduled-tasks/by-name/{name}/plan", {"name": name}, body=body)
 
     @Operation
@@ -1174,7 +1176,7 @@ class Operations:
     @Operation
     def set_test_exemption(self, id: str, body: m.WantedTestExemption, *,
         idempotency_key: str | None = None) -> Call[m.TestExemption]:
-        """Quarantines a test case, so that it neither fails a run nor causes a retry, or excludes a run from flakiness.
+        """Quarantines a test case, so that `tests quarantined --for` leaves it out, or excludes a run from flakiness.
         Replaces an earlier exemption of that case or run."""
         return Call("POST", "/api/scheduled-tasks/{id}/tests/exemptions", {"id": id},
             headers={"Idempotency-Key": idempotency_key}, body=body)

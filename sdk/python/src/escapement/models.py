@@ -48,7 +48,7 @@ ApprovalDecision = TypedDict("ApprovalDecision", {"approver": str, "audit_seq": 
     "decided_at": str, "decision": str, "digest": str, "execution_id": str, "hold": NotRequired["TaskHold"]})
 ApprovalDigests = TypedDict("ApprovalDigests", {"artifacts": str, "definition": str, "parameters": str})
 Artifact = TypedDict("Artifact", {"attempt": int, "bytes": int, "executable": bool, "execution_id": str,
-    "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None],
+    "expires_at": str | None, "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None],
     "matrix": NotRequired[dict[str, Any] | None], "path": str, "sha256": str, "step": str | None})
 Attempt = TypedDict("Attempt", {"cpu_seconds": float | None, "error": str | None, "failure": "Failure | None",
     "finished_at": str | None, "host": NotRequired[str | None], "is_unreachable": NotRequired[bool], "number": int,
@@ -77,7 +77,7 @@ BuiltinAction = TypedDict("BuiltinAction", {"operation": "Operation", "parameter
     "type": Literal['builtin']})
 BulkItemResult = TypedDict("BulkItemResult", {"code": NotRequired[str | None], "detail": NotRequired[str | None],
     "errors": NotRequired["list[FieldError]"], "id": NotRequired[str | None], "index": int, "status": int,
-    "version": NotRequired[int | None]})
+    "version": NotRequired[int | None], "warnings": NotRequired[list[str]]})
 BulkOperation = TypedDict("BulkOperation", {"action": str, "done": int, "filter": dict[str, Any],
     "finished_at": str | None, "id": str, "left": int, "reasons": "list[BulkRefusals]", "refused": int,
     "requested_by": str, "started_at": str, "state": str, "stop_reason": str | None, "total": int})
@@ -437,8 +437,8 @@ Publication = TypedDict("Publication", {"actor": NotRequired[Any], "at": NotRequ
     "clock_ahead_ms": NotRequired[Any], "correlation_id": NotRequired[Any], "data": NotRequired[Any],
     "hash": NotRequired[Any], "log_index": NotRequired[Any], "name": NotRequired[str], "payload": NotRequired[Any],
     "previous_hash": NotRequired[Any], "seq": NotRequired[Any], "tenant": NotRequired[Any], "type": NotRequired[Any]})
-Published = TypedDict("Published", {"at": str, "complete": bool, "executions": list[str], "id": str, "matched": int,
-    "name": str, "warnings": NotRequired[list[str]]})
+Published = TypedDict("Published", {"at": str, "complete": bool, "executions": list[str],
+    "failed": "list[UnstartedTask]", "id": str, "matched": int, "name": str, "skipped": "list[UnstartedTask]"})
 QuarantinedTest = TypedDict("QuarantinedTest", {"full_name": str, "is_stable": bool, "passed_runs": int, "reason": str,
     "until": str})
 Queue = TypedDict("Queue", {"delayed": NotRequired[int], "demand": NotRequired[int], "drained": bool,
@@ -538,8 +538,8 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "end_at": NotRequired[str | None], "env": NotRequired[dict[str, str] | None],
     "execution_timeout": NotRequired[str | None], "failures_in_a_row": int, "hold": NotRequired["TaskHold"],
     "hosts": NotRequired["TaskHosts | None"], "id": str, "inputs": NotRequired[dict[str, str]],
-    "jitter": NotRequired[str], "keep_executions": NotRequired[str | None], "kind": NotRequired["Kind"],
-    "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
+    "jitter": NotRequired[str], "keep_artifacts": NotRequired[str | None], "keep_executions": NotRequired[str | None],
+    "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
     "loan": NotRequired["TaskLoan | None"], "lost_after": NotRequired[str | None],
     "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
     "name": str, "next_fire_at": str | None, "next_timer_at": NotRequired[str | None],
@@ -552,7 +552,8 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str], "title": NotRequired[str | None],
     "trigger": "Trigger", "updated_at": str, "verdict": NotRequired[str], "version": int,
     "warnings": NotRequired[list[str]], "workspace": NotRequired["TaskWorkspace | None"]})
-TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "tasks": NotRequired["list[TaskDefinition]"]})
+TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "force": NotRequired[bool],
+    "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
 TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": NotRequired[list[str]],
@@ -560,15 +561,15 @@ TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": N
     "delete_after": NotRequired[str | None], "delivery": NotRequired["Delivery"], "description": NotRequired[str],
     "end_at": NotRequired[str | None], "env": NotRequired[dict[str, str] | None],
     "execution_timeout": NotRequired[str | None], "hosts": NotRequired["TaskHosts | None"],
-    "inputs": NotRequired[dict[str, str]], "jitter": NotRequired[str], "keep_executions": NotRequired[str | None],
-    "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]], "lost_after": NotRequired[str | None],
-    "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
-    "name": str, "notify": NotRequired[list[str]], "offline": NotRequired[str | None],
-    "overlap": NotRequired["Overlap"], "parameters": NotRequired["TaskParameters"],
-    "pause_after_failures": NotRequired[int | None], "per_key": NotRequired["PerKey | None"],
-    "priority": NotRequired[int], "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]],
-    "retry": NotRequired["Retry"], "start_at": NotRequired[str | None], "state": NotRequired["State"],
-    "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger",
+    "inputs": NotRequired[dict[str, str]], "jitter": NotRequired[str], "keep_artifacts": NotRequired[str | None],
+    "keep_executions": NotRequired[str | None], "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]],
+    "lost_after": NotRequired[str | None], "max_concurrent": NotRequired[int | None],
+    "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"], "name": str,
+    "notify": NotRequired[list[str]], "offline": NotRequired[str | None], "overlap": NotRequired["Overlap"],
+    "parameters": NotRequired["TaskParameters"], "pause_after_failures": NotRequired[int | None],
+    "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int], "queue_timeout": NotRequired[str | None],
+    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
+    "state": NotRequired["State"], "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger",
     "workspace": NotRequired["TaskWorkspace | None"]})
 TaskFigures = TypedDict("TaskFigures", {"figures": "Figures", "task_id": str, "task_name": str | None})
 TaskHold = TypedDict("TaskHold", {"calendar": NotRequired[str | None], "reason": str, "until": NotRequired[str | None]})
@@ -636,6 +637,8 @@ UndeliveredMessage = TypedDict("UndeliveredMessage", {"abandoned_at": str, "coun
     "error": str, "event": str, "number": int, "title": str})
 Undo = TypedDict("Undo", {"is_backfill_incomplete": NotRequired[bool], "notes": list[str], "parts": "list[ChangePart]",
     "suppressed": "list[SuppressedOccurrences]", "warnings": NotRequired[list[str]]})
+UnstartedTask = TypedDict("UnstartedTask", {"execution_id": str, "reason": str, "task_id": str,
+    "task_name": str | None})
 UpcomingFire = TypedDict("UpcomingFire", {"at": str, "kind": "Kind", "name": str, "task_id": str})
 UploadedFile = TypedDict("UploadedFile", {"bytes": int, "name": str, "sha256": str, "upload": str})
 UserToDisable = TypedDict("UserToDisable", {"subject": str})
@@ -660,7 +663,7 @@ Worker = TypedDict("Worker", {"holds": "list[Held]", "id": str, "incarnation": s
 WorkflowAction = TypedDict("WorkflowAction", {"steps": "dict[str, WorkflowStep]", "type": Literal['workflow']})
 WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | None"],
     "allow_failure": NotRequired[bool], "approval": NotRequired["StepApproval | None"],
-    "call": NotRequired["StepCall | None"], "description": NotRequired[str],
+    "call": NotRequired["StepCall | None"], "delivery": NotRequired["Delivery | None"], "description": NotRequired[str],
     "exclude": NotRequired[list[dict[str, Any]]], "expression": NotRequired[str | None], "finally": NotRequired[bool],
     "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]],
     "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]], "poll": NotRequired["StepPoll | None"],
@@ -672,6 +675,7 @@ Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
 ImagePull: TypeAlias = Literal['missing', 'always', 'never']
 StepAction: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | ContainerAction)
+Delivery: TypeAlias = Literal['at_least_once', 'at_most_once']
 IfOffline: TypeAlias = Literal['wait', 'skip', 'fail']
 HostOrder: TypeAlias = Literal['by_step', 'by_host']
 RunOn: TypeAlias = Literal['one', 'each']
@@ -697,7 +701,6 @@ Fold: TypeAlias = Literal['cron', 'first', 'second', 'both']
 Gap: TypeAlias = Literal['cron', 'skip', 'shift']
 Syntax: TypeAlias = Literal['crontab', 'quartz']
 Deed: TypeAlias = Literal['skip', 'move', 'restore']
-Delivery: TypeAlias = Literal['at_least_once', 'at_most_once']
 TriggeredBy: TypeAlias = Literal['schedule', 'manual', 'timer', 'event', 'after', 'backfill', 'monitor', 'step', 'call']
 IfPast: TypeAlias = Literal['refuse', 'run']
 Kind: TypeAlias = Literal['test_execution', 'maintenance', 'report', 'alert', 'generic']

@@ -2659,7 +2659,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing.
+         * Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing. The task is not
+         *     compared with the tasks and settings that it uses, which the same deployment may change; a dry run of `apply_tasks` does that.
          * @description Requires `tasks.create` (granted by the role `editor`).
          */
         post: operations["plan_task_by_name"];
@@ -3231,7 +3232,7 @@ export interface paths {
         get: operations["list_test_exemptions"];
         put?: never;
         /**
-         * Quarantines a test case, so that it neither fails a run nor causes a retry, or excludes a run from flakiness. Replaces
+         * Quarantines a test case, so that `tests quarantined --for` leaves it out, or excludes a run from flakiness. Replaces
          *     an earlier exemption of that case or run.
          * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
          */
@@ -4294,6 +4295,11 @@ export interface components {
              */
             execution_id: string;
             /**
+             * Format: date-time
+             * @description When its content expires. An open run or a legal hold keeps it longer.
+             */
+            expires_at: string | null;
+            /**
              * Format: int32
              * @description The position of the item in the step's matrix, from 0; null without a matrix.
              */
@@ -4582,6 +4588,8 @@ export interface components {
              * @description Its version, if it was created.
              */
             version?: number | null;
+            /** @description Probable mistakes in a task that was created. */
+            warnings?: string[];
         };
         /** @description The retry or cancellation of all executions that match a filter. */
         BulkOperation: {
@@ -5018,7 +5026,7 @@ export interface components {
             pull?: components["schemas"]["ImagePull"];
             /**
              * @description A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
-             *     which stops at the first failure.
+             *     which stops at the first failure, and at a variable that nothing sets.
              */
             script?: string | null;
             /**
@@ -5340,7 +5348,7 @@ export interface components {
         EventTrigger: {
             /**
              * @description A CEL expression on `event.name`, `event.payload` and `event.at` that must be true. If a value is
-             *     missing or has the wrong type, the event does not match.
+             *     missing or has the wrong type, the event gives a failed execution.
              * @example event.payload.ref.startsWith('refs/tags/v')
              */
             expression?: string | null;
@@ -6036,8 +6044,8 @@ export interface components {
              */
             base_url?: string | null;
             /**
-             * @description Any JSON; no body is sent if it is null. A string is sent verbatim if the `Content-Type` header is
-             *     not JSON.
+             * @description Any JSON; no body is sent if it is null. A string is sent as it is written, and must be JSON text
+             *     unless the `Content-Type` header names another type.
              */
             body?: unknown;
             /** @description What ends an attempt. Default: `response`. */
@@ -6813,6 +6821,11 @@ export interface components {
                  * @description The execution that kept it. In the list of a workflow, this is the step's execution, or one that it called.
                  */
                 execution_id: string;
+                /**
+                 * Format: date-time
+                 * @description When its content expires. An open run or a legal hold keeps it longer.
+                 */
+                expires_at: string | null;
                 /**
                  * Format: int32
                  * @description The position of the item in the step's matrix, from 0; null without a matrix.
@@ -8151,9 +8164,8 @@ export interface components {
             /** @description Which missed occurrences are run. Default: `run_latest`. */
             policy?: components["schemas"]["MisfirePolicy"];
             /**
-             * @description A missed occurrence older than this, plus jitter, is never run. Default: 366 days with
-             *     `run_latest`, one hour otherwise.
-             * @example 1h
+             * @description A missed occurrence older than this, plus jitter, is never run. Default: `366d`.
+             * @example 7d
              */
             window?: string;
         };
@@ -8490,7 +8502,7 @@ export interface components {
         };
         /** @description Once, at a given time. */
         OnceTrigger: {
-            /** @description The time. A request may give it relative to now, as in `in 30m` or `+30m`. */
+            /** @description The time. Except in `apply`, a request may give it relative to now, as in `in 30m` or `+30m`. */
             at: string;
             /** @description What to do if the time has already passed. Default: `refuse`. */
             if_past?: components["schemas"]["IfPast"];
@@ -8683,7 +8695,10 @@ export interface components {
             detail: string;
             /** @description The invalid fields. */
             errors?: components["schemas"]["FieldError"][];
-            /** @description With the code `timer_fired`: the execution of the timer. With `key_conflict`: the job that waits. */
+            /**
+             * @description With the code `timer_fired`: the execution of the timer. With `key_conflict`: the job that waits. With
+             *     `start_skipped`: the execution that records the skip.
+             */
             execution_id?: string | null;
             /**
              * Format: int32
@@ -8735,7 +8750,7 @@ export interface components {
             program: string;
             /**
              * @description A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
-             *     which stops at the first failure.
+             *     which stops at the first failure, and at a variable that nothing sets.
              */
             script?: string | null;
             /** @description Written to its standard input. */
@@ -8866,8 +8881,10 @@ export interface components {
              *     request.
              */
             complete: boolean;
-            /** @description The first 20 executions created so far. */
+            /** @description The first 20 executions started so far. */
             executions: string[];
+            /** @description The tasks whose filter could not be evaluated. Each has a failed execution. With `skipped`, it lists at most 20. */
+            failed: components["schemas"]["UnstartedTask"][];
             /**
              * Format: uuid
              * @description The event's id.
@@ -8875,13 +8892,13 @@ export interface components {
             id: string;
             /**
              * Format: int32
-             * @description The number of tasks matched so far. Each got an execution, or a skip by its overlap policy.
+             * @description The number of tasks matched so far. Each has started, failed or skipped an execution.
              */
             matched: number;
             /** @description The event name. */
             name: string;
-            /** @description The tasks that were not started because their filter could not be evaluated. */
-            warnings?: string[];
+            /** @description The tasks that have skipped the event, for example because they are paused. */
+            skipped: components["schemas"]["UnstartedTask"][];
         };
         /** @description A test case that is quarantined now. */
         QuarantinedTest: {
@@ -9739,8 +9756,8 @@ export interface components {
             /** @description With a `once` trigger: the task is deleted this long after it has finished. Default: it is kept. */
             delete_after?: string | null;
             /**
-             * @description What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
-             *     `at_least_once`.
+             * @description What happens to an attempt whose worker is lost or whose outcome is unknown. Default: for a script, program or
+             *     container without `retry`, `at_most_once`, otherwise `at_least_once`.
              */
             delivery?: components["schemas"]["Delivery"];
             /** @description A human-readable description. */
@@ -9783,6 +9800,8 @@ export interface components {
             };
             /** @description The maximum delay added to each occurrence. Default: `0s`. */
             jitter?: string;
+            /** @description How long its artifacts are kept. Default: its `keep_executions`, or else `execution.keep_artifacts` of each node. */
+            keep_artifacts?: string | null;
             /** @description How long its ended executions are kept. Default: `execution.keep_executions` of each node. */
             keep_executions?: string | null;
             /** @description The kind of work. Default: `generic`. */
@@ -9830,7 +9849,10 @@ export interface components {
              *     must name exactly that agent. Default: it starts nothing without the cluster.
              */
             offline?: string | null;
-            /** @description What happens when it is due while an earlier execution is open. Default: `skip`. */
+            /**
+             * @description What happens when it is due while an earlier execution is open. Default: a task whose triggers are all
+             *     schedules has `skip`, unless its `misfire` is `run_all`. Any other task has `queue_all`.
+             */
             overlap?: components["schemas"]["Overlap"];
             /** @description Who created it. */
             owner: string;
@@ -9880,7 +9902,10 @@ export interface components {
             state?: components["schemas"]["State"];
             /** @description The tenant. */
             tenant: string;
-            /** @description How long one attempt may take, at most `7d`. Default: `5m`. */
+            /**
+             * @description How long one attempt may take, at most `7d`. Default: `6h` for a script, program or container, the grace period for a
+             *     monitor, and otherwise `5m`.
+             */
             timeout?: string;
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run. */
             title?: string | null;
@@ -9909,6 +9934,11 @@ export interface components {
         TaskChanges: {
             /** @description The ids of tasks to delete. Unknown ids are ignored. */
             delete?: string[];
+            /**
+             * @description Delete a task even if it has pending timers or unfinished jobs, and remove a parameter even if one of
+             *     them has a value for it. Default: `false`.
+             */
+            force?: boolean;
             /** @description Tasks to create or replace by name, in any order. They may depend on each other. */
             tasks?: components["schemas"]["TaskDefinition"][];
         };
@@ -9946,8 +9976,8 @@ export interface components {
             /** @description With a `once` trigger: the task is deleted this long after it has finished. Default: it is kept. */
             delete_after?: string | null;
             /**
-             * @description What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
-             *     `at_least_once`.
+             * @description What happens to an attempt whose worker is lost or whose outcome is unknown. Default: for a script, program or
+             *     container without `retry`, `at_most_once`, otherwise `at_least_once`.
              */
             delivery?: components["schemas"]["Delivery"];
             /** @description A human-readable description. */
@@ -9978,6 +10008,8 @@ export interface components {
             };
             /** @description The maximum delay added to each occurrence. Default: `0s`. */
             jitter?: string;
+            /** @description How long its artifacts are kept. Default: its `keep_executions`, or else `execution.keep_artifacts` of each node. */
+            keep_artifacts?: string | null;
             /** @description How long its ended executions are kept. Default: `execution.keep_executions` of each node. */
             keep_executions?: string | null;
             /** @description The kind of work. Default: `generic`. */
@@ -10017,7 +10049,10 @@ export interface components {
              *     must name exactly that agent. Default: it starts nothing without the cluster.
              */
             offline?: string | null;
-            /** @description What happens when it is due while an earlier execution is open. Default: `skip`. */
+            /**
+             * @description What happens when it is due while an earlier execution is open. Default: a task whose triggers are all
+             *     schedules has `skip`, unless its `misfire` is `run_all`. Any other task has `queue_all`.
+             */
             overlap?: components["schemas"]["Overlap"];
             /**
              * @description Values that each execution gets from its requester, its cause or their defaults. The action refers to
@@ -10052,7 +10087,10 @@ export interface components {
             start_at?: string | null;
             /** @description Whether it fires. `active` or `paused` can be requested. Default for a new task: `active`. */
             state?: components["schemas"]["State"];
-            /** @description How long one attempt may take, at most `7d`. Default: `5m`. */
+            /**
+             * @description How long one attempt may take, at most `7d`. Default: `6h` for a script, program or container, the grace period for a
+             *     monitor, and otherwise `5m`.
+             */
             timeout?: string;
             /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters and to the run. */
             title?: string | null;
@@ -10103,14 +10141,14 @@ export interface components {
             match?: {
                 [key: string]: string;
             };
-            /** @description The names that a host may have. A node is named `node-ID`. Default: any. */
+            /** @description The names that a host may have. A node is named `node-ID`. With `batch`, they must be sorted. Default: any. */
             names?: string[] | null;
             order?: components["schemas"]["HostOrder"] | null;
             /** @description Whether the least busy matching host runs the action, or each of them. Default: `one`. */
             run?: components["schemas"]["RunOn"];
             /**
              * Format: int32
-             * @description With `run: each`, no further host starts after this many have failed.
+             * @description With `run: each`, no further host starts after this many have failed. Default: `1` with `batch`, otherwise no limit.
              */
             stop_after_failures?: number | null;
             /**
@@ -10191,7 +10229,7 @@ export interface components {
             git?: string | null;
             /** @description The accepted host keys of an SSH repository, as lines of a `known_hosts` file. Default: those of the job's user. */
             known_hosts?: string | null;
-            /** @description Whether the files of Git LFS are fetched. Default: they are not, and the checkout warns of them. */
+            /** @description Whether the files of Git LFS are fetched. Default: they are, if the repository has any. */
             lfs?: boolean | null;
             /** @description A branch, a tag, a full ref or a commit. It may refer to parameters. Default: the default branch. */
             ref?: string | null;
@@ -10664,6 +10702,23 @@ export interface components {
             /** @description The callers, pending timers and queued jobs that the undo breaks. */
             warnings?: string[];
         };
+        /** @description A task that an event has reached, but not started. */
+        UnstartedTask: {
+            /**
+             * Format: uuid
+             * @description The execution that records the failure or the skip.
+             */
+            execution_id: string;
+            /** @description Why it did not start. */
+            reason: string;
+            /**
+             * Format: uuid
+             * @description The task's id.
+             */
+            task_id: string;
+            /** @description The task's name; null if the publisher may not read the task. */
+            task_name: string | null;
+        };
         /** @description An upcoming fire. */
         UpcomingFire: {
             /** @description The scheduled time. */
@@ -10948,6 +11003,7 @@ export interface components {
             allow_failure?: boolean;
             approval?: components["schemas"]["StepApproval"] | null;
             call?: components["schemas"]["StepCall"] | null;
+            delivery?: components["schemas"]["Delivery"] | null;
             /** @description A human-readable description. */
             description?: string;
             /** @description Combinations that its matrix leaves out, each with values for some of the axes. */
@@ -17333,7 +17389,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description Several tasks have this name, a key waits with other values, or a calendar forbids the start */
+            /** @description Several tasks have this name, the start was skipped, a key waits with other values, or a calendar forbids the start */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -18670,7 +18726,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description A key waits with other values, or a calendar forbids the start */
+            /** @description The start was skipped, a key waits with other values, or a calendar forbids the start */
             409: {
                 headers: {
                     [name: string]: unknown;
