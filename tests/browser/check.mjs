@@ -84,7 +84,7 @@ const steps = {
     await other.close();
   },
   "a task that is made by the form fails, says why and runs again": async ({ page }) => {
-    await create(page, "nightly", "echo disk is full; exit 3", "Create and run now");
+    await create(page, "nightly", "set -e; echo disk is full; exit 3", "Create and run now");
     await page.getByText("disk is full").first().waitFor();
     const retry = page.getByRole("button", { name: "Retry execution" });
     await retry.waitFor();

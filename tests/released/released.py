@@ -316,7 +316,9 @@ def broken_starts(api: Api) -> Iterator[str]:
     paths = {task["name"]: f"/api/scheduled-tasks/{task['id']}" for task in api.all("/api/scheduled-tasks/")}
     if (result := run_task(api, paths["load"])["result"]) != {"last_id": 14}:
         yield f"the load does not continue at its watermark: {result}"
-    run_task(api, paths["suite"])
+    # The stored script does not leave out the quarantined case.
+    if "quarantined cases ran too" not in (error := run_task(api, paths["suite"], "failed")["error"]):
+        yield f"the suite has lost its quarantine: {error}"
     if (refusal := api.ask("POST", f"{paths['frozen']}/run", wanted=range(200, 600))).get("code") != "calendar_closed":
         yield f"the enforced calendar does not refuse a start: {refusal}"
 

@@ -75,7 +75,7 @@ steps:
   one: {description: The first, script: make, env: {B: false}, retry: 0, matrix: {os: [linux, mac]}, max_parallel: 1}
   two: {needs: one, script: {file: job.sh}, hosts: {match: {role: web}, run: each, batch: [1, 50%]}}
   ask: {needs: [two], approval: {role: operator, expires: 1d}, if: {/parameters/region: north}}
-  other: {needs: ask, when: always, call: {task: elsewhere, parameters: {a: 1}}}
+  other: {needs: ask, when: always, if: {/parameters/region: north}, call: {task: elsewhere, parameters: {a: 1}}}
 finally:
   clean: {action: {type: process, shell: rm -f lock}}
 

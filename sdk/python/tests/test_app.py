@@ -95,7 +95,7 @@ def test_sync_does_not_lose_pending_timers_unless_forced(cluster):
         with pytest.raises(SyncError, match="pending timers"):
             app_with("pending", **functions).sync()
     scheduled = App("pending")
-    scheduled.task(name="job", every="1h")(nothing)
+    scheduled.task(name="job", every="1h")(lambda ctx, n=0: None)
     with pytest.raises(ApiError, match="timers_pending"):
         scheduled.sync()
     assert app_with("pending", job=widened).sync().updated == ["pending.job"]

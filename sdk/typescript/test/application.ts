@@ -24,7 +24,7 @@ export function applicationTests() {
     assert.deepEqual([attempt, error], [3, "TypeError: a bug"]);
   });
 
-  it("an older worker hands back a job with an argument that it would drop, and its sync warns", async (t) => {
+  it("an older worker hands back a job with an argument that it would drop, and its forced sync warns", async (t) => {
     const warnings: string[] = [];
     const older = new App("refunds", { onWarning: (text) => warnings.push(text) });
     const newer = new App("refunds");
@@ -33,7 +33,7 @@ export function applicationTests() {
     await newer.sync();
     const partial = refund.run({ cents: 100 });
     await partial;
-    await older.sync({ dryRun: true });
+    await older.sync({ dryRun: true, force: true });
     assert.match(warnings.join(), /refunds.refund.*cents/);
 
     startWorker(t, older);
@@ -51,7 +51,7 @@ export function applicationTests() {
     const refund = newer.task("refund", { parameters: z.object({ cents: z.int() }) }, noop);
     await newer.sync();
     const waiting = await refund.run({ cents: 100 });
-    await older.sync();
+    await older.sync({ force: true });
 
     startWorker(t, older, { onWarning: (text) => warnings.push(text) });
     assert.equal((await ended(waiting)).status, "succeeded");

@@ -9,7 +9,7 @@ def ship(ctx, order: str):
     return ctx.headers
 
 
-@app.task(trigger={"type": "manual"})
+@app.task(trigger={"type": "manual"}, overlap="skip")
 def report(ctx): ...
 
 
