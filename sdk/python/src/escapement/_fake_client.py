@@ -87,7 +87,7 @@ class FakeClient:
 
         started = self.once(["run", name, body], idempotency_key, respond)
         if started["status"] == "skipped":
-            detail = f"the start was skipped, and will not run: {started['reason']}"
+            detail = f"it will not run, because {started['reason']}"
             raise ApiError(409, {"code": "start_skipped", "detail": detail, "execution_id": started["id"]})
         return started
 
