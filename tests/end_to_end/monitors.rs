@@ -385,3 +385,24 @@ fn the_wrapper_takes_the_reason_from_standard_error_and_passes_only_a_closed_pip
         assert!(wrapper("seq 100000").stdout(full).status().expect("it runs").success());
     }
 }
+
+#[test]
+fn all_lists_the_tasks_and_the_monitors_of_every_page() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    // A page has up to 1,000 items.
+    for part in 0..7 {
+        let monitor = |number| {
+            json!({ "name": format!("job-{part}-{number}"), "trigger": { "type": "cron", "expression": "@yearly" },
+                    "action": { "type": "queue", "queue": "pings" }, "queue_timeout": "15m" })
+        };
+        let file = json!({ "tasks": Vec::from_iter((0..143).map(monitor)) }).to_string();
+        run_cli(&api, &["apply", "-f", "-"], Some(&file)).expect(0);
+    }
+
+    for noun in ["task", "monitor"] {
+        let listed = run_cli(&api, &[noun, "list", "--all", "-o", "json"], None).expect(0).out;
+        let listed: Value = serde_json::from_str(&listed).expect("one document");
+        assert_eq!(listed["items"].as_array().map(Vec::len), Some(1_001), "{noun}");
+    }
+}

@@ -53,10 +53,10 @@ impl Reason {
             }
             Self::Cancelled(CancelCause::OutOfTime) => GiveUpCause::ExecutionTimeout.explanation(),
             Self::Lost(RequeueCause::LeaseExpired { .. }) => {
-                "its worker sent no heartbeat before the lease expired, and the task is delivered at most once"
+                "its worker sent no heartbeat before the lease expired, and the task is delivered at most once; to repeat lost attempts, set `retry` or `delivery: at_least_once`"
             }
             Self::Lost(RequeueCause::HandedBack { .. }) => {
-                "its worker stopped before finishing it, and the task is delivered at most once"
+                "its worker stopped before finishing it, and the task is delivered at most once; to repeat lost attempts, set `retry` or `delivery: at_least_once`"
             }
             Self::Lost(RequeueCause::TooManyLosses { .. }) => {
                 "too many attempts were lost (retry.max_losses)"
@@ -64,12 +64,25 @@ impl Reason {
             Self::Lost(RequeueCause::Stalled { .. }) => {
                 "its host was silent for longer than lost_after, and the next run was waiting"
             }
-            Self::Lost(_) => "its worker was lost and the task is delivered at most once",
+            Self::Lost(_) => {
+                "its worker was lost and the task is delivered at most once; to repeat lost attempts, set `retry` or `delivery: at_least_once`"
+            }
             Self::LostOnLoan(_) => {
                 "it was lent to its host (offline), which reported no result; it may have run, so it is not repeated"
             }
             Self::Held => "it waited for an earlier execution of the task to finish (overlap policy)",
             Self::GivenUp(cause) => cause.explanation(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_attempt_names_the_settings_that_would_repeat_it() {
+        let explanation = Reason::Lost(RequeueCause::WorkerLost { token: 1 }).explanation();
+        assert!(explanation.contains("`retry` or `delivery: at_least_once`"), "{explanation}");
     }
 }

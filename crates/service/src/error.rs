@@ -106,7 +106,7 @@ pub enum ServiceError {
     Rejected(Rejection),
     /// A manual start was recorded as skipped. The same idempotency key gets this error again.
     #[error(
-        "the start was skipped, and will not run: {}. Start it again later{}",
+        "it will not run, because {}. Start it again later{}",
         reason.explanation(),
         if matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull) { ", or give the task `overlap: queue_all`" } else { "" }
     )]

@@ -131,8 +131,8 @@ impl ExecCommand {
 
     fn program_action(&self, program: &str) -> Value {
         let mut args = self.program.get(1..).unwrap_or_default().to_vec();
-        // With its usual `$0` written out, this is a program like any other shell, and not a task's `shell` line.
-        if program == "/bin/sh" && matches!(&args[..], [option, _] if option == "-c") {
+        // With its usual `$0` written out, the command line runs as it was typed, without the checks of a saved task.
+        if escapement_documents::tasks::is_shell_command(program, &args) {
             args.push(program.to_owned());
         }
         json!({ "type": "process", "program": program, "args": args })

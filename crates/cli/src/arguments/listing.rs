@@ -1,7 +1,10 @@
 //! Pagination options.
 
 use clap::Args;
-use escapement_client::client::Request;
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
+use serde_json::value::RawValue;
 
 /// Selects a page of a list.
 #[derive(Debug, Args)]
@@ -24,4 +27,11 @@ impl ListOptions {
     pub(crate) fn page(&self, list: Request) -> Request {
         list.query("limit", Some(self.limit)).query("cursor", self.cursor.as_ref())
     }
+}
+
+/// Fetches all pages of a list, and returns them as one response whose items are unchanged.
+pub(crate) async fn all_pages(client: &Client, list: &Request) -> Result<ApiResponse, Failure> {
+    let items: Vec<Box<RawValue>> = client.fetch_all(list).await?;
+    let items = Vec::from_iter(items.iter().map(|item| item.get())).join(",");
+    Ok(list.response(format!(r#"{{"items":[{items}],"next_cursor":null}}"#)))
 }

@@ -14,7 +14,7 @@ use escapement_domain::words::Words as _;
 use escapement_responses::monitors::{Monitor, PingAddress, PingKey};
 
 use super::monitored_job::MonitoredJob;
-use crate::arguments::listing::ListOptions;
+use crate::arguments::listing::{ListOptions, all_pages};
 use crate::tasks::task::TaskName;
 
 const LIST_EXAMPLES: &str = "Examples:
@@ -55,6 +55,9 @@ pub(crate) enum MonitorQuery {
         state: Option<String>,
         #[command(flatten)]
         page: ListOptions,
+        /// List all results, and not only one page
+        #[arg(long, conflicts_with_all = ["limit", "cursor"])]
+        all: bool,
     },
     /// Show a monitor's state, last ping and next expected ping
     #[command(after_long_help = SHOW_EXAMPLES)]
@@ -89,7 +92,11 @@ impl MonitorCommand {
 impl MonitorQuery {
     async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::List { state, page } => {
+            Self::List { state, all: true, .. } => {
+                let request = Request::get(["api", "monitors", ""]).query("state", state);
+                screen.list(&all_pages(client, &request).await?, table)
+            }
+            Self::List { state, page, all: false } => {
                 screen.list(&client.execute(&page.request("monitors").query("state", state)).await?, table)
             }
             Self::Show(task) => {

@@ -36,6 +36,7 @@ use super::task_view::{
 use super::versions::VersionCommand;
 use crate::arguments::completion::task_names;
 use crate::arguments::document::TaskFile;
+use crate::arguments::listing::all_pages;
 use crate::arguments::time_input::parse_instant;
 use crate::monitors::ping;
 use crate::schedules::backfill::BackfillCommand;
@@ -68,7 +69,7 @@ const LIST_EXAMPLES: &str = "\
 Examples:
   escapement task list --state paused
   escapement task list --label team=qa --limit 1000
-  escapement task list --output json | jq -r '.items[].id'";
+  escapement task list --all --output json | jq -r '.items[].id'";
 
 const SHOW_EXAMPLES: &str = "\
 Examples:
@@ -226,6 +227,9 @@ pub(crate) struct ListOptions {
     /// Continue from the cursor of the previous page
     #[arg(long)]
     cursor: Option<String>,
+    /// List all results, and not only one page
+    #[arg(long, conflicts_with_all = ["limit", "cursor"])]
+    all: bool,
 }
 
 /// The states of a task.
@@ -385,7 +389,6 @@ pub(crate) fn changed(what: &str, task: &Task, zone: Zone) -> String {
 impl ListOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let request = Request::get(["api", "scheduled-tasks", ""])
-            .query("limit", Some(self.limit))
             .query("state", self.state.as_ref().map(value_name))
             .query("kind", self.kind.as_ref().map(value_name))
             .query("label", self.label.as_ref())
@@ -394,7 +397,10 @@ impl ListOptions {
             .query("calendar", self.calendar.as_ref())
             .query("host", self.host.as_ref())
             .query("cursor", self.cursor.as_ref());
-        let response = client.execute(&request).await?;
+        let response = match self.all {
+            true => all_pages(client, &request).await?,
+            false => client.execute(&request.query("limit", Some(self.limit))).await?,
+        };
         crate::agents::host_work::note_unknown(self.host.as_deref(), client).await;
         let listed = match screen.output {
             Output::Json => Vec::new(),

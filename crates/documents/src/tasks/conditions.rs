@@ -1,13 +1,19 @@
 //! Refuses conditions that never hold, and approvals whose condition would skip the rest of the run.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use escapement_domain::json::Json;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::Parameter;
 use escapement_domain::workflow::{Step, When};
 use escapement_formats::json::{Field, ValidationErrors, shown, suggestion};
 
 use super::compiler::Unread;
 use super::step_reads::{self, Source};
 use super::steps::placed_steps;
+
+/// The combinations of parameter values with which one condition is evaluated.
+const COMBINATIONS_MAX: usize = 256;
 
 pub(super) fn check(
     definition: &Definition,
@@ -26,7 +32,10 @@ pub(super) fn check(
             mismatch(definition, &compared.0, &compared.1, is_equality)
         });
         let skipping = if unread.has(&["if", "when", "needs"]) { None } else { of_approval(step, steps) };
-        for detail in [mismatch, non_boolean(definition, step), skipping].into_iter().flatten() {
+        // The first two name the faulty operand, also where the rest of the condition can be true.
+        let mistake =
+            mismatch.or_else(|| non_boolean(definition, step)).or_else(|| never_true(definition, step));
+        for detail in [mistake, skipping].into_iter().flatten() {
             errors.add(format!("{place}/if"), detail);
         }
 
@@ -38,6 +47,62 @@ pub(super) fn check(
                 ),
             );
         }
+    }
+}
+
+/// Describes an expression that reads only parameters with a fixed set of values, and is true for none of them.
+fn never_true(definition: &Definition, step: &Step) -> Option<String> {
+    let expression = step.extension.expression.as_ref()?;
+    let mut names = BTreeSet::new();
+    for path in expression.paths() {
+        names.insert(path.get(1).filter(|_| path[0] == "parameters")?.clone());
+    }
+    // A constant `false` turns a step off on purpose.
+    if names.is_empty() {
+        return None;
+    }
+
+    let mut combinations = vec![BTreeMap::new()];
+    let mut ranges = Vec::new();
+    for name in names {
+        let values = possible_values(definition.parameters.get(name.as_str())?)?;
+        if combinations.len() * values.len() > COMBINATIONS_MAX {
+            return None;
+        }
+        let mut extended = Vec::new();
+        for combination in &combinations {
+            for value in &values {
+                let mut combination: BTreeMap<String, Json> = combination.clone();
+                combination.insert(name.clone(), value.clone());
+                extended.push(combination);
+            }
+        }
+        combinations = extended;
+        let listed = shown(&Json::List(values).to_string()).replace("\\\"", "\"");
+        ranges.push(format!("`{name}` is one of {listed}"));
+    }
+
+    let can_hold = combinations.into_iter().any(|parameters| {
+        let values = Json::Object([("parameters".to_owned(), Json::Object(parameters))].into());
+        expression.evaluate(&values) == Ok(true)
+    });
+    (!can_hold).then(|| {
+        format!(
+            "this is never true, because {}; correct the condition, or remove the step",
+            ranges.join(" and ")
+        )
+    })
+}
+
+/// All values of a parameter with an `enum`, or of a boolean.
+fn possible_values(parameter: &Parameter) -> Option<Vec<Json>> {
+    let schema = Json::parse(&parameter.schema)?;
+    match (schema.field("enum"), schema.field("type")) {
+        (Some(Json::List(values)), _) => Some(values.clone()),
+        (_, Some(Json::Text(kind))) if kind == "boolean" => {
+            Some(["false", "true"].map(|value| Json::Plain(value.into())).into())
+        }
+        _ => None,
     }
 }
 

@@ -105,6 +105,7 @@ pub use self::program::ProgramsOffered;
 pub use self::program::is_program;
 pub use self::rates::{parse_rate, read_rate};
 pub(crate) use self::reusable::step_file_errors;
+pub use self::script_checks::is_shell_command;
 pub use self::short_forms::{SCRIPT_FIELDS, written_pointer};
 pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};

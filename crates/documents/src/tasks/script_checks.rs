@@ -38,8 +38,47 @@ enum Form {
     Script,
     /// In `shell`.
     Line,
+    /// In the element of `args` at this position, after a shell's `-c`.
+    Argument(usize),
     /// In the input `script` of the step `ssh`.
     Remote,
+}
+
+impl Form {
+    fn is_command_line(self) -> bool {
+        matches!(self, Self::Line | Self::Argument(_))
+    }
+}
+
+/// Whether a program is a shell whose arguments are options, with `-c` among them, and then a command line.
+#[must_use]
+pub fn is_shell_command(program: &str, args: &[String]) -> bool {
+    let Some((_, options)) = args.split_last() else { return false };
+    let is_option = |position: usize| {
+        // As in `-o pipefail`.
+        options[position].starts_with(['-', '+'])
+            || position > 0 && options[position - 1].ends_with(['o', 'O'])
+    };
+    program.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name))
+        && (0..options.len()).all(is_option)
+        && options.iter().any(|option| has_letter(option, '-', 'c'))
+}
+
+/// Whether a word such as `-eu` has this sign and this option.
+fn has_letter(word: &str, sign: char, letter: char) -> bool {
+    word.starts_with(sign) && !word.starts_with("--") && word.contains(letter)
+}
+
+/// Whether the arguments of a shell or of `set` name an option with this sign.
+fn says(words: &[&str], sign: char, letter: Option<char>, name: &str) -> bool {
+    letter.is_some_and(|letter| words.iter().any(|word| has_letter(word, sign, letter)))
+        || words.windows(2).any(|pair| has_letter(pair[0], sign, 'o') && pair[1] == name)
+}
+
+/// Whether the arguments of a shell or of `set` turn `-e` on or off.
+fn decides_errexit(arguments: &[String]) -> bool {
+    let words = Vec::from_iter(arguments.iter().flat_map(|it| it.split(' ')).take_while(|it| *it != "--"));
+    ['-', '+'].into_iter().any(|sign| says(&words, sign, Some('e'), "errexit"))
 }
 
 /// A text that an interpreter runs.
@@ -58,7 +97,7 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     fn of(action: &'a Action, place: String) -> Option<Self> {
-        let words = match action {
+        let words: Vec<String> = match action {
             Action::Process(process) => {
                 [&process.program].into_iter().chain(&process.args).cloned().collect()
             }
@@ -78,8 +117,10 @@ impl<'a> Source<'a> {
             (Some(script), _) => {
                 (Form::Script, script.text.as_str(), script.interpreter == InterpreterSource::Default, words)
             }
-            (None, Action::Process(process)) => {
-                (Form::Line, shell_line(process)?, false, vec![process.program.clone()])
+            (None, Action::Process(process)) if is_shell_command(&process.program, &process.args) => {
+                let (text, options) = process.args.split_last()?;
+                let form = shell_line(process).map_or(Form::Argument(options.len()), |_| Form::Line);
+                (form, text.as_str(), false, words[..=options.len()].to_vec())
             }
             (None, _) => return None,
         };
@@ -93,6 +134,7 @@ impl<'a> Source<'a> {
         match self.form {
             Form::Script => format!("{}/script", self.place),
             Form::Line => format!("{}/shell", self.place),
+            Form::Argument(position) => format!("{}/args/{position}", self.place),
             Form::Remote => format!("{}/env/{REMOTE_SCRIPT}", self.place),
         }
     }
@@ -114,7 +156,7 @@ impl<'a> Source<'a> {
             Form::Remote => {
                 env.get(REMOTE_VARIABLES).into_iter().flat_map(|names| names.split(' ')).collect()
             }
-            Form::Script | Form::Line => env.keys().map(String::as_str).collect(),
+            Form::Script | Form::Line | Form::Argument(_) => env.keys().map(String::as_str).collect(),
         }
     }
 
@@ -136,7 +178,7 @@ impl<'a> Source<'a> {
             found.push(detail.into());
         }
 
-        if self.form == Form::Line && !references(self.text).is_empty() {
+        if self.form.is_command_line() && !references(self.text).is_empty() {
             let detail = "the shell would read this secret as code, so `$` or `;` in it would change the command; add \
                           `env: {NAME: \"{{secrets.…}}\"}`, and read the variable, as in \"$NAME\"";
             found.push(detail.into());
@@ -174,15 +216,11 @@ impl Options {
         let of_calls = calls.flat_map(|words| words.iter().take_while(|word| *word != "--"));
         let words = Vec::from_iter(source.arguments.iter().chain(of_calls).flat_map(|it| it.split(' ')));
 
-        let says = |sign: char, letter: Option<char>, name: &str| {
-            let has = |word: &str, letter| {
-                word.starts_with(sign) && !word.starts_with("--") && word.contains(letter)
-            };
-            letter.is_some_and(|letter| words.iter().any(|word| has(word, letter)))
-                || words.windows(2).any(|pair| has(pair[0], 'o') && pair[1] == name)
-        };
         // An option that is turned off anywhere does not protect the whole text.
-        let state = |letter, name, default| match (says('+', letter, name), says('-', letter, name)) {
+        let state = |letter, name, default| match (
+            says(&words, '+', letter, name),
+            says(&words, '-', letter, name),
+        ) {
             (false, false) => source.is_default.then_some(default),
             (is_off, _) => Some(!is_off),
         };
@@ -198,7 +236,7 @@ impl Options {
 /// The texts of a task. The commands of an imported job keep the meaning that they had under its scheduler.
 fn sources(definition: &Definition) -> impl Iterator<Item = Source<'_>> {
     let all = placed_actions(&definition.action).filter_map(|(place, action)| Source::of(action, place));
-    all.filter(|source| source.form != Form::Line || !is_imported(&definition.labels))
+    all.filter(|source| !source.form.is_command_line() || !is_imported(&definition.labels))
 }
 
 /// Refuses the texts that could succeed without doing their work.

@@ -93,7 +93,7 @@ pub(crate) enum Trigger {
         #[schema(value_type = BTreeMap<String, serde_json::Value>, example = json!({ "/branch": "main" }))]
         filter: BTreeMap<String, Box<RawValue>>,
         /// A CEL expression on `event.name`, `event.payload` and `event.at` that must be true. If a value is
-        /// missing or has the wrong type, the event does not match.
+        /// missing or has the wrong type, the event gives a failed execution.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(max_length = 2048, example = "event.payload.ref.startsWith('refs/tags/v')")]
         expression: Option<String>,

@@ -1,13 +1,13 @@
 //! Finds the commands whose failure the shell would ignore.
 //!
-//! Conditions, and commands that only test or print something, are meant to be ignored. So is everything in a script that says `set +e`.
+//! Conditions, and commands that only test or print something, are meant to be ignored. So is everything in a script that begins with `set +e`.
 
 use std::collections::BTreeSet;
 
 use escapement_formats::json::shown;
 use escapement_formats::shell::{Node, Shell, children, descendants};
 
-use super::{Form, Options, Source};
+use super::{Form, Options, Source, decides_errexit};
 
 /// Programs that hardly fail.
 const HARMLESS: &str = ": basename break continue date dirname echo exec exit expr gettext hostname id logger mktemp nproc \
@@ -55,6 +55,10 @@ struct Search<'a> {
     /// The script's functions. Their status is often an answer.
     functions: BTreeSet<&'a str>,
     lacks_errexit: bool,
+    /// Whether the text has a `set -e` or `set +e` that is not yet in effect here.
+    awaits_errexit: bool,
+    /// The refusal of the first command that can fail before it.
+    unguarded: Option<String>,
     lacks_pipefail: bool,
     /// Whether `-e` ends at a `$(`, as it does by default in Bash.
     lacks_inheritance: bool,
@@ -63,10 +67,6 @@ struct Search<'a> {
 }
 
 pub(super) fn search(source: &Source<'_>, shell: &Shell<'_>, options: Options) -> Findings {
-    if options.errexit == Some(false) {
-        return Findings::default();
-    }
-
     let definitions =
         descendants(shell.root(), &[]).into_iter().filter(|it| it.kind() == "function_definition");
     let inherits = source.text.contains(INHERIT) || source.arguments.iter().any(|it| it == INHERIT);
@@ -75,13 +75,20 @@ pub(super) fn search(source: &Source<'_>, shell: &Shell<'_>, options: Options) -
         shell,
         functions: definitions.filter_map(|it| Some(shell.text(it.child_by_field_name("name")?))).collect(),
         lacks_errexit: options.errexit.is_none(),
+        awaits_errexit: options.errexit.is_some()
+            && !source.is_default
+            && !decides_errexit(&source.arguments),
+        unguarded: None,
         lacks_pipefail: options.pipefail.is_none() && !source.text.contains("PIPESTATUS"),
         lacks_inheritance: source.program == "bash" && !source.is_default && !inherits,
         is_in_substitution: false,
         found: Findings::default(),
     };
     search.block(shell.root(), None);
-    search.found
+
+    let mut found = if options.errexit == Some(false) { Findings::default() } else { search.found };
+    found.refusals.extend(search.unguarded);
+    found
 }
 
 /// The refusal of a text that the parser could not read, in which each line counts as a command.
@@ -96,7 +103,7 @@ fn remedy(source: &Source<'_>, command: &str) -> String {
     let stop = match source.form {
         // Not every /bin/sh has the other options.
         Form::Line if command != "set -e" => "use `script`".to_owned(),
-        Form::Line => format!("use `script`, or add `{command}`"),
+        Form::Line | Form::Argument(_) => format!("use `script`, or add `{command}`"),
         Form::Script | Form::Remote => format!("add `{command}`, or use the default Bash"),
     };
     format!("{stop}. To ignore failures, write `set +e`")
@@ -141,6 +148,9 @@ impl<'a> Search<'a> {
             self.found.refusals.push(format!("line {line}: if this fails, the shell goes on; {remedy}"));
             self.lacks_errexit = false;
         }
+        if self.awaits_errexit {
+            self.check_order(&links, after.is_some() && !is_handled);
+        }
         if !is_handled {
             self.check_pipes(&links);
             links.iter().for_each(|link| self.check_arguments(link));
@@ -148,8 +158,15 @@ impl<'a> Search<'a> {
                 self.check_sequence(&links);
             }
         }
+
+        // A `set` in a nested block may not run, or may run in a subshell.
+        let awaits_errexit = self.awaits_errexit;
         match (last.node.kind(), last.node.child_by_field_name("body")) {
-            ("function_definition", Some(body)) => self.block(body, None),
+            ("function_definition", Some(body)) => {
+                // Its commands run where it is called.
+                self.awaits_errexit = false;
+                self.block(body, None);
+            }
             // The next turn follows the body of a loop.
             (_, Some(body)) => self.block(body, after.or(Some(body))),
             ("if_statement" | "case_statement" | "compound_statement" | "subshell", None) => {
@@ -162,6 +179,27 @@ impl<'a> Search<'a> {
             }
             _ => {}
         }
+        self.awaits_errexit = awaits_errexit;
+    }
+
+    /// Checks a statement before which the shell has not been told whether to stop.
+    fn check_order(&mut self, links: &[Link<'a>], is_failure_lost: bool) {
+        let Some(first) = links.first() else { return };
+        if first.is_among("set") && decides_errexit(&self.shell.words(first.node)) {
+            self.awaits_errexit = false;
+            return;
+        }
+        if !is_failure_lost || self.unguarded.is_some() {
+            return;
+        }
+
+        // An assignment fails with its `$(…)`.
+        let assignments = links.iter().filter(|link| link.node.kind() == "variable_assignment");
+        let inner = assignments.flat_map(|link| substitutions(link.node)).filter_map(|it| it.named_child(0));
+        let inner = Vec::from_iter(inner.flat_map(|statement| self.links(statement)));
+        let effect = "the shell goes on; move `set -e` or `set +e` before it";
+        let failing = Self::fallible(links).next().or_else(|| Self::fallible(&inner).next());
+        self.unguarded = failing.map(|link| describe(link, effect));
     }
 
     /// The commands of a statement, in order. The parser nests them differently around redirections, so only their order counts.

@@ -28,7 +28,7 @@ const REQUIRING_OPERATORS: [&str; 2] = ["?", ":?"];
 const SETTERS: &str =
     "declare export getopts let local mapfile printf read readarray readonly typeset unset wait";
 
-/// An expansion of a variable.
+/// An expansion of a variable, or a test of whether it is set.
 struct Read<'t> {
     name: Node<'t>,
     has_fallback: bool,
@@ -76,6 +76,10 @@ impl<'t> Uses<'t> {
                 "variable_name" if !passive.contains(&node.id()) => {
                     _ = uses.set.insert(shell.text(node).into())
                 }
+                "test_operator" | "word" if shell.text(node) == "-v" => {
+                    let name = tested_name(shell, node);
+                    uses.reads.extend(name.map(|name| Read { name, has_fallback: true, is_required: false }));
+                }
                 "command" | "declaration_command" => uses.add_command(&shell.words(node), &functions),
                 _ => {}
             }
@@ -95,6 +99,18 @@ impl<'t> Uses<'t> {
             self.set.extend(arguments.iter().filter_map(|it| assigned_name(it)).map(str::to_owned));
         }
     }
+}
+
+/// The name after a `-v`, if that belongs to `[[ … ]]`, `[ … ]` or `test`.
+fn tested_name<'t>(shell: &Shell<'_>, option: Node<'t>) -> Option<Node<'t>> {
+    let is_test = option.kind() == "test_operator"
+        || shell.words(option.parent()?).first().is_some_and(|program| program == "test" || program == "[");
+    let mut name = option.next_named_sibling().filter(|_| is_test)?;
+    while let Some(inner) = name.named_child(0) {
+        name = inner;
+    }
+    let is_name = shell.text(name).chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
+    (is_name && matches!(name.kind(), "word" | "string_content")).then_some(name)
 }
 
 /// The variable that `NAME` or `NAME=VALUE` sets. `None` for `MODE=${MODE:-keep}`, which only passes on what it has read.

@@ -371,3 +371,55 @@ fn every_variable_in_the_manual_of_programs_is_known() {
     assert!(reads.len() > 5);
     assert_eq!(warned(&script(&format!("ls {}", reads.join(" ")), json!({ "interpreter": "sh" }))), [""; 0]);
 }
+
+#[test]
+fn a_shell_must_be_told_whether_to_stop_before_a_command_can_fail() {
+    let bash = |text: &str| script(&format!("#!/bin/bash\n{text}"), json!({}));
+    for text in [
+        "cp a b\nset -e\necho done",
+        "cp a b\nset +e\necho done",
+        "name=$(cat a)\nset -e\nls",
+        "if a; then cp a b; fi\nset -o errexit\nls",
+        "(set -e; a)\ncp a b\nls",
+    ] {
+        refused(&bash(text), "/script", "move `set -e` or `set +e` before it");
+    }
+
+    for text in [
+        "echo begin\nhere=$(dirname \"$0\")\nset -u\nset -e\na\nb",
+        "f() { a; b; }\nset -e\nf\nc",
+        "a || true\nset -e\nb\nc",
+        "set -e\na\nset +e\nb\nc",
+    ] {
+        accepted(&bash(text));
+    }
+    accepted(&script("a\nset +e\nb\nc", json!({})));
+}
+
+#[test]
+fn a_command_line_in_the_arguments_of_a_shell_is_checked_unless_it_was_imported() {
+    let bash =
+        |args: Value| with("/action", json!({ "type": "process", "program": "/bin/bash", "args": args }));
+    refused(&bash(json!(["-c", "cp a b; echo done"])), "/action/args/1", "`set -e`");
+    refused(&bash(json!(["-o", "errexit", "-lc", "a | b"])), "/action/args/3", "`set -o pipefail`");
+    accepted(&bash(json!(["-ec", "cp a b; echo done"])));
+    accepted(&bash(json!(["job.sh", "-c", "a; b"])));
+
+    let mut imported = bash(json!(["-c", "cp a b; echo done"]));
+    imported["labels"] = json!({ "import-job": "crontab:" });
+    accepted(&imported);
+}
+
+#[test]
+fn a_test_of_whether_a_variable_is_set_reads_it() {
+    let task = |test: &str| {
+        let parameters = json!({ "dry_run": { "type": "boolean", "default": true } });
+        script(&format!("if {test}; then ls; fi"), json!({ "parameters": parameters }))
+    };
+    for test in ["[[ -v DRY_RUN ]]", "[[ ! -v DRY_RUN && -e a ]]", "[ -v \"DRY_RUN\" ]", "test -v DRY_RUN"] {
+        refused(&task(test), "/script", "did you mean `$PARAM_DRY_RUN`");
+    }
+    for test in ["[[ -v PARAM_DRY_RUN ]]", "[[ -v OTHER ]]", "grep -v DRY_RUN a"] {
+        accepted(&task(test));
+    }
+}

@@ -121,3 +121,18 @@ fn what_can_never_hold_or_run_is_refused() {
     accepted(&workflow(json!({ "a": approval(json!("!parameters.dry")), "b": skipped_too })));
     accepted(&workflow(json!({ "a": when(json!("parameters.target > 'q'")) })));
 }
+
+#[test]
+fn a_condition_that_no_choice_of_parameters_meets_is_refused() {
+    let gate = |condition: &str| workflow(json!({ "a": { "approval": {}, "if": condition } }));
+    for condition in [
+        "parameters.target.startsWith('Prod')",
+        "parameters.target == 'staging' && parameters.target == 'production'",
+        "parameters.dry && parameters.target > 'z'",
+    ] {
+        refused(&gate(condition), "/steps/a/if", "never true");
+    }
+
+    accepted(&gate("!parameters.dry && parameters.target.startsWith('prod')"));
+    accepted(&gate("parameters.target.startsWith('Prod') || parameters.dry"));
+}

@@ -9,6 +9,7 @@ use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
+use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json as text;
@@ -52,7 +53,6 @@ fn definition(choices: &mut Choices, now: Timestamp) -> String {
     let name = choices.0.to_string();
     json!({
         "name": name, "trigger": trigger, "action": { "type": "builtin", "operation": "noop" },
-        "overlap": choices.of(&["skip", "queue_one", "allow"]),
         "misfire": { "policy": choices.of(&["skip", "run_latest", "run_all"]), "grace": "1m", "window": "30m" },
         "jitter": choices.of(&["0s", "0s", "90s"]), "max_runs": max_runs, "end_at": end_at,
     })
@@ -70,6 +70,8 @@ fn checked(node: &TestNode, choices: &mut Choices) -> ValidatedTask {
         Ok(checked) => checked,
         Err(errors) => panic!("{errors:?} in {written}"),
     };
+    // Saving refuses some of these beside `run_all`, but stored tasks have them.
+    checked.definition.overlap = choices.of(&[Overlap::Skip, Overlap::QueueOne, Overlap::Allow]);
     let there = node.machine.read(|replica| {
         let tenant = replica.tenant_number("acme");
         let named = tenant.into_iter().flat_map(|tenant| replica.calendars().of(tenant));

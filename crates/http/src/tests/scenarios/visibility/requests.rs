@@ -131,6 +131,7 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
     ),
     ("stop_bulk_operation,POST /bulk-operations/{operation}/stop", Some(Subject::OpenOperation), "", ""),
     ("POST /tasks/new", None, "", "then=create&yaml={name: $name, labels: {team: qa}, script: 'true'}"),
+    ("POST /tasks/new", None, "", "then=create&yaml={name: unused, labels: {team: qa}, script: 'true'}"),
     (
         "POST /tasks/{id}/edit",
         Some(Subject::Task),
