@@ -112,7 +112,7 @@ impl Machine {
             Request::Fire(_) | Request::FireMoved(_) | Request::MissMoved(_) | Request::Backfill { .. }
         ) || matches!(
             request.start_request(),
-            Some(StartRequest::Backfill { .. } | StartRequest::CatchUp { .. })
+            Some(StartRequest::Backfill { .. } | StartRequest::CatchUp { .. } | StartRequest::MakeUp { .. })
         );
         if has_instants { self.read(|replica| with_schedules(replica, origin, request)) } else { request }
     }

@@ -114,7 +114,15 @@ impl World {
             let task = self.replica.tasks().get(slot)?;
             let due = task.next?;
             let next = Some(Timestamp(due.0 + 1_000));
-            Some(Due { slot, revision: task.revision, due, passed: None, next, next_allowed: next })
+            Some(Due {
+                slot,
+                revision: task.revision,
+                due,
+                passed: None,
+                next,
+                next_allowed: next,
+                dates: None,
+            })
         };
         self.scheduler(Request::Fire((first..first + count).filter_map(due).collect()))
     }

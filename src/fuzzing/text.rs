@@ -119,6 +119,7 @@ pub(super) fn json_seeds() -> Vec<Vec<u8>> {
 pub(super) fn document(input: &[u8]) -> bool {
     let Ok(node) = escapement_formats::json::parse(input) else { return false };
     let context = ValidationContext {
+        own_name: None,
         now: NOW,
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Unknown,

@@ -36,7 +36,9 @@ def main(binary, seed):
         calendars.append(calendar)
 
         for _ in range(TASKS_PER_CALENDAR):
-            dates = sorted(rng.sample(range(1, 32), rng.choice([2, 5, 31])))
+            # A schedule that fires less than weekly cannot roll a day that some month lacks.
+            count = rng.choice([2, 5, 31])
+            dates = sorted(rng.sample(range(1, 29 if count == 2 else 32), count))
             rule = {"calendar": calendar["name"], "roll": rng.choice(list(ROLLS)), "offset": rng.randint(-8, 8)}
             sources = [day for day in days if day.day in dates]
             moved = numpy.busday_offset(sources, rule["offset"], ROLLS[rule["roll"]], busdaycal=reference)

@@ -252,7 +252,7 @@ fn artifacts_follow_the_periods_of_their_task_even_after_its_deletion() {
         let listed = &items(&api.get(&format!("/api/executions/{id}/artifacts")))[0];
         let time = |of: &Value, field| Timestamp::parse(&text(of, field)).expect("a time");
         assert_eq!(
-            time(listed, "expires_at").since(time(&execution, "finished_at")),
+            time(listed, "expires_at").since(time(&execution["attempts"][0], "finished_at")),
             Span::seconds(days * 86_400)
         );
         assert!(run_cli(&api, &["artifact", "list", &id], None).expect(0).out.contains("EXPIRES"));

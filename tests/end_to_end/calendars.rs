@@ -114,15 +114,16 @@ fn a_backfill_runs_each_past_occurrence_once_within_its_concurrency() {
     assert!(calls.windows(3).all(|three| three[2] - three[0] >= 600), "never three at once: {calls:?}");
 
     assert!(!output.err.contains("warning"), "{}", output.err);
-    let again = |from, to| {
-        run_cli(&api, &["task", "backfill", &task, "--from", from, "--to", to], None).expect(0).err
+    let overlapping = |more: &[&str]| {
+        let range = ["--from", "2026-01-05", "--to", "2026-01-06", "--output", "json"];
+        let arguments = [&["task", "backfill", &task], &range[..], more].concat();
+        run_cli(&api, &arguments, None).expect(0).json()
     };
-    let overlapping = again("2026-01-05T00:00:00Z", "2026-01-06T12:00:00Z");
-    assert!(
-        overlapping.contains("repeats work that is done, such as the occurrence at 2026-01-05"),
-        "{overlapping}"
-    );
-    assert_eq!(again("2026-01-07T00:00:00Z", "2026-01-07T12:00:00Z"), "");
+    let rest = overlapping(&[]);
+    let done =
+        json!([{ "scheduled_at": "2026-01-05T00:00:00.000Z", "date": "2026-01-05", "reason": "done" }]);
+    assert_eq!((&rest["total"], &rest["left_out"]), (&json!(1), &done), "{rest}");
+    assert_eq!(overlapping(&["--again"])["total"], 2);
 }
 
 #[test]

@@ -238,7 +238,7 @@ fn a_task_that_follows_several_chains_runs_once_all_of_them_have_ended() {
         .zip(["/left", "/right"])
         .map(|((_, last), to)| (to.to_owned(), json!(format!("/tasks/{last}/status"))))
         .collect();
-    let waiting = after(&[&ends[0].1, &ends[1].1], "all_succeeded");
+    let waiting = with(after(&[&ends[0].1, &ends[1].1], "all_succeeded"), json!({ "by": "order" }));
     let join = with(call("join", &waiting, &target.url("/join")), json!({ "inputs": inputs }));
     let join = api.create_id(&join);
     let left = run(&api, &ends[0].0);

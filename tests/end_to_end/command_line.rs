@@ -202,9 +202,9 @@ fn apply_refuses_a_call_only_if_the_files_leave_it_wrong() {
 #[test]
 fn every_apply_gives_the_warnings_of_check() {
     let development = Development::start();
-    let file = "calendars: [{name: bank, days: [Sat, Sun]}]\ntasks:\n\
-        - {name: close, script: ls, calendars: [bank], trigger: {type: cron, expression: '0 6 1 * *', timezone: Asia/Tokyo}}\n\
-        - {name: report, script: ls, trigger: {type: after, tasks: [close]}}\n";
+    let file = "tasks:\n\
+        - {name: close, script: ls, deadline: '18:00'}\n\
+        - {name: report, script: 'echo $(fetch)', trigger: {type: after, tasks: [close]}}\n";
     let warnings = |arguments: &[&str]| {
         let printed = run_cli(&development.api(), arguments, Some(file)).expect(0).err;
         Vec::from_iter(printed.lines().filter(|line| line.starts_with("warning: ")).map(str::to_owned))

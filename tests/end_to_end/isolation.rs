@@ -360,7 +360,8 @@ fn a_program_inherits_no_variables_or_descriptors_from_the_node() {
     });
     let api = development.api();
     let found = |program: &str, args: &[&str]| {
-        let mut task = script(program, &manual(), "");
+        // Only a task with a schedule has a previous scheduled time.
+        let mut task = script(program, &json!({ "type": "cron", "expression": "0 0 29 2 *" }), "");
         task["action"] = json!({ "type": "process", "program": program, "args": args });
         run_and_read_output(&api, &task, "succeeded").1
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_count, due_in, noop, script, with};
+use crate::harness::definitions::{await_count, due_in, every_second, noop, script, with};
 use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
 use crate::harness::wait::{instant_in, until};
@@ -87,6 +87,24 @@ fn a_failure_shows_in_every_command_until_it_is_resolved() {
     let page = cli(&ledger(&["-o", "json"]), 0).json();
     assert_eq!(verdicts(&page), ["=<b>copy resolved", "bad resolved", "good done"]);
     assert!(!cli(&["status"], 0).out.contains("unhealthy"));
+}
+
+#[test]
+fn a_range_of_dates_is_resolved_at_once() {
+    let development = Development::start();
+    let api = development.api();
+    let fields = json!({ "overlap": "allow", "max_runs": 2, "retry": { "max_attempts": 1 } });
+    await_count(&api, &api.create_id(&with(script("bad", &every_second(), "exit 3"), fields)), "failed", 2);
+    // A busy machine may also have missed some.
+    let problems =
+        run_cli(&api, &ledger(&["-o", "json"]), None).expect(1).json()["totals"]["problems"].take();
+
+    let resolve = ["resolve", "bad", "--from", "yesterday", "--to", "today", "--reason", "retired"];
+    for count in [problems, json!(0)] {
+        let output = run_cli(&api, &resolve, None).expect(0).out;
+        assert!(output.starts_with(&format!("resolved {count} occurrences of bad")), "{output}");
+    }
+    run_cli(&api, &ledger(&[]), None).expect(0);
 }
 
 #[test]

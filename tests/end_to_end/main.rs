@@ -30,6 +30,7 @@ mod cluster_init;
 mod command_line;
 mod configuration;
 mod damage_matrix;
+mod dated_commands;
 mod dead_letters;
 mod deadlines;
 mod demo;

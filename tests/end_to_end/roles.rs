@@ -250,6 +250,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/runs/{id}/steps/{step}/items", "viewer", 404, ""),
     ("POST", "/api/runs/{id}/cancel", "operator", 404, ""),
     ("POST", "/api/runs/{id}/retry", "operator", 404, ""),
+    ("POST", "/api/runs/{id}/skip", "operator", 404, r#"{"step": "a", "reason": "b"}"#),
     ("GET", "/api/dead-letters", "viewer", 200, ""),
     ("POST", "/api/dead-letters/retry", "operator", 200, ""),
     ("POST", "/api/bulk-operations", "operator", 202, ""),

@@ -68,7 +68,7 @@ tasks:
 - name: called
   script: &report echo "seen=$ESCAPEMENT_RUN_BUSINESS_DATE $ESCAPEMENT_RUN_PREVIOUS_BUSINESS_DATE $ESCAPEMENT_RUN_TIMEZONE" > "$ESCAPEMENT_RESULT_FILE"
 - name: load
-  trigger: {type: cron, expression: "0 3 2 4 *", timezone: Asia/Tokyo, day_starts_at: "07:00", business_days: {calendar: bank}}
+  trigger: {type: cron, expression: "0 3 2 4 *", timezone: Asia/Tokyo, day_starts_at: "07:00", business_days: {calendar: bank, roll: skip}}
   title: "{{run.business_date}} {{run.date}}"
   steps: {call: {call: called}}
 - {name: send, trigger: {type: after, tasks: [load], timezone: America/Denver}, script: *report}

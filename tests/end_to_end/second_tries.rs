@@ -28,6 +28,7 @@ fn a_held_job_gets_the_corrected_script_and_a_failed_one_a_corrected_value() {
     let job = run(&api, &id);
     assert!(apply(&api, &task("test $PARAM_PERCENT = 9")).contains("task resume --latest"));
 
+    assert!(run_cli(&api, &["task", "resume", "discount"], None).expect(1).err.contains("--keep-version"));
     cli(&api, "task resume discount --latest", 0);
     await_status(&api, &job, "failed");
     cli(&api, "execution retry --all --task discount --param percent=90 --set percent=10", 0);

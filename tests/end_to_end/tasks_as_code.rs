@@ -344,3 +344,33 @@ fn pruning_with_empty_input_needs_allow_empty() {
     apply(&api, "", &["--prune", "team=ops", "--allow-empty"]).expect(0);
     assert!(names(&api).is_empty());
 }
+
+#[test]
+fn successors_in_a_file_follow_a_new_zone_unless_they_name_their_own() {
+    let development = Development::start();
+    let api = development.api();
+    let in_zone = |zone: &str| {
+        let daily = json!({ "type": "cron", "expression": "0 3 * * *", "timezone": zone });
+        let tasks = [
+            noop("send", &json!({ "type": "after", "tasks": ["join"] })),
+            noop("join", &json!({ "type": "after", "tasks": ["sales", "rates"] })),
+            noop("own", &json!({ "type": "after", "tasks": ["sales"], "timezone": "Asia/Tokyo" })),
+            noop("sales", &daily),
+            noop("rates", &daily),
+        ];
+        json!(tasks).to_string()
+    };
+    let zone =
+        |name: &str| api.get(&format!("/api/scheduled-tasks/by-name/{name}"))["trigger"]["timezone"].clone();
+    apply(&api, &in_zone("Asia/Tokyo"), &[]).expect(0);
+
+    let moved = in_zone("Europe/Berlin");
+    assert_eq!(apply(&api, &moved, &[]).expect(0).json()["changed"], json!(["sales", "rates", "send"]));
+    assert_eq!([zone("send"), zone("own")], ["Europe/Berlin", "Asia/Tokyo"]);
+    for text in [moved, run_cli(&api, &["export"], None).expect(0).out] {
+        assert_eq!(apply(&api, &text, &[]).expect(0).json()["changed"], json!([]));
+    }
+
+    let hourly = in_zone("UTC").replace("0 3 * * *", "0 * * * *");
+    assert!(run_cli(&api, &["check", "-"], Some(&hourly)).expect(1).err.contains("`by: order`"));
+}

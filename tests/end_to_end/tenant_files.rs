@@ -106,7 +106,7 @@ fn a_tenant_copied_between_development_nodes_is_paused_until_it_is_resumed() {
     let mut staging = Development::start();
     let api = staging.api();
     assert_fails(&api, &["import", &file], "--master-key-file");
-    let imported = tenant(&api, &["import", &file, "--master-key-file", &key]).expect(0);
+    let imported = tenant(&api, &["import", &file, "--master-key-file", &key, "--again"]).expect(0);
     for expected in ["cannot decrypt secret token", "cannot decrypt notification pager"] {
         assert!(imported.err.contains(expected), "{}", imported.err);
     }
@@ -220,6 +220,29 @@ fn an_export_has_no_data_of_a_deleted_namesake() {
     tenant(&api, &["delete", "acme", "--yes"]).expect(0);
     tenant(&api, &["import", &file]).expect(0);
     assert_eq!(status_of(&api, &task), "paused");
+    run_cli(&api, &["audit", "verify"], None).expect(0);
+}
+
+#[test]
+fn an_import_repeats_no_job_and_no_timer_that_the_original_may_have_run() {
+    let cluster = Cluster::start_with(1, unencrypted());
+    let api = cluster.any();
+    let job = run(&api, &api.create_id(&queued("suite", "suites")));
+    let remind = api.create_id(&noop("remind", &json!({ "type": "timer" })));
+    let timers = json!([{ "key": "a", "at": Timestamp(now_ms() + 3_000).to_string() }]);
+    assert_eq!(api.post(&format!("/api/scheduled-tasks/{remind}/timers/bulk"), &timers).json()["created"], 1);
+    let file = path_in(cluster.scratch_dir(), "acme.tenant");
+    tenant(&api, &["export", "acme", &file]).expect(0);
+    await_count(&api, &remind, "succeeded", 1);
+    tenant(&api, &["delete", "acme", "--yes"]).expect(0);
+
+    let imported = tenant(&api, &["import", &file]).expect(0);
+    for expected in ["remind: timers skipped: 1", "suite: executions lost: 1"] {
+        assert!(imported.err.contains(expected), "{}", imported.err);
+    }
+    tenant(&api, &["resume", "acme"]).expect(0);
+    await_status(&api, &job, "lost");
+    await_count(&api, &remind, "skipped", 1);
     run_cli(&api, &["audit", "verify"], None).expect(0);
 }
 

@@ -294,6 +294,7 @@ impl Shared {
 pub(crate) fn definition(task: &Value) -> Definition {
     let text = task.to_string();
     let context = ValidationContext {
+        own_name: None,
         now: Timestamp(now_ms()),
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Any,

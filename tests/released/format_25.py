@@ -143,7 +143,9 @@ def fill_waits(api: Api) -> None:
         {"name": "midnight", "wait": {"until": "00:00"}},
         {"name": "poll", "poll": {"every": "1s", "within": "1h", "fail_if": "failure.exit_code == 2"}, **second_try},
     ]
-    run_task(api, create_task(api, "patient", workspace=True, steps=steps))
+    # The midnight after the scheduled time of an earlier date is over.
+    earlier = datetime.datetime.now(datetime.UTC).date() - 2 * DAY
+    run_task(api, create_task(api, "patient", workspace=True, steps=steps), date=str(earlier))
 
     poll = {"name": "delivered", "poll": {"every": "30d", "within": "300d"}, **script("echo not yet; exit 1")}
     inbox = api.ask("POST", f"{create_task(api, 'inbox', steps=[poll])}/run")

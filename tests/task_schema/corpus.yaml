@@ -101,7 +101,7 @@ circuit_breaker: {}
   calendars: [of-the-cluster]
   resources: {of-the-cluster: 2}
   notify: [of-the-cluster]
-- {name: c, trigger: {type: after, tasks: [a, elsewhere]}, action: {type: builtin, operation: noop}}
+- {name: c, trigger: {type: after, tasks: [a, elsewhere], by: order}, action: {type: builtin, operation: noop}}
 - {name: d, trigger: {type: once, at: 2100-01-01T00:00:00Z}, action: {type: process, program: /nowhere, args: [a]}}
 - {name: mixed, script: make, parameters: {a: {default: 1}}, trigger: [{type: cron, expression: "@daily", parameters: {a: 2}}, {type: event, name: push, filter: "has(event.payload.a)"}]}
 - {name: e, trigger: {type: event, name: push, filter: {/ref: main}}, action: {type: container, image: alpine}}

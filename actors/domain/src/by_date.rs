@@ -12,11 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::command::Request;
+use crate::counting::RunRole;
 use crate::day::Day;
 use crate::event::Event;
 use crate::execution::state::Occurrence;
 use crate::extension::{EventExtension, RejectionExtension, RequestExtension};
+use crate::footprint::footprint;
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use crate::ledger::{TaskDays, Verdict};
 use crate::replica::chains::StepOutcome;
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
@@ -54,13 +57,6 @@ impl Occurrence {
         let days = u32::try_from(end.checked_sub(DATED_JOIN)? >> 16).ok()?;
         Some(Day(days.cast_signed()))
     }
-
-    /// Whether the success of a run that began with it counts for its date.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn counts_for_date(self) -> bool {
-        matches!(self, Self::Scheduled(_) | Self::Moved(_) | Self::Backfill { .. }) || self.date().is_some()
-    }
 }
 
 /// Stands for the execution of a join that is due, but has not started.
@@ -84,8 +80,62 @@ pub enum Answer {
         /// The join's deadline for that date, if it has one.
         deadline: Option<Timestamp>,
     },
-    /// The business date of a run with waits, and the end of each step that waits for a time of day.
-    Run(Day, Vec<(u16, Timestamp)>),
+    /// The business date of a run with waits, the end of each step that waits for a time of day, and what each step that
+    /// waits for a task needs. A step that is left out needs a success for the run's date.
+    Run(Day, Vec<(u16, Timestamp)>, #[serde(with = "Since::<26>")] Vec<(u16, AwaitedDate)>),
+}
+
+/// What a `wait` needs from a date of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DateNeed {
+    /// A success, because the task is due once or has no schedule. The state alone ends such a wait.
+    Success,
+    /// A success, and no unfinished work in the ledger, because the task is due several times.
+    AllDue,
+    /// Only no unfinished work, because the task is not due.
+    NoneDue,
+}
+
+/// What a `wait` for a task waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AwaitedDate {
+    /// The task.
+    pub task: TaskId,
+    /// Its business date.
+    pub date: Day,
+    /// What ends the wait.
+    pub need: DateNeed,
+}
+
+footprint! {
+    flat AwaitedDate: 32,
+}
+
+/// A date whose waits end unless the history has unfinished work for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PassableDate {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// What the waits wait for.
+    pub awaited: AwaitedDate,
+    /// The first and the last instant of the date, on the task's clock.
+    pub span: (Timestamp, Timestamp),
+    /// The times of the occurrences that an operator has continued without.
+    pub continued: BTreeSet<Timestamp>,
+}
+
+impl PassableDate {
+    /// Whether the date's occurrences hold up no wait. Excused ones and tolerated overlaps do not, and a resolved one
+    /// does until an operator continues without it.
+    #[must_use]
+    pub fn is_finished(&self, occurrences: &TaskDays) -> bool {
+        let counts = occurrences.totals();
+        let mut resolved = occurrences.entries.iter().filter(|entry| entry.verdict() == Verdict::Resolved);
+        counts.of(Verdict::Pending) == 0
+            && counts.problems() == 0
+            && counts.of(Verdict::Resolved) <= self.continued.len() as u64
+            && resolved.all(|entry| self.continued.contains(&entry.at))
+    }
 }
 
 /// An [`Answer`] with the key of its question.
@@ -127,8 +177,14 @@ pub struct RerunStart {
     pub day: (Timestamp, Timestamp),
     /// The scheduled time of its run. A join takes that of its predecessors instead.
     pub scheduled_at: Timestamp,
-    /// The values that its schedule gives.
+    /// The values that its latest run for the date was given, or else those of its schedule.
     pub parameters: Option<Sealed>,
+    /// The hosts to which that run was narrowed.
+    #[serde(with = "Since::<26>")]
+    pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// The role of its run.
+    #[serde(with = "Since::<26>")]
+    pub role: RunRole,
 }
 
 /// Runs a task again for a date.
@@ -174,6 +230,23 @@ pub enum DateRequest {
     Continue(TaskId, Day, Timestamp),
     /// See [`Rerun`].
     Rerun(Rerun),
+    /// Closes an occurrence, so that no rerun, join or chain starts it any more.
+    Resolve {
+        /// The task, which may have been deleted.
+        task: TaskId,
+        /// The scheduled time of the occurrence.
+        at: Timestamp,
+        /// Its business date.
+        date: Day,
+        /// The operator's reason.
+        reason: Arc<str>,
+        /// The log index at which it had failed or was missing.
+        as_of: u64,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Ends the waits for a [`PassableDate`] that the leader has found finished. It does nothing if the date is no longer passable.
+    Pass(AwaitedDate, Since<26>),
 }
 
 impl From<DateRequest> for Request {
@@ -199,6 +272,8 @@ pub enum DateEvent {
     Received(TaskId, u64, (ExecutionId, u16)),
     /// The published event with this sequence was matched against the waits up to this one, or against all.
     Offered(u64, Option<(ExecutionId, u16)>),
+    /// No rerun, join or chain starts the task's resolved occurrence, which has this date and this time.
+    GivenUp(TaskId, Day, Timestamp, Since<26>),
 }
 
 impl DateEvent {
@@ -210,6 +285,7 @@ impl DateEvent {
             Self::Continued(..) => "DateContinued",
             Self::RerunStarted(..) => "RerunStarted",
             Self::Received(..) => "AwaitedEventReceived",
+            Self::GivenUp(..) => "DateGivenUp",
             Self::Offered(..) => "EventOfferedToWaits",
         }
     }
@@ -221,6 +297,7 @@ impl DateEvent {
             Self::Planned(task, ..)
             | Self::Recalled(task, _)
             | Self::Continued(task, ..)
+            | Self::GivenUp(task, ..)
             | Self::Received(task, ..) => Some(*task),
             Self::AtRisk(risk) => Some(risk.task),
             Self::RerunStarted(_, rerun, _) => rerun.starts.first().map(|start| start.task),

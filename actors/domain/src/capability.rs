@@ -241,6 +241,10 @@ capabilities! {
     UniqueNames = 26,
     /// An event fails if a task's filter has no value for it, is recorded as skipped by a paused task, and names both in its response.
     RecordedEvents = 26,
+    /// A run records its date and whether it is extra, and an occurrence is repeated only on request.
+    RunRoles = 26,
+    /// An operator can skip a step, and a run fails if it keeps a skip whose cause is gone.
+    StepSkips = 26,
 }
 
 impl Capability {

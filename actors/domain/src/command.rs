@@ -25,6 +25,7 @@ use crate::alert::AlertRequest;
 use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
 use crate::configuration::NodeSettings;
+use crate::counting::RunDates;
 use crate::execution::artifact::Artifact;
 use crate::execution::waits::Wait;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
@@ -511,6 +512,9 @@ pub struct Due {
     /// The first following instant that is not forbidden by a calendar, skipped or moved. It determines
     /// whether a missed instant is the latest. May be `None` if it is in the future.
     pub next_allowed: Option<Timestamp>,
+    /// The dates of the occurrence.
+    #[serde(with = "Since::<26>")]
+    pub dates: Option<RunDates>,
 }
 
 /// A range of skipped instants.

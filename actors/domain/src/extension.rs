@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::Hosts;
 use crate::bulk_operation::{BulkEvent, BulkRequest};
 use crate::codec::Since;
+use crate::counting::{RunDates, RunKind};
 use crate::execution::binding::Binding;
 use crate::identifier::ExecutionId;
 use crate::incident::{Detail, Subject};
@@ -61,6 +62,8 @@ pub enum RequestExtension {
     /// Creates a pool, or sets its capacity and its members.
     #[doc(hidden)]
     PutPool(Arc<str>, u32, Vec<Arc<str>>, Since<25>),
+    /// Lets an open run go on without a step that waits. An ended run skips a step in its retry.
+    SkipStep(ExecutionId, Box<crate::workflow::StepSkip>, Since<26>),
 }
 
 /// Later variants of [`Event`](crate::event::Event).
@@ -100,6 +103,8 @@ pub enum EventExtension {
     /// An execution that is about to start got these members of its pools.
     #[doc(hidden)]
     MembersAssigned(crate::identifier::TaskId, ExecutionId, Arc<Members>, Since<25>),
+    /// The record's actor let a run go on without a step.
+    StepSkipped(crate::identifier::TaskId, ExecutionId, Box<crate::workflow::StepSkip>, Since<26>),
 }
 
 impl EventExtension {
@@ -116,6 +121,7 @@ impl EventExtension {
             Self::OwnerChanged(..) => "TaskOwnerChanged",
             Self::ExecutionRedefined(..) => "ExecutionRedefined",
             Self::RunHeld(..) => "RunHeld",
+            Self::StepSkipped(..) => "StepSkipped",
             Self::PoolMembers(..) => "PoolMembersSet",
             Self::MembersAssigned(..) => "MembersAssigned",
         }
@@ -155,6 +161,9 @@ pub enum RejectionExtension {
     /// The name belongs to this other task of the tenant.
     #[error("the name `{0}` belongs to task {1}: choose another name, or rename or delete that task")]
     NameTaken(Arc<str>, crate::identifier::TaskId, Since<26>),
+    /// The step with this name cannot be skipped.
+    #[error("cannot skip step `{0}`: {1}")]
+    Unskippable(Arc<str>, crate::workflow::SkipRefusal, Since<26>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -167,6 +176,8 @@ pub enum SkipReasonExtension {
     ExpressionFalse(Arc<str>, Since<24>),
     /// It is a step of a run whose workspace could not be prepared.
     NoWorkspace(Since<24>),
+    /// It is a step of a chain, and its occurrence is resolved, done or under way.
+    Closed(Since<26>),
 }
 
 /// Later variants of [`Kind`](crate::incident::Kind).
@@ -280,6 +291,15 @@ pub struct BackfillExtension {
     pub of_schedules: Vec<Option<Sealed>>,
     /// For each instant, the position of its schedule. Empty if no schedule has values.
     pub positions: Vec<u8>,
+    /// The dates of each instant.
+    #[serde(with = "Since::<26>")]
+    pub dates: Vec<RunDates>,
+    /// Whether its runs are regular.
+    #[serde(with = "Since::<26>")]
+    pub kind: RunKind,
+    /// Whether its requester has asked to repeat work.
+    #[serde(with = "Since::<26>")]
+    pub is_again: bool,
 }
 
 /// Later fields of [`Step`](crate::workflow::Step).
@@ -424,6 +444,9 @@ sparse! {
         is_whole_task: false,
         is_corrected: false,
         members: None,
+        dates: None,
+        is_again: false,
+        is_dated_step: false,
     }
 }
 
@@ -493,6 +516,15 @@ pub struct BindingExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub members: Option<Arc<Members>>,
+    /// See [`RunRole::dates`](crate::counting::RunRole::dates).
+    #[serde(with = "Since::<26>")]
+    pub dates: Option<RunDates>,
+    /// See [`RunRole::is_dated_step`](crate::counting::RunRole::is_dated_step).
+    #[serde(with = "Since::<26>")]
+    pub is_dated_step: bool,
+    /// Whether its requester has asked to repeat work.
+    #[serde(with = "Since::<26>")]
+    pub is_again: bool,
 }
 
 impl BindingExtension {

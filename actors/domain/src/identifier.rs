@@ -111,7 +111,8 @@ impl ExecutionId {
     }
 
     /// The scheduled time from which it was derived.
-    pub(crate) fn scheduled_at(self) -> Timestamp {
+    #[must_use]
+    pub fn scheduled_at(self) -> Timestamp {
         Timestamp(i64::try_from(self.0 >> 80).unwrap_or(i64::MAX))
     }
 

@@ -18,6 +18,7 @@
 //! | `agent/` | agents and join tokens, the choice of `hosts`, the `protocol` between an agent and a node, and loans (`loan`, and `borrowed` for the host's side) |
 //! | `timer/`, `chunked_list` | timers, and the sorted list that holds them. Their rules are in `replica/timers` |
 //! | `shard/` | the steps and events of moving a tenant between clusters |
+//! | `counting` | which run counts, and when work may run again |
 //! | `replica/` | the state of all tasks |
 //! | `codec` | the binary encoding and its format versions |
 //! | `wheel` | the hierarchical timer wheel |
@@ -47,6 +48,7 @@ pub mod codec;
 pub mod collecting;
 pub mod command;
 pub mod configuration;
+pub mod counting;
 mod day;
 pub mod deadline;
 pub mod event;

@@ -244,6 +244,16 @@ pub enum Defect {
     IgnoredFilterError,
     /// An event for a paused task leaves no record.
     UnrecordedPausedEvent,
+    /// A run does not record its date, so a change of its task gives it another.
+    UnrecordedDate,
+    /// An extra run counts like a regular one.
+    CountedExtraRun,
+    /// A request is accepted although another one has claimed its occurrence meanwhile.
+    IgnoredClaim,
+    /// A rerun runs with the defaults.
+    ForgottenValues,
+    /// A corrected run keeps a skip whose cause is gone, and succeeds without that step.
+    UnfinishedSuccess,
 }
 
 impl Defect {

@@ -9,6 +9,7 @@ use chrono::{Datelike as _, NaiveDate, Timelike as _};
 
 use crate::agent::protocol::Order;
 use crate::capability::Capability;
+use crate::counting::RunDates;
 use crate::day::Day;
 use crate::execution::state::Execution;
 use crate::identifier::ExecutionId;
@@ -20,6 +21,7 @@ use crate::schedule::calendar::Calendar;
 use crate::schedule::{BusinessClock, LocalClock};
 use crate::task::action::Action;
 use crate::task::definition::Definition;
+use crate::task::plan::Timetable;
 use crate::template::as_text;
 use crate::timestamp::Timestamp;
 use crate::workflow::WorkspaceRun;
@@ -31,6 +33,7 @@ pub const NAMES: &[&str] = &[
     "number",
     "url",
     "scheduled_at",
+    PREVIOUS_SCHEDULED_AT,
     "date",
     "previous_date",
     "month",
@@ -45,6 +48,9 @@ pub const NAMES: &[&str] = &[
     "business_date",
     "previous_business_date",
 ];
+/// The start of a run's interval.
+#[doc(hidden)]
+pub const PREVIOUS_SCHEDULED_AT: &str = "previous_scheduled_at";
 /// A definition stores `{{task.name}}` as this value of the run, which older agents can substitute too.
 #[doc(hidden)]
 pub const TASK_NAME: &str = "task_name";
@@ -66,13 +72,21 @@ const LENT_DAYS_REACH: i32 = 40;
 pub(crate) struct BusinessDates {
     pub(crate) date: Day,
     previous: Option<Day>,
+    /// See [`RunDates::unmoved`].
+    unmoved: Day,
 }
 
 impl BusinessDates {
-    pub(crate) fn new(date: Day, calendar: Option<&Calendar>) -> Self {
+    pub(crate) fn new(dates: RunDates, calendar: Option<&Calendar>) -> Self {
+        let RunDates { business: date, unmoved } = dates;
         let previous =
             calendar.map_or(Some(Day(date.0 - 1)), |calendar| calendar.open_days_before(date).next());
-        Self { date, previous }
+        Self { date, previous, unmoved }
+    }
+
+    /// `month` and `previous_month`, which replace those of the scheduled time.
+    pub(crate) fn months(&self) -> impl Iterator<Item = (String, Json)> + use<> {
+        dates(self.unmoved.start(), "").into_iter().filter(|(name, _)| name.ends_with("month"))
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (String, Json)> + use<> {
@@ -80,8 +94,14 @@ impl BusinessDates {
         dates.into_iter().filter_map(|(name, date)| Some((name.to_owned(), Json::Text(date?.to_string()))))
     }
 
-    /// The start of the day, and then any open days, latest first.
-    fn lend(definition: &Definition, calendar: Option<&Calendar>, until: Timestamp) -> String {
+    /// The start of the day, then any open days, latest first, and then the dates that a clock cannot give, each as
+    /// `FIRST:LAST:BUSINESS:UNMOVED`. Older hosts ignore those.
+    fn lend(
+        definition: &Definition,
+        timetable: Option<&Timetable>,
+        calendar: Option<&Calendar>,
+        until: Timestamp,
+    ) -> String {
         let end = Day(Day::in_utc(until).0 + LENT_DAYS_REACH);
         let mut text = definition.day_starts_at().to_string();
         for day in calendar.into_iter().flat_map(|calendar| calendar.open_days_before(end)) {
@@ -90,17 +110,38 @@ impl BusinessDates {
                 break;
             }
         }
+
+        let Some(timetable) = timetable else { return text };
+        let clock = definition.business_clock();
+        let last_date = clock.date(until).0;
+        for date in (last_date - LENT_DAYS_REACH..=last_date).map(Day) {
+            let (first, last) = timetable.span_of(date);
+            let instant = timetable.next_after(Timestamp(first.0 - 1)).filter(|at| *at <= last);
+            let unmoved = instant.map_or(date, |at| timetable.dates_of(at).unmoved);
+            if unmoved != date || clock.date(last) != date {
+                text += &format!(" {}:{}:{}:{}", first.0, last.0, date.0, unmoved.0);
+            }
+        }
         text
     }
 
     fn of_lent(text: &str, clock: LocalClock, at: Timestamp) -> Option<Self> {
-        let mut words = text.split(' ').peekable();
-        let date = BusinessClock::new(clock, words.next()?.parse().ok()?).date(at);
+        let listed = |word: &str| {
+            let mut parts = word.split(':');
+            let span = parts.next()?.parse::<i64>().ok()?..=parts.next()?.parse().ok()?;
+            let business = Day(parts.next()?.parse().ok()?);
+            let unmoved = Day(parts.next()?.parse().ok()?);
+            span.contains(&at.0).then_some(RunDates { business, unmoved })
+        };
+        let mut words = text.split(' ').filter(|word| !word.contains(':')).peekable();
+        let shown = BusinessClock::new(clock, words.next()?.parse().ok()?).date(at);
+        let RunDates { business: date, unmoved } = text.split(' ').find_map(listed).unwrap_or(shown.into());
+
         let previous = match words.peek() {
             Some(_) => words.filter_map(|word| word.parse().ok().map(Day)).find(|day| *day < date),
             None => Some(Day(date.0 - 1)),
         };
-        Some(Self { date, previous })
+        Some(Self { date, previous, unmoved })
     }
 }
 
@@ -113,6 +154,7 @@ pub struct RunValues {
     /// The URL under which users reach the cluster.
     site: String,
     scheduled_at: Timestamp,
+    previous_scheduled_at: Option<Timestamp>,
     clock: LocalClock,
     /// `None` in the order of a loan, so that an older host gives no dates instead of wrong ones.
     business_dates: Option<BusinessDates>,
@@ -139,6 +181,7 @@ impl RunValues {
         values.id = run.id;
         values.number = run.options().number;
         values.scheduled_at = run.scheduled_at;
+        values.previous_scheduled_at = replica.previous_scheduled_at(run);
         values.workspace = replica.workspace_of(open);
         values.business_dates = replica.business_dates(run, &definition);
         values.shard = open.options().shard.as_deref().copied();
@@ -164,6 +207,7 @@ impl RunValues {
             number: None,
             site: site.trim_end_matches('/').into(),
             scheduled_at: Timestamp(0),
+            previous_scheduled_at: None,
             clock: definition.clock(),
             business_dates: None,
             lent_days: None,
@@ -186,10 +230,11 @@ impl RunValues {
         order: &mut Order,
         definition: &Definition,
         site: &str,
+        timetable: Option<&Timetable>,
         calendar: Option<&Calendar>,
         until: Timestamp,
     ) {
-        let lent_days = Some(BusinessDates::lend(definition, calendar, until));
+        let lent_days = Some(BusinessDates::lend(definition, timetable, calendar, until));
         Self { lent_days, ..Self::of_task(definition, site) }.add_to_order(order);
     }
 
@@ -208,6 +253,7 @@ impl RunValues {
             number: None,
             site: url.rsplit_once(PAGES_PATH).map_or("", |(site, _)| site).into(),
             scheduled_at: order.scheduled_at,
+            previous_scheduled_at: None,
             clock,
             business_dates: value(LENT_DAYS)
                 .and_then(|text| BusinessDates::of_lent(&text, clock, order.scheduled_at)),
@@ -230,7 +276,11 @@ impl RunValues {
     fn entries(&self) -> BTreeMap<String, Json> {
         let mut entries = identity(self.id, self.number, self.scheduled_at);
         entries.extend(dates(self.clock.face(self.scheduled_at), self.clock.name()));
-        entries.extend(self.business_dates.iter().flat_map(BusinessDates::entries));
+        entries.extend(self.business_dates.iter().flat_map(|dates| dates.entries().chain(dates.months())));
+        entries.extend(
+            self.previous_scheduled_at
+                .map(|at| (PREVIOUS_SCHEDULED_AT.to_owned(), Json::Text(at.to_string()))),
+        );
         entries.extend(self.lent_days.clone().map(|days| (LENT_DAYS.to_owned(), Json::Text(days))));
         entries.insert("url".into(), Json::Text(format!("{}{PAGES_PATH}{}", self.site, self.id)));
         if let Some(workspace) = &self.workspace {
@@ -322,11 +372,11 @@ pub(crate) fn dates(face: Timestamp, zone: &str) -> [(String, Json); 10] {
     texts.map(|(name, text)| (name.to_owned(), Json::Text(text)))
 }
 
-/// Whether `run.NAME` has a value in a default, a title or a call. The state knows neither its own URL nor a checkout.
+/// Whether `run.NAME` has a value in a default, a title or a call. The state knows no URL, no checkout and no schedule.
 #[doc(hidden)]
 #[must_use]
 pub fn is_recorded(name: &str) -> bool {
-    name == TASK_NAME || NAMES.contains(&name) && !matches!(name, "url" | "commit")
+    name == TASK_NAME || NAMES.contains(&name) && !matches!(name, "url" | "commit" | PREVIOUS_SCHEDULED_AT)
 }
 
 /// The variable with the member of a pool.
@@ -355,6 +405,25 @@ mod tests {
         for (time, expected) in [("2027-01-31T23:00:00Z", "2026-12"), ("2027-12-01T00:00:00Z", "2027-11")] {
             let values = BTreeMap::from(dates(Timestamp::parse(time).unwrap(), "UTC"));
             assert_eq!(as_text(&values["previous_month"]), expected);
+        }
+    }
+
+    #[test]
+    fn a_host_learns_the_dates_that_its_clock_cannot_give() {
+        let trigger = Trigger::Cron {
+            expression: "30 23 * * *".into(),
+            timezone: "America/Nuuk".into(),
+            dst: Default::default(),
+            syntax: crate::task::trigger::Syntax::Crontab,
+        };
+        let definition = Definition::new("a", trigger, Action::Process(ProcessAction::new("/bin/true")));
+        let timetable = Timetable::compile(&definition, TaskId(1), Timestamp(0), Vec::new()).unwrap();
+        let until = Timestamp::parse("2026-03-31T00:00:00Z").unwrap();
+        let text = BusinessDates::lend(&definition, Some(&timetable), None, until);
+
+        for at in timetable.allowed(until.minus(Span::hours(5 * 24)), until) {
+            let lent = BusinessDates::of_lent(&text, definition.clock(), at).unwrap();
+            assert_eq!((lent.date, lent.previous), (timetable.date_of(at), Some(Day(lent.date.0 - 1))));
         }
     }
 

@@ -76,7 +76,7 @@ fn fire(replica: &mut Replica) {
         let revision = task.revision;
         let due = task.next?;
         let next = task.next.map(|next| next.plus(Span::hours(24)));
-        Some(Due { slot, revision, due, passed: None, next, next_allowed: next })
+        Some(Due { slot, revision, due, passed: None, next, next_allowed: next, dates: None })
     };
     let due: Vec<Due> = (0..replica.tasks().slots()).filter_map(due).collect();
     for (index, batch) in (TASKS as u64..).zip(due.chunks(FIRES_PER_COMMAND_MAX)) {

@@ -20,7 +20,6 @@ use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::WorkflowEvent;
 use serde::{Deserialize, Serialize};
 
 use super::attempt_worker::AttemptWorker;
@@ -404,16 +403,10 @@ impl ExecutionRow {
         self.binding = binding.map(|binding| binding.abbreviated(header.sequence));
         let is_recorded =
             binding.is_some_and(|it| it.lent.is_none()) && !self.id.is_step() && !header.actor.is_empty();
-        self.requested_by = is_recorded.then(|| header.actor.clone());
-    }
-
-    /// Applies an event of the workflow whose run this is.
-    pub(super) fn evolve_workflow(&mut self, event: &WorkflowEvent) {
-        if !self.id.is_step() {
-            let attempts = self.attempt;
-            let workflow = self.workflow.get_or_insert_with(|| Box::new(WorkflowRow::new(attempts, None)));
-            workflow.evolve(event, attempts, self.number.is_some());
-        }
+        // The scheduler starts the tasks of a rerun.
+        let of_rerun =
+            binding.filter(|it| it.extension.is_again).and_then(|it| it.requesters.first().cloned());
+        self.requested_by = is_recorded.then(|| header.actor.clone()).or(of_rerun);
     }
 
     /// Applies a later record of the execution to the row.
@@ -434,6 +427,7 @@ impl ExecutionRow {
             Event::Extension(EventExtension::ExecutionRedefined(_, _, version, binding, _)) => {
                 self.redefine(*version, binding.as_deref());
             }
+            Event::Extension(EventExtension::StepSkipped(_, _, skip, _)) => self.note_skip(skip, record),
             Event::Extension(EventExtension::MembersAssigned(_, _, members, _)) => self.assign(members),
             Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => self.correct_start(Some(at)),
             Event::Agent(event, _) => {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_domain::counting::RunRole;
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::extension::BindingExtension;
@@ -19,6 +20,12 @@ impl ExecutionRow {
     #[must_use]
     pub fn options(&self) -> &BindingExtension {
         BindingExtension::of(self.binding.as_deref())
+    }
+
+    /// The role that its start has recorded. A step has that of its run, and not of its own.
+    #[must_use]
+    pub fn role(&self) -> RunRole {
+        RunRole::of(self.binding.as_deref())
     }
 
     /// The host whose item it is, in a step that runs on each host or on a host's behalf.

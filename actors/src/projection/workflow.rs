@@ -11,9 +11,9 @@ use escapement_domain::codec::Since;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::CALL_DEPTH_MAX;
-use escapement_domain::record::Hash;
+use escapement_domain::record::{Hash, Record};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{KeptRollout, KeptStep, WorkflowEvent};
+use escapement_domain::workflow::{KeptRollout, KeptStep, SkipCause, StepSkip, WorkflowEvent};
 use serde::{Deserialize, Serialize};
 
 use super::execution::ExecutionRow;
@@ -37,6 +37,9 @@ pub struct WorkflowRow {
     /// For a retried rollout: the round of each outcome that it keeps, by item and step.
     #[serde(with = "Since::<24>")]
     kept_of_hosts: Option<BTreeMap<(u32, u16), u32>>,
+    /// The steps that an operator has skipped, by position, each with the operator.
+    #[serde(with = "Since::<26>")]
+    skips: BTreeMap<u16, (Arc<str>, StepSkip)>,
 }
 
 /// The rounds of one step.
@@ -53,6 +56,21 @@ pub struct StepRounds {
 }
 
 impl ExecutionRow {
+    /// Applies an event of the workflow whose run this is.
+    pub(super) fn evolve_workflow(&mut self, event: &WorkflowEvent) {
+        if !self.id.is_step() {
+            let attempts = self.attempt;
+            let workflow = self.workflow.get_or_insert_with(|| Box::new(WorkflowRow::new(attempts, None)));
+            workflow.evolve(event, attempts, self.number.is_some());
+        }
+    }
+
+    pub(super) fn note_skip(&mut self, skip: &StepSkip, record: &Record) {
+        if let Some(workflow) = &mut self.workflow {
+            workflow.skips.insert(skip.step, (record.header.actor.clone(), skip.clone()));
+        }
+    }
+
     /// The name of its step, if it is a step of a workflow.
     #[must_use]
     pub fn step_name(&self) -> Option<&str> {
@@ -120,6 +138,7 @@ impl WorkflowRow {
             steps: BTreeMap::new(),
             matrices: BTreeMap::new(),
             kept_of_hosts: None,
+            skips: BTreeMap::new(),
         }
     }
 
@@ -128,6 +147,18 @@ impl WorkflowRow {
     pub fn step(&self, position: u16) -> StepRounds {
         let current = StepRounds { first: self.round, last: self.round, items: None, kept: None };
         self.steps.get(&position).copied().unwrap_or(current)
+    }
+
+    /// If an operator has skipped the step at a position: who did, and why.
+    #[must_use]
+    pub fn skip_of(&self, position: u16) -> Option<String> {
+        self.skips.get(&position).map(|(by, skip)| format!("skipped by {by}: {}", skip.reason))
+    }
+
+    /// Whether an execution belongs to one of the run's steps that an operator has skipped.
+    #[must_use]
+    pub fn has_skipped(&self, row: &ExecutionRow) -> bool {
+        matches!(row.occurrence, Occurrence::Step { step, .. } if self.skips.contains_key(&step))
     }
 
     /// Whether an execution of one of the run's steps counts, or a retry has replaced it.
@@ -176,6 +207,9 @@ impl WorkflowRow {
                     }
                     rounds
                 });
+                self.skips.retain(|step, _| {
+                    kept.iter().any(|it| it.step == *step && it.skip_cause == Some(SkipCause::Operator))
+                });
                 let (requesters, definition) = (requesters.clone(), Some(definition.clone()));
                 *self = Self {
                     round,
@@ -185,6 +219,7 @@ impl WorkflowRow {
                     kept_of_hosts,
                     steps,
                     matrices: std::mem::take(&mut self.matrices),
+                    skips: std::mem::take(&mut self.skips),
                 };
             }
             WorkflowEvent::ApprovalRequested { .. } | WorkflowEvent::ApprovalDecided { .. } => {}

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use escapement_domain::command::Change;
-use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
@@ -96,34 +95,6 @@ impl TaskSchedule {
         to: Timestamp,
         now: Timestamp,
     ) -> Result<Vec<Timestamp>, SubmitError> {
-        if to > now {
-            return Err(unschedulable(
-                "/to",
-                format!("{to} is not in the past; future occurrences run on schedule"),
-            ));
-        }
-        let allowed = self.timetable.allowed(from, to);
-        let instants: Vec<Timestamp> = allowed.take(BACKFILL_INSTANTS_MAX + 1).collect();
-        match instants.as_slice() {
-            [] => {
-                let detail = match self.timetable.allowed(Timestamp(to.0 + 1), now).next() {
-                    Some(next) => {
-                        format!("the task has no occurrences between {from} and {to}; the next one is {next}")
-                    }
-                    None => {
-                        format!("the task has no occurrences between {from} and {to}")
-                    }
-                };
-                Err(unschedulable("/from", detail))
-            }
-            [.., last] if instants.len() > BACKFILL_INSTANTS_MAX => {
-                let detail = format!(
-                    "the range has more than the {BACKFILL_INSTANTS_MAX} occurrences that one backfill \
-                     allows; end it before {last}"
-                );
-                Err(unschedulable("/to", detail))
-            }
-            _ => Ok(instants),
-        }
+        self.timetable.backfill(from, to, now).map_err(|(pointer, detail)| unschedulable(pointer, detail))
     }
 }

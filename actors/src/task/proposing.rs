@@ -203,6 +203,7 @@ fn adds_work(request: &Request) -> bool {
                 StartRequest::Retry(..)
                     | StartRequest::RetryRun(..)
                     | StartRequest::CatchUp { .. }
+                    | StartRequest::MakeUp { .. }
                     | StartRequest::Backfill { .. }
             )
         )

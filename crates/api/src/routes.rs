@@ -271,6 +271,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(runs::items, token(Read, Run)),
     operation!(runs::cancel, token(OperateTasks, Run)),
     operation!(runs::retry, token(OperateTasks, Run)),
+    operation!(runs::skip, token(OperateTasks, Run)),
     operation!(dead_letters::list, token(Read, Tasks)),
     operation!(dead_letters::retry, token(OperateTasks, Tasks)),
     operation!(bulk_operations::start, token(OperateTasks, Tasks)),

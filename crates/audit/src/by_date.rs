@@ -8,7 +8,7 @@ pub(crate) fn date_data(event: &DateEvent) -> Value {
         DateEvent::Planned(_, sequence, answer) => {
             let (date, deadline) = match answer {
                 Answer::Nothing => (None, None),
-                Answer::Success(date) | Answer::Run(date, _) => (Some(date), None),
+                Answer::Success(date) | Answer::Run(date, ..) => (Some(date), None),
                 Answer::Due { date, deadline, .. } => (Some(date), *deadline),
             };
             json!({
@@ -33,7 +33,7 @@ pub(crate) fn date_data(event: &DateEvent) -> Value {
                 successes.iter().map(|(date, it)| (date.to_string(), it.execution.to_string().into()));
             json!({ "successes": Value::Object(entries.collect()) })
         }
-        DateEvent::Continued(_, date, at) => {
+        DateEvent::Continued(_, date, at) | DateEvent::GivenUp(_, date, at, _) => {
             json!({ "business_date": date.to_string(), "scheduled_at": at.to_string() })
         }
         DateEvent::RerunStarted(_, rerun, entries) => json!({

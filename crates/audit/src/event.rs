@@ -298,6 +298,9 @@ fn lifecycle_data(event: &Event) -> Value {
         Event::Extension(EventExtension::ExecutionRedefined(_, _, version, ..)) => {
             json!({ "task_version": version })
         }
+        Event::Extension(EventExtension::StepSkipped(_, run, skip, _)) => {
+            json!({ "run_id": run.to_string(), "step": &*skip.name, "reason": &*skip.reason })
+        }
         Event::Extension(EventExtension::MembersAssigned(_, _, members, _)) => json!({ "members": members }),
         Event::TaskReleased { cause, .. } => release_cause(*cause),
         Event::Extension(EventExtension::Lease(event, ..)) => super::start::lease_data(event),

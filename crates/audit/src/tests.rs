@@ -105,7 +105,15 @@ impl Driver {
             let task = replica.task(tenant, TaskId(id)).expect("it exists");
             let due = task.next.expect("in the future");
             let next = Some(Timestamp(due.0 + 500));
-            Due { slot: task.slot, revision: task.revision, due, passed: None, next, next_allowed: next }
+            Due {
+                slot: task.slot,
+                revision: task.revision,
+                due,
+                passed: None,
+                next,
+                next_allowed: next,
+                dates: None,
+            }
         });
         self.apply(Origin::Scheduler, Request::Fire(vec![due]));
         let open = self.machine.read(|replica| replica.executions().values().next().cloned());

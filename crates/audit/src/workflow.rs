@@ -1,5 +1,6 @@
 //! The events of workflows, and the values that are bound to an execution, as readable JSON.
 
+use escapement_domain::counting::RunKind;
 use escapement_domain::event::Event;
 use escapement_domain::extension::EventExtension;
 use escapement_domain::task::definition::Definition;
@@ -91,6 +92,10 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("priority", binding.extension.priority.map(Value::from)),
             ("is_catch_up", binding.extension.is_catch_up.then_some(true.into())),
             ("is_corrected", binding.extension.is_corrected.then_some(true.into())),
+            ("is_extra", (binding.kind == RunKind::Extra).then_some(true.into())),
+            ("is_declared_regular", (binding.kind == RunKind::Declared).then_some(true.into())),
+            ("is_again", binding.extension.is_again.then_some(true.into())),
+            ("business_date", binding.extension.dates.map(|dates| dates.business.to_string().into())),
             ("title", binding.title.as_deref().map(Value::from)),
             ("calling_run_id", binding.caller.as_ref().map(|caller| caller.run.to_string().into())),
             ("called_execution_id", binding.callee.as_ref().map(|callee| callee.to_string().into())),

@@ -18,6 +18,7 @@ use escapement_service::alerts::{AlertMetric, AnyAlertRule};
 use serde_json::{Map, Value, json};
 
 use crate::arguments::completion::task_names;
+use crate::arguments::date_range::{RangeEnd, parse_range_end, utc_days};
 use crate::arguments::document::read_json;
 use crate::arguments::listing::ListOptions;
 use crate::arguments::time_input::parse_instant;
@@ -90,12 +91,12 @@ pub(crate) enum AlertCommand {
         alert: AlertName,
         #[command(flatten)]
         rule: Box<RuleOptions>,
-        /// Start of the time range [default: 7 days ago]
-        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-        from: Option<Timestamp>,
-        /// End of the time range [default: now]
-        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-        to: Option<Timestamp>,
+        /// Start of the range: its first day in UTC, or a time [default: 7 days ago]
+        #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+        from: Option<RangeEnd>,
+        /// End of the range: its last day in UTC, or a time [default: now]
+        #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+        to: Option<RangeEnd>,
     },
     /// Delete an alert rule
     Delete(AlertName),
@@ -265,10 +266,15 @@ impl AlertCommand {
             Self::List(options) => screen.list(&client.execute(&options.request("alerts")).await?, table),
             Self::Test { alert, rule, from, to } => {
                 let [api, alerts, name] = alert.path();
+                // The rest of today would look like a time without executions.
+                let end = |to: RangeEnd| match to {
+                    RangeEnd::Instant(at) => at,
+                    date => date.end(utc_days()).min(escapement_client::system::now()),
+                };
                 let mut request = Request::post([api, alerts, name, "test"])
                     .without_effect()
-                    .query("from", from)
-                    .query("to", to);
+                    .query("from", from.map(|from| from.start(utc_days())))
+                    .query("to", to.map(end));
                 if let Some(body) = rule.body()? {
                     request = request.body(body);
                 }

@@ -17,18 +17,15 @@ use escapement_client::screen::{Screen, json_text, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Span;
-use escapement_responses::List;
-use escapement_responses::executions::Execution;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestCounts, TestHistory, TestResults};
 use escapement_service::test_results::{CaseCounts, CaseGroup, CaseStatus};
 
 use crate::arguments::completion::task_names;
 use crate::arguments::listing::ListOptions;
-use crate::executions::execution_ref::execution_instead_of_task;
+use crate::executions::execution_ref::{
+    execution_instead_of_task, id_of, latest_run, name_latest, recent_executions,
+};
 use crate::tasks::task_ref::TaskRef;
-
-/// Number of recent executions searched for the latest one that started.
-const RECENT_EXECUTIONS: u32 = 100;
 
 const EXAMPLES: &str = "Examples:
   escapement tests list nightly                     the cases of the latest execution
@@ -235,20 +232,18 @@ fn shown(name: &str, full_name: &str) -> String {
     if full_name.is_empty() { name } else { full_name }.to_owned()
 }
 
-/// Resolves an execution id, or a task to its latest execution that has started.
+/// Resolves an execution id, or a task to its latest run.
 async fn execution_of(named: &TaskRef, client: &Client) -> Result<String, Failure> {
     if let Some(id) = execution_instead_of_task(named, client).await? {
         return Ok(id.to_string());
     }
-    let request = Request::get(["api", "executions", ""])
-        .query("task_id", Some(named.find(client).await?))
-        .query("limit", Some(RECENT_EXECUTIONS));
-    let found: List<Execution> = client.fetch(&request).await?;
-    let started = found.items.into_iter().find(|execution| execution.attempt > 0);
-    started.map(|execution| execution.id).ok_or_else(|| {
+    let recent = recent_executions(named.find(client).await?, client).await?;
+    let latest = latest_run(recent.iter()).ok_or_else(|| {
         Failure::stopped(format!("`{named}` is neither an execution nor a task that has run"))
             .advise("`escapement execution list` lists the executions")
-    })
+    })?;
+    name_latest(id_of(latest)?, client).await?;
+    Ok(latest.id.clone())
 }
 
 /// Prints the response as JSON, or as a table with a summary.

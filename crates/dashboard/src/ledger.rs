@@ -4,6 +4,7 @@ pub(crate) mod grid;
 
 use std::cmp::Reverse;
 
+use actix_web::http::StatusCode;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
 use actix_web::web::Form;
 use askama::Template;
@@ -20,6 +21,7 @@ use escapement_service::{Consistency, ServiceError, TaskView};
 use serde::Deserialize;
 
 use self::grid::{COLUMNS_MAX, GridRow, LedgerGrid, icon, today};
+use crate::confirm::Confirmation;
 use crate::formatting::{DisplayTime, StatusIcon, grouped, grouped_count};
 use crate::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use crate::paging::{ROWS_MAX, excerpt, first_row, fitted};
@@ -352,7 +354,7 @@ pub(crate) async fn resolve(visitor: Visitor, form: Form<OccurrenceForm>) -> Pag
     Ok(see_other(&format!("/ledger?{}", query_string(&query))))
 }
 
-/// Runs one past occurrence.
+/// Runs one past occurrence, or says why it needs no run.
 pub(crate) async fn backfill(visitor: Visitor, form: Form<OccurrenceForm>) -> Page {
     let task = visitor.call.task()?;
     let service = &visitor.call.service;
@@ -361,9 +363,19 @@ pub(crate) async fn backfill(visitor: Visitor, form: Form<OccurrenceForm>) -> Pa
         let detail = "must be in the past: future occurrences run on schedule".to_owned();
         return Err(Problem::invalid(vec![ValidationError { pointer: "/at".into(), detail }]).into());
     }
-    service
-        .schedule_service()
-        .backfill(&visitor.caller, task, BackfillRange { from: at, to: at, concurrency: 1 })
-        .await?;
-    Ok(see_other(&format!("/tasks/{task}")))
+
+    let range = BackfillRange::between(at, at);
+    let started = service.schedule_service().backfill(&visitor.caller, task, range).await?;
+    let back = format!("/tasks/{task}");
+    let Some(left_out) = started.left_out.first() else { return Ok(see_other(&back)) };
+    let page = Confirmation {
+        frame: Frame::new("Ledger", format!("The run for {} was not started again", left_out.date), &visitor),
+        consequence: format!("Nothing was started, because {}.", left_out.closure),
+        items: Vec::new(),
+        button: "",
+        action: back.clone(),
+        fields: Vec::new(),
+        back,
+    };
+    Ok(visitor.render_with_status(StatusCode::CONFLICT, &page))
 }

@@ -9,6 +9,7 @@ mod time_bar;
 use askama::Template;
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
+use escapement_domain::ledger::Day;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -51,6 +52,8 @@ struct ExecutionPage {
     /// What its program uses while it runs.
     usage: Option<String>,
     members: String,
+    business_date: Option<Day>,
+    is_extra: bool,
     bar: Option<TimeBar>,
     log: LogView,
     history: ExecutionHistory,
@@ -153,6 +156,8 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             )
         }),
         members: members_text(&row),
+        business_date: business_date(&row),
+        is_extra: is_extra(&row),
         bar: TimeBar::of(&visitor, &row, expected),
         log,
         history: ExecutionHistory::of(&visitor, &row, is_full).await,
@@ -175,6 +180,16 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         needs_force,
     };
     Ok(visitor.show(&shrunk(page, |page| page.log.shrink())))
+}
+
+/// The date that a run has recorded. A step has none of its own.
+pub(crate) fn business_date(row: &ExecutionRow) -> Option<Day> {
+    row.role().dates.map(|dates| dates.business)
+}
+
+/// Whether a run counts for nothing.
+pub(crate) fn is_extra(row: &ExecutionRow) -> bool {
+    !row.role().is_regular()
 }
 
 fn members_text(row: &ExecutionRow) -> String {

@@ -247,7 +247,8 @@ impl Scope<'_> {
             _ if field.applies_to(kind_of(self.base, section.selector)) => {
                 self.base.pointer(&field.pointer()).cloned().unwrap_or_default()
             }
-            "trigger.timezone" => {
+            // A successor inherits its zone, so it does not start with the viewer's.
+            "trigger.timezone" if field.kinds != "after" => {
                 let mut schedules = self.base["trigger"]["schedules"].as_array().into_iter().flatten();
                 schedules.find_map(|it| it["timezone"].as_str()).unwrap_or(self.context.zone.name()).into()
             }

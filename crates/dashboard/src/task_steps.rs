@@ -50,6 +50,10 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
             Wait::TimeOfDay(second) => format!("waits until {}", Deadline::TimeOfDay(*second)),
             Wait::Event(event, _) => format!("waits for {}", event.name),
             Wait::Task(task, _) => format!("waits for {}", task_name(visitor, *task)),
+            Wait::Previous(Some(task), ..) => {
+                format!("waits for the previous date of {}", task_name(visitor, *task))
+            }
+            Wait::Previous(None, ..) => "waits for the previous date".into(),
         },
         _ if let Some(poll) = step.poll() => format!("polls every {}", poll.every),
         StepWork::Approval(_) if has_condition => "approval on a condition".into(),

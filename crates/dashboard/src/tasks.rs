@@ -108,6 +108,8 @@ struct TaskPage {
     has_tests: bool,
     is_paused: bool,
     is_held: bool,
+    /// Whether resuming it needs a choice of definition.
+    holds_older_runs: bool,
     /// Its hold, its freeze, and what its pause does to its open executions.
     holds: Vec<String>,
     /// The time that the user asked about, and its explanation.
@@ -362,6 +364,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
             .map_or_else(String::new, |instant| visitor.zone.localize(&instant.explanation)),
         is_paused: task.state == TaskState::Paused || is_held,
         is_held,
+        holds_older_runs: is_held && service.task_service().holds_older_runs(&visitor.caller, id),
         holds: holds.iter().map(|wait| visitor.zone.localize(&wait.detail)).chain(effect).collect(),
         deadline: deadline_sentence(&task.definition),
         loan: loan_sentences(&task, visitor.zone),
@@ -470,7 +473,10 @@ async fn reject_pause(visitor: &Visitor, pause: Pause, problem: Problem) -> Page
 
 pub(crate) async fn resume(visitor: Visitor) -> Page {
     let id = visitor.call.task()?;
-    visitor.call.service.task_service().resume_task(&visitor.caller, id).await?;
+    let mut parameters = visitor.call.parameters()?;
+    let latest = parameters.has("latest").then(|| parameters.flag("latest"));
+    parameters.finish()?;
+    visitor.call.service.task_service().resume_as_chosen(&visitor.caller, id, latest).await?;
     Ok(back(id))
 }
 

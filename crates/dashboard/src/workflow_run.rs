@@ -35,7 +35,7 @@ use crate::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use crate::frame::{Frame, Page, Visitor};
 use crate::paging::{excerpt, shrunk};
 use crate::runs::history::ExecutionHistory;
-use crate::runs::{DELETED_TASK, narrowed_hosts, state};
+use crate::runs::{DELETED_TASK, business_date, is_extra, narrowed_hosts, state};
 
 /// The matrix items of a run whose page needs little memory.
 const SMALL_RUN_ITEMS_MAX: usize = 1_000;
@@ -166,9 +166,13 @@ impl Run<'_> {
             labels.chain(hosts.selector.names.iter().map(ToString::to_string)).collect::<Vec<_>>().join(", ")
         });
         let history = self.view.task_name.as_ref().map(|_| format!("/tasks/{}/history", row.task));
+        let extra =
+            if is_extra(row) { "Counts for no verdict, join, wait, watermark or incident" } else { "" };
         let facts = [
             ("Started by", excerpt(requesters.unwrap_or_default()), None),
             ("Trigger", trigger_name(row).into(), row.calling_run().map(|run| format!("/executions/{run}"))),
+            ("Business date", business_date(row).map(|date| date.to_string()).unwrap_or_default(), None),
+            ("Extra run", extra.into(), None),
             ("Duration", self.duration(row), None),
             ("Hosts", excerpt(selector.unwrap_or_default()), None),
             ("Narrowed to", excerpt(narrowed_hosts(row).unwrap_or_default()), None),

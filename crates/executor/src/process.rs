@@ -16,6 +16,7 @@ mod fork_client;
 mod git_access;
 mod program;
 mod rules;
+mod tracked_files;
 mod workspace;
 mod workspace_directory;
 

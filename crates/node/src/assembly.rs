@@ -479,6 +479,7 @@ impl Core {
         tokio::task::spawn_local(timekeeper.run());
         tokio::task::spawn_local(TestResultService::record_history(service.clone()));
         tokio::task::spawn_local(escapement_service::dates::recall_while_leading(service.clone()));
+        tokio::task::spawn_local(escapement_service::dates::pass_waits_while_leading(service.clone()));
         Notifier::start(service.clone(), leadership.clone());
         tokio::task::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
         tokio::task::spawn_local(advance_while_leading(service.clone(), leadership.clone()));

@@ -21,7 +21,7 @@ pub struct ExecutionExtension {
     /// The end of the delay with which it was started. Absent in leases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delayed_until: Option<String>,
-    /// For a manual start with options: who started, joined or last retried it. Absent in leases.
+    /// For a manual start with options, also for a date or in a rerun: who started, joined or last retried it. Absent in leases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub requesters: Vec<String>,
     /// Why it may run despite enforced calendars. Absent in leases.
@@ -30,6 +30,13 @@ pub struct ExecutionExtension {
     /// The hosts to which `on` narrowed its start. Absent in steps and leases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub narrowed_to: Vec<String>,
+    /// Present and true if the run is extra, so that it counts for no verdict, join, wait, watermark or incident. Absent in steps
+    /// and leases.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extra: bool,
+    /// The business date for which the run works, if its start has recorded one. Absent in steps and leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub business_date: Option<String>,
     /// For a step of a task with `order: by_host`: the host on whose behalf it runs. `host` is where it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout_host: Option<String>,
@@ -48,7 +55,7 @@ pub struct ExecutionExtension {
     /// If `task_name` is null: the name that the task had when it last ran, while that definition's event is retained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_task_name: Option<String>,
-    /// In the response to a start: that it was skipped, or that it moves a watermark, with the remedy.
+    /// In the response to a start: what its requester should know, with the remedy.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -105,7 +112,13 @@ impl Execution {
         if let Some(hosts) = options.hosts.as_ref().filter(|_| !row.id.is_step()) {
             extension.narrowed_to = hosts.iter().map(ToString::to_string).collect();
         }
-        if !options.is_none() && matches!(row.occurrence, Occurrence::Manual(_)) {
+        if !row.id.is_step() {
+            let role = row.role();
+            extension.extra = !role.is_regular();
+            extension.business_date = role.dates.map(|dates| dates.business.to_string());
+        }
+        if !options.is_none() && matches!(row.occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. })
+        {
             extension.requesters = row.requesters().into_iter().map(str::to_owned).collect();
         }
         ExtendedExecution { execution: self, extension }

@@ -459,7 +459,15 @@ impl TestNode {
         let due = self.machine.read(|replica| {
             let task = replica.tasks().iter().find(|other| other.id == task).expect("the task exists");
             let due = task.next.expect("it is due");
-            Due { slot: task.slot, revision: task.revision, due, passed: None, next, next_allowed: next }
+            Due {
+                slot: task.slot,
+                revision: task.revision,
+                due,
+                passed: None,
+                next,
+                next_allowed: next,
+                dates: None,
+            }
         });
         self.scheduler(Request::Fire(vec![due]));
     }

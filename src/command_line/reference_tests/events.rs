@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 72] = [
+const DESCRIPTIONS: [(&str, &str); 75] = [
     ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
     ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
     ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
@@ -92,9 +92,18 @@ const DESCRIPTIONS: [(&str, &str); 72] = [
         "The leader worked out the business date of a success, a join or a run with waits.",
     ),
     ("DateContinued", "The actor released the joins and waits for a date on which a task has not succeeded."),
+    ("DateGivenUp", "No rerun, join or chain will start the occurrence that the actor has just resolved."),
+    (
+        "BackfillValuesGiven",
+        "The backfill that has just started got its dates, and its values if it has any.",
+    ),
     ("EventOfferedToWaits", "A published event was matched against the steps that wait for its name."),
     ("RerunStarted", "The actor started a rerun of a date. The event lists its tasks."),
     ("StepPolled", "A try of a `poll` ended, and another follows. This is not a failure."),
+    (
+        "StepSkipped",
+        "The actor let a run go on without a step that had failed or was waiting, with a reason.",
+    ),
     (
         "SuccessesRecalled",
         "The earlier successes of a task were read, because another now depends on its dates.",

@@ -52,6 +52,7 @@ fn minimal(name: &str) -> Value {
 /// Validates a task, and returns it as the API would.
 fn with_defaults(task: &Value) -> Value {
     let context = ValidationContext {
+        own_name: None,
         now: Timestamp::parse("2026-01-01T00:00:00Z").expect("a timestamp"),
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Any,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::counting::RunRole;
 use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
@@ -52,9 +53,18 @@ pub struct RunOrigin {
     pub occurrence: Occurrence,
     /// The scheduled time of that execution, which all steps share.
     pub scheduled_at: Timestamp,
+    /// The role of that execution, which all steps share.
+    #[serde(with = "Since::<26>")]
+    pub role: RunRole,
 }
 
 impl RunOrigin {
+    /// See [`RunRole::counts_for_date`].
+    #[must_use]
+    pub fn counts_for_date(&self) -> bool {
+        self.role.counts_for_date(self.occurrence)
+    }
+
     /// The backfill that the run belongs to, if any.
     #[must_use]
     pub fn backfill(&self) -> Option<CommandId> {

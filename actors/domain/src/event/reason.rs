@@ -162,7 +162,7 @@ impl SkipReason {
             Self::OverlapQueueFull => "overlap_queue_full",
             Self::TooManyOpen => "too_many_open",
             Self::Forbidden { .. } => "calendar",
-            Self::ByHand => "by_hand",
+            Self::ByHand | Self::Extension(SkipReasonExtension::Closed(_)) => "by_hand",
             Self::Missed => "missed",
             Self::Paused => "paused",
             Self::Exhausted => "max_runs",
@@ -218,6 +218,9 @@ impl SkipReason {
             }
             Self::Exhausted => "the task had reached its maximum number of runs (max_runs)",
             Self::ByHand => "it was skipped manually",
+            Self::Extension(SkipReasonExtension::Closed(_)) => {
+                "its occurrence was resolved, or another run had the work"
+            }
             Self::Missed => "it could not be started on time (misfire policy)",
             Self::Overlap => "an earlier execution of the task had not ended (overlap: skip)",
             Self::OverlapQueueFull => {

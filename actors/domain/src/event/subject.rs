@@ -126,6 +126,7 @@ impl Event {
                 | EventExtension::OwnerChanged(task, ..)
                 | EventExtension::ExecutionRedefined(task, ..)
                 | EventExtension::MembersAssigned(task, ..)
+                | EventExtension::StepSkipped(task, ..)
                 | EventExtension::RunHeld(task, ..),
             ) => Some(*task),
             Self::Extension(EventExtension::Date(event, _)) => event.task(),
@@ -178,6 +179,7 @@ impl Event {
             Self::Extension(
                 EventExtension::ExecutionRedefined(_, execution, ..)
                 | EventExtension::MembersAssigned(_, execution, ..)
+                | EventExtension::StepSkipped(_, execution, ..)
                 | EventExtension::RunHeld(_, execution, _),
             ) => Some(*execution),
             Self::Extension(_) if let Some((.., execution)) = self.lease_event() => Some(execution),

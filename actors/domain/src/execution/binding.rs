@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::loan::Lent;
 use crate::codec::Since;
+use crate::counting::RunKind;
 use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::limits::SMALL_VALUE_BYTES_MAX;
@@ -56,6 +57,9 @@ pub struct Binding {
     /// The fields that were added after release 0.3.0.
     #[serde(with = "Since::<24>")]
     pub extension: SparseBox<BindingExtension>,
+    /// Whether its run is regular.
+    #[serde(with = "Since::<26>")]
+    pub kind: RunKind,
 }
 
 /// The step that waits for a called execution.

@@ -40,7 +40,7 @@ use crate::test_history::TestHistoryHead;
 use crate::timer::TimerOrigin;
 use crate::timestamp::{Span, Timestamp};
 use crate::workflow::split::{SplitState, TestShard};
-use crate::workflow::{KeptStep, RecalledWorkflow};
+use crate::workflow::{KeptStep, RecalledWorkflow, StepSkip};
 
 footprint! {
     Task, 160 {
@@ -105,15 +105,17 @@ footprint! {
     Binding, 208 {
         heap: parameters, step, matrix, requesters, host, lent, timer, title, caller, callee, retry_items,
             extension;
-        flat: matrix_record, is_backlog;
+        flat: matrix_record, is_backlog, kind;
     }
     BindingExtension, 160 {
         heap: key, override_reason, hosts, rollout_host, headers, given_defaults, hand_backs, shard, members;
         flat: delay, priority, is_catch_up, is_returned, number, is_exclusive, awaits_watermarks,
-            moves_watermarks, is_whole_task, overrun_token, is_corrected;
+            moves_watermarks, is_whole_task, overrun_token, is_corrected, dates, is_again, is_dated_step;
     }
     BackfillExtension, 64 {
         heap: given, of_schedules, positions;
+        flat: kind, is_again;
+        estimated: dates = dates.len() * size_of::<crate::counting::RunDates>();
     }
     CalendarExtension, 32 {
         heap: dated_windows, edits;
@@ -138,12 +140,16 @@ footprint! {
         heap: ended, result;
     }
     RecalledWorkflow, 72 {
-        heap: definition, steps, requesters;
+        heap: definition, steps, requesters, skip;
         flat: version, from;
+    }
+    StepSkip, 40 {
+        heap: name, reason;
+        flat: step;
     }
     KeptStep, 168 {
         heap: succeeded, results, hosts, calls, retry_items;
-        flat: step, status, items, matrix;
+        flat: step, status, items, matrix, skip_cause;
     }
     SplitState, 32 {
         heap: receipts;
@@ -301,7 +307,7 @@ footprint! {
         | Self::HostUnavailable { since: _ }
         | Self::FailureLimit { since: _ }
         | Self::RunOutcome { has_succeeded: _, since: _ }
-        | Self::Extension(SkipReasonExtension::MemoryFull(_) | SkipReasonExtension::NoWorkspace(_)) => [],
+        | Self::Extension(SkipReasonExtension::MemoryFull(_) | SkipReasonExtension::NoWorkspace(_) | SkipReasonExtension::Closed(_)) => [],
         Self::Forbidden { calendar: text }
         | Self::NeedUnsuccessful { step: text, status: _, since: _ }
         | Self::NotApproved { step: text, since: _ }

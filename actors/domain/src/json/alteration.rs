@@ -1,7 +1,8 @@
 //! Values of a result that are not what their attempt returned.
 //!
 //! The host that masks or cuts a value stores it as `{"$masked": …}` or `{"$truncated": …}`. The mark is part of the value,
-//! so it follows the value through steps, calls, chains and watermarks.
+//! so it follows the value through steps, calls, chains and watermarks. In a workflow's result, a step that an operator has
+//! skipped is `{"$skipped": null}`.
 //!
 //! Invariant: a marked value is read only by a path that names its mark.
 
@@ -15,6 +16,8 @@ pub enum Alteration {
     Masked,
     /// Only its beginning was kept.
     Truncated,
+    /// An operator has skipped the step that would have returned it.
+    Skipped,
 }
 
 impl Alteration {
@@ -24,6 +27,7 @@ impl Alteration {
         match self {
             Self::Masked => "$masked",
             Self::Truncated => "$truncated",
+            Self::Skipped => "$skipped",
         }
     }
 
@@ -45,12 +49,16 @@ impl Alteration {
                 "cannot read {name}: it was cut, because it was too long for a result; fetch the data in a script, and \
                  keep it as an artifact"
             ),
+            Self::Skipped => format!(
+                "cannot read {name}: it comes from a step that was skipped and has no result; retry that step's run with \
+                 `--from`, or give the value manually"
+            ),
         }
     }
 
     fn marking(value: &Json) -> Option<Self> {
         let Json::Object(fields) = value else { return None };
-        [Self::Masked, Self::Truncated]
+        [Self::Masked, Self::Truncated, Self::Skipped]
             .into_iter()
             .find(|it| fields.len() == 1 && fields.contains_key(it.mark()))
     }

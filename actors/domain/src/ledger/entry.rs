@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
 pub(super) use crate::day::DAY_MILLIS;
 pub use crate::day::Day;
 use crate::event::SkipReason;
@@ -13,6 +14,7 @@ use crate::extension::SkipReasonExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::task::definition::MisfirePolicy;
 use crate::timestamp::{Span, Timestamp};
+use crate::workflow::StepSkip;
 
 /// Whether the work of an occurrence was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,6 +95,7 @@ impl Cause {
             SkipReason::Unsuccessful { .. } => Some(Self::Predecessor),
             SkipReason::Forbidden { .. }
             | SkipReason::ByHand
+            | SkipReason::Extension(SkipReasonExtension::Closed(_))
             | SkipReason::Paused
             | SkipReason::Exhausted
             | SkipReason::NoneFailed => None,
@@ -207,13 +210,23 @@ pub(super) enum Link {
     Other(ExecutionId),
 }
 
-/// The facts that a success does not need.
+/// A step that an operator has skipped in a run for the occurrence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SkippedStep {
+    pub(super) run: ExecutionId,
+    pub(super) by: Arc<str>,
+    pub(super) skip: StepSkip,
+}
+
+/// The facts that an ordinary success does not need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Notes {
     pub(super) deadline: Option<Timestamp>,
     /// The task from which it has its outcome.
     pub(super) predecessor: Option<TaskId>,
     pub(super) resolution: Option<Resolution>,
+    #[serde(with = "Since::<26>")]
+    pub(super) skipped_steps: Vec<SkippedStep>,
 }
 
 /// One due occurrence.
@@ -288,6 +301,14 @@ impl Entry {
     /// Explains its verdict; `None` if nothing needs explaining. `name_of` names the tasks that the reader may see.
     #[must_use]
     pub fn reason(&self, name_of: &dyn Fn(TaskId) -> Option<String>) -> Option<String> {
+        let mut parts = Vec::from_iter(self.reason_of_outcome(name_of));
+        for SkippedStep { by, skip, .. } in self.notes.iter().flat_map(|notes| &notes.skipped_steps) {
+            parts.push(format!("step `{}` was skipped by {by}: {}", skip.name, skip.reason));
+        }
+        (!parts.is_empty()).then(|| parts.join("; "))
+    }
+
+    fn reason_of_outcome(&self, name_of: &dyn Fn(TaskId) -> Option<String>) -> Option<String> {
         let predecessor = self.predecessor().map(name_of);
         let reason = match (&self.outcome, predecessor) {
             (Outcome::Awaited | Outcome::Open | Outcome::Succeeded, _) => return None,

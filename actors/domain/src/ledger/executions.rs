@@ -1,14 +1,17 @@
 //! Follows an occurrence from its fire or its skip to its end.
 
-use super::entry::{Cause, Entry, Excuse, Link, Outcome, Resolution};
+use super::entry::{Cause, Entry, Excuse, Link, Outcome, Resolution, SkippedStep};
 use super::fold::Fold;
 use super::successors::Reach;
 use super::task::OpenRun;
+use crate::counting::RunRole;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::state::{CancelCause, Occurrence, Status};
+use crate::extension::EventExtension;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::planted::Defect;
 use crate::timestamp::Timestamp;
+use crate::workflow::{KeptStep, SkipCause, StepSkip, WorkflowEvent};
 
 impl Fold<'_> {
     pub(super) fn apply_to_execution(&mut self, task: TaskId, event: &Event) {
@@ -47,7 +50,36 @@ impl Fold<'_> {
                 }
                 self.cancel(task, execution, cause);
             }
+            Event::Extension(EventExtension::StepSkipped(_, run, ref skip, _)) => {
+                self.note_skipped_step(task, run, skip);
+            }
+            Event::Workflow(WorkflowEvent::WorkflowResumed { run, ref kept, .. }, _) => {
+                self.forget_repeated_skips(task, run, kept);
+            }
             _ => {}
+        }
+    }
+
+    fn note_skipped_step(&mut self, task: TaskId, run: ExecutionId, skip: &StepSkip) {
+        let Some(at) = self.task(task).open.get(&run).map(|open| open.at) else { return };
+        let Some(mut entry) = self.get(task, at).filter(|entry| !entry.outcome.is_success()) else { return };
+        entry.notes_mut().skipped_steps.push(SkippedStep { run, by: self.actor.clone(), skip: skip.clone() });
+        self.put(task, entry);
+    }
+
+    /// Forgets the skips of the steps that a retry runs after all.
+    fn forget_repeated_skips(&mut self, task: TaskId, run: ExecutionId, kept: &[KeptStep]) {
+        let is_repeated = |note: &SkippedStep| {
+            let is_kept =
+                |it: &KeptStep| it.step == note.skip.step && it.skip_cause == Some(SkipCause::Operator);
+            note.run == run && !kept.iter().any(is_kept)
+        };
+        let Some(mut entry) = self.get(task, run.scheduled_at()) else { return };
+        let has_repeated =
+            entry.notes.as_ref().is_some_and(|notes| notes.skipped_steps.iter().any(is_repeated));
+        if has_repeated && !entry.outcome.is_success() {
+            entry.notes_mut().skipped_steps.retain(|note| !is_repeated(note));
+            self.put(task, entry);
         }
     }
 
@@ -72,7 +104,7 @@ impl Fold<'_> {
             Occurrence::Scheduled(original) | Occurrence::Moved(original) => {
                 self.get(task, at).or_else(|| {
                     let row = self.task(task);
-                    Some(row.entry_on(row.day_of(original), at, Outcome::Awaited))
+                    Some(row.entry_on(row.day_of(task, original), at, Outcome::Awaited))
                 })
             }
             Occurrence::Backfill { .. } if self.has_task(task) => {
@@ -85,7 +117,7 @@ impl Fold<'_> {
         }
     }
 
-    /// Whether an execution belongs to a backfill that was given values, or runs after such an execution.
+    /// Whether an execution belongs to a backfill that was given values before format 26, or runs after such an execution.
     fn has_other_values(&mut self, task: TaskId, occurrence: Occurrence) -> bool {
         match occurrence {
             Occurrence::Backfill { backfill, .. } => {
@@ -143,8 +175,8 @@ impl Fold<'_> {
         at: Timestamp,
         reason: &SkipReason,
     ) {
-        if let Some(cause) =
-            Cause::of_skip(reason).filter(|_| occurrence.counts_for_date() && self.has_task(task))
+        if let Some(cause) = Cause::of_skip(reason)
+            .filter(|_| RunRole::default().counts_for_date(occurrence) && self.has_task(task))
         {
             self.follow_rerun(task, execution, Some(Outcome::NotRun(cause)));
         }
@@ -201,7 +233,11 @@ impl Fold<'_> {
             _ => Outcome::Succeeded,
         };
         entry.link = run.link;
-        entry.notes = None;
+        let mut skipped_steps = entry.notes.take().map(|notes| notes.skipped_steps).unwrap_or_default();
+        skipped_steps.retain(|note| note.run == execution);
+        if !skipped_steps.is_empty() {
+            entry.notes_mut().skipped_steps = skipped_steps;
+        }
 
         if entry.outcome != Outcome::Succeeded {
             self.task(task).late = Some((finished_at, entry.clone()));

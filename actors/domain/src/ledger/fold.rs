@@ -12,6 +12,7 @@ use crate::by_date::DateEvent;
 use crate::change::ChangeEvent;
 use crate::codec;
 use crate::command::Change;
+use crate::counting::RunRole;
 use crate::event::{CorrectionEvent, Event, PauseCause, RunEvent};
 use crate::execution::state::Occurrence;
 use crate::extension::EventExtension;
@@ -151,7 +152,23 @@ impl Fold<'_> {
                 self.rows.calendars_mut(self.source).insert(name.clone(), saved);
             }
             Event::CalendarDeleted { ref name } => drop(self.rows.calendars_mut(self.source).remove(name)),
-            Event::TaskScheduled { task, execution, occurrence, scheduled_at, next, .. } => {
+            Event::TaskScheduled { task, execution, occurrence, ref binding, .. }
+            | Event::TaskReopened { task, execution, occurrence, ref binding, .. }
+                if !RunRole::of(binding.as_deref()).is_regular() =>
+            {
+                if matches!(occurrence, Occurrence::Backfill { .. } | Occurrence::After { .. })
+                    && self.has_task(task)
+                {
+                    self.task(task).extra.insert(execution);
+                }
+            }
+            Event::TaskSkipped { ref binding, .. } if !RunRole::of(binding.as_deref()).is_regular() => {}
+            Event::TaskScheduled { task, execution, occurrence, scheduled_at, next, ref binding, .. } => {
+                if let (Occurrence::Backfill { .. }, Some(dates)) =
+                    (occurrence, RunRole::of(binding.as_deref()).dates)
+                {
+                    self.list_earlier_instant(task, dates.business, scheduled_at);
+                }
                 self.advance(task, occurrence, next, event);
                 self.begin(task, execution, occurrence, scheduled_at, false);
             }
@@ -222,7 +239,8 @@ impl Fold<'_> {
             Event::Chain(RunEvent::RunCancelled { run, .. }) => self.cancel_successors(task, run),
             Event::Extension(EventExtension::Start(ref event, _))
                 if let StartEvent::BackfillValues(_, backfill, values) = &**event
-                    && values.given.is_some() =>
+                    && values.given.is_some()
+                    && values.dates.is_empty() =>
             {
                 let backfills = &mut self.task(task).backfills_with_values;
                 backfills.insert(0, *backfill);
@@ -301,7 +319,7 @@ impl Fold<'_> {
             Change::Move { to } => drop(row.moved.insert(at, Some(to))),
             // An occurrence that was moved beyond its own time is skipped without a further record.
             Change::Skip if row.next.is_none_or(|next| at < next) => {
-                let entry = row.entry(at, Excuse::outcome("skipped", actor, None));
+                let entry = row.entry(task, at, Excuse::outcome("skipped", actor, None));
                 self.settle(task, &[(entry, 1)]);
             }
             Change::Skip => drop(row.skipped.insert(at, actor.clone())),

@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::entry::{Cause, Entry, Excuse, Link, Outcome};
+use super::entry::{Cause, Day, Entry, Excuse, Link, Outcome};
 use super::fold::Fold;
 use super::successors::Reach;
 use super::task::TaskRow;
@@ -13,7 +13,7 @@ use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
 use crate::event::CorrectionEvent;
 use crate::identifier::TaskId;
 use crate::planted::Defect;
-use crate::schedule::{CalendarLookup, Schedule};
+use crate::schedule::{BusinessClock, CalendarLookup, Schedule};
 use crate::timestamp::{Span, Timestamp};
 
 /// As many as a task can make due again after a clock correction.
@@ -34,11 +34,18 @@ fn instants(
     let Some(schedule) = schedule else { return Vec::new() };
     let last = row.end_at.map_or(*range.end(), |end| end.min(*range.end()));
     let clock = row.clock();
+    let dates = BusinessClock::new(clock, row.day_starts_at);
 
     let mut found = Vec::new();
     let mut next = schedule.next_after(Timestamp(range.start().0 - 1));
     while let Some(first) = next.filter(|first| *first <= last) {
-        let end_of_day = clock.next_time_of_day(row.day_starts_at, first).minus(Span(1));
+        // An occurrence that a clock change has moved into the next date is not counted with that date.
+        let is_on_its_date = schedule.date_of(first, row.day_starts_at) == dates.date(first);
+        let end_of_day = if is_on_its_date {
+            clock.next_time_of_day(row.day_starts_at, first).minus(Span(1))
+        } else {
+            first
+        };
         let changes =
             row.pauses.iter().flat_map(|pause| [pause.after, pause.through]).chain([now, end_of_day]);
         let next_listed = listed.get(listed.partition_point(|at| *at < first));
@@ -86,7 +93,7 @@ impl Reader<'_> {
         range: RangeInclusive<Timestamp>,
     ) -> Vec<Stretch> {
         let Some(first) = row.next.into_iter().chain(row.lent_from).min() else {
-            return self.moved(row, &range);
+            return self.moved(task, row, &range);
         };
         let all = (!row.calendars.is_empty()).then(|| self.rows.calendars(self.source));
         let named = row.calendars.iter().filter_map(|name| Some((name, all.as_ref()?.get(name)?.1.clone())));
@@ -94,7 +101,7 @@ impl Reader<'_> {
         let zone = row.clock().zone();
         let mut lookup = CalendarLookup::default();
 
-        let mut found = self.moved(row, &range);
+        let mut found = self.moved(task, row, &range);
         let start = first.max(*range.start());
         let listed = self.listed_times(task, start..=self.now.min(*range.end()));
         for (at, count) in
@@ -112,17 +119,17 @@ impl Reader<'_> {
             };
             // The pings of a monitor with a period do not follow its schedule.
             if outcome != Outcome::Awaited || !row.monitor.is_some_and(|monitor| monitor.has_period) {
-                found.push((row.entry(at, outcome), count));
+                found.push((row.entry(task, at, outcome), count));
             }
         }
         found
     }
 
-    fn moved(&self, row: &TaskRow, range: &RangeInclusive<Timestamp>) -> Vec<Stretch> {
+    fn moved(&self, task: TaskId, row: &TaskRow, range: &RangeInclusive<Timestamp>) -> Vec<Stretch> {
         let times =
             row.moved.iter().filter_map(|(from, to)| Some((*from, to.filter(|to| range.contains(to))?)));
         times
-            .map(|(from, to)| (row.entry_on(row.day_of(from), to, self.passed_unsettled(row, to)), 1))
+            .map(|(from, to)| (row.entry_on(row.day_of(task, from), to, self.passed_unsettled(row, to)), 1))
             .collect()
     }
 
@@ -153,6 +160,21 @@ impl Fold<'_> {
         }
         if self.get(task, entry.at).is_none_or(|known| known.outcome == Outcome::Awaited) {
             self.put(task, entry.clone());
+        }
+    }
+
+    /// Lists an instant from before a task existed, because a regular run was started for it. Those of a task with more than
+    /// one in an hour stay out: they would only be counted, so a repetition could not be recognized.
+    pub(super) fn list_earlier_instant(&mut self, task: TaskId, day: Day, at: Timestamp) {
+        if !self.has_task(task) || self.task(task).created_at.is_none_or(|created_at| at >= created_at) {
+            return;
+        }
+        let Some(schedule) = self.reader().schedule_of(task) else { return };
+        let is_listable = schedule.next_after(Timestamp(at.0 - 1)) == Some(at)
+            && schedule.next_after(at).is_some_and(|next| next.since(at) >= Span::hours(1));
+        if is_listable && self.get(task, at).is_none() {
+            let entry = self.task(task).entry_on(day, at, Outcome::Awaited);
+            self.put(task, entry);
         }
     }
 
@@ -188,7 +210,7 @@ impl Fold<'_> {
             .then_some(Outcome::NotRun(Cause::Misfire));
         let stretch = |(at, count)| {
             let outcome = excuse.cloned().or_else(|| row.paused_at(at)).or_else(|| misfire.clone())?;
-            Some((row.entry(at, outcome), count))
+            Some((row.entry(task, at, outcome), count))
         };
         let stretches: Vec<Stretch> = found.into_iter().filter_map(stretch).collect();
 
@@ -234,7 +256,7 @@ impl Fold<'_> {
                 Outcome::NotRun(Cause::Misfire)
             };
             let found = instants(row, schedule.as_ref(), first.max(to.plus(Span(1)))..=last, &[], last);
-            passed.extend(found.into_iter().map(|(at, count)| (row.entry(at, outcome.clone()), count)));
+            passed.extend(found.into_iter().map(|(at, count)| (row.entry(task, at, outcome.clone()), count)));
         }
 
         let successors = self.reader().successors(task, Reach::Unstarted);

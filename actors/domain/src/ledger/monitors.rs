@@ -30,7 +30,7 @@ impl Fold<'_> {
                 if row.monitor.is_some_and(|monitor| monitor.has_period) || has_pinged {
                     return;
                 }
-                match row.paused_at(scheduled_at).map(|outcome| row.entry(scheduled_at, outcome)) {
+                match row.paused_at(scheduled_at).map(|outcome| row.entry(task, scheduled_at, outcome)) {
                     Some(paused) => self.settle(task, &[(paused, 1)]),
                     None => self.await_ping(task, scheduled_at),
                 }
@@ -53,7 +53,7 @@ impl Fold<'_> {
 
         let row = self.task(task);
         row.monitor.iter_mut().for_each(|monitor| monitor.awaited = Some(at));
-        let entry = row.entry(at, Outcome::Awaited);
+        let entry = row.entry(task, at, Outcome::Awaited);
         self.put_stretch(task, &(entry, 1));
     }
 
@@ -65,7 +65,7 @@ impl Fold<'_> {
         let Some(at) = monitor.awaited.take() else { return };
 
         let outcome = if now.since(at) > monitor.grace { Outcome::NotRun(Cause::NoPing) } else { outcome };
-        let entry = row.entry(at, outcome);
+        let entry = row.entry(task, at, outcome);
         self.settle(task, &[(entry, 1)]);
     }
 
@@ -90,7 +90,7 @@ impl Fold<'_> {
             (None, None, None) => return,
         };
 
-        let new = is_new.then(|| row.entry(at, Outcome::Awaited));
+        let new = is_new.then(|| row.entry(task, at, Outcome::Awaited));
         if let Some(entry) = self.get(task, at).or(new) {
             self.open(task, execution, entry, Link::Other(execution));
         }

@@ -46,7 +46,7 @@ impl Fold<'_> {
 
     /// Follows the end of an execution. `failure` is its outcome, unless it has succeeded.
     pub(super) fn follow_rerun(&mut self, task: TaskId, execution: ExecutionId, failure: Option<Outcome>) {
-        if self.task(task).reruns.is_empty() {
+        if self.task(task).extra.remove(&execution) || self.task(task).reruns.is_empty() {
             return;
         }
         let at = execution.scheduled_at();

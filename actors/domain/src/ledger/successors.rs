@@ -213,8 +213,9 @@ impl Fold<'_> {
     pub(super) fn cancel_successors(&mut self, task: TaskId, run: ExecutionId) {
         let at = run.scheduled_at();
         let is_scheduled = run == ExecutionId::of(task, Occurrence::Scheduled(at), at);
-        let entry =
-            self.get(task, at).or_else(|| is_scheduled.then(|| self.task(task).entry(at, Outcome::Open)));
+        let entry = self
+            .get(task, at)
+            .or_else(|| is_scheduled.then(|| self.task(task).entry(task, at, Outcome::Open)));
         if let Some(entry) = entry {
             let cancelled = Entry { outcome: Outcome::Ended(Status::Cancelled), ..entry };
             self.pass_on(task, &[(cancelled, 1)], Reach::Unstarted);
@@ -271,7 +272,7 @@ impl Fold<'_> {
         }
         let first = self.task(task).after.as_ref().and_then(|after| after.tasks.first().copied());
         let day = match occurrence {
-            Occurrence::Backfill { .. } => Some(self.task(task).day_of(at)),
+            Occurrence::Backfill { .. } => Some(self.task(task).day_of(task, at)),
             Occurrence::After { .. } => first.and_then(|first| self.task(first).backfilled_day),
             _ => None,
         };
@@ -297,7 +298,7 @@ impl Fold<'_> {
             let row = self.task(id);
             let is_fire = row.after.is_none() && run == ExecutionId::of(id, Occurrence::Scheduled(at), at);
             let began = row.latest.as_ref().filter(|latest| latest.link == Link::Other(run));
-            began.map(|latest| latest.day).or_else(|| is_fire.then(|| row.day_of(at)))
+            began.map(|latest| latest.day).or_else(|| is_fire.then(|| row.day_of(id, at)))
         })
     }
 

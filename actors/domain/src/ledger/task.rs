@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{Cause, Day, Entry, Excuse, Link, Notes, Outcome, Verdict};
 use super::reruns::Withdrawal;
+use crate::codec::Since;
 use crate::deadline::{Deadline, DeadlineRule};
 use crate::event::PauseCause;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::monitor::MonitorSettings;
-use crate::schedule::{BusinessClock, DateRules, LocalClock};
+use crate::schedule::{BusinessClock, DateRules, LocalClock, Schedule};
 use crate::task::definition::{Definition, MisfirePolicy};
 use crate::task::rules::{After, Rules};
 use crate::task::state::PauseTerms;
@@ -62,7 +63,7 @@ pub(super) struct TaskRow {
     /// The latest ranges of instants that did not fire, with whether they were excused. A clock correction can make them due again.
     pub(super) gaps: Vec<(Timestamp, Timestamp, bool)>,
     pub(super) open: BTreeMap<ExecutionId, OpenRun>,
-    /// Its latest backfills that were given values. They do other work than the occurrences.
+    /// Its latest backfills that were given values before format 26. They do other work than the occurrences.
     pub(super) backfills_with_values: Vec<CommandId>,
     /// The dates whose success a rerun has withdrawn, until the task succeeds for them again.
     pub(super) reruns: BTreeMap<Day, Withdrawal>,
@@ -78,6 +79,9 @@ pub(super) struct TaskRow {
     pub(super) latest: Option<Entry>,
     /// Its last late occurrence, with the time of its success.
     pub(super) late: Option<(Timestamp, Entry)>,
+    /// Its open extra runs that have the time of an occurrence.
+    #[serde(with = "Since::<26>")]
+    pub(super) extra: BTreeSet<ExecutionId>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -152,16 +156,24 @@ impl TaskRow {
         LocalClock::named(self.zone.as_deref().unwrap_or("UTC"))
     }
 
-    pub(super) fn day_of(&self, at: Timestamp) -> Day {
-        match self.has_own_dates() {
-            true => BusinessClock::new(self.clock(), self.day_starts_at).date(at),
-            false => Day::in_utc(at),
+    /// The business date of the occurrence at an instant. `task` is the row's id, on which a schedule with `H` depends.
+    pub(super) fn day_of(&self, task: TaskId, at: Timestamp) -> Day {
+        if !self.has_own_dates() {
+            return Day::in_utc(at);
         }
+        let clock = BusinessClock::new(self.clock(), self.day_starts_at);
+        if clock.follows_gap(at)
+            && let Some((trigger, created_at)) = self.trigger.as_ref().zip(self.created_at)
+            && let Ok(schedule) = Schedule::compile(trigger, task, created_at)
+        {
+            return schedule.date_of(at, self.day_starts_at);
+        }
+        clock.date(at)
     }
 
     /// A new entry for an occurrence of its own schedule.
-    pub(super) fn entry(&self, at: Timestamp, outcome: Outcome) -> Entry {
-        self.entry_on(self.day_of(at), at, outcome)
+    pub(super) fn entry(&self, task: TaskId, at: Timestamp, outcome: Outcome) -> Entry {
+        self.entry_on(self.day_of(task, at), at, outcome)
     }
 
     pub(super) fn entry_on(&self, day: Day, at: Timestamp, outcome: Outcome) -> Entry {

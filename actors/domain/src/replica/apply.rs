@@ -202,6 +202,7 @@ impl<'a> ApplyContext<'a> {
         let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
         if let Some(task) = task {
             self.replica.number_run(task, &mut event);
+            self.replica.assign_role(task, &mut event);
             if task.rules.has_parameters || task.rules.has_title || task.rules.is_workflow() {
                 self.charge(self.replica.bind_parameters(task, self.client, &mut event));
             }
@@ -509,6 +510,7 @@ impl<'a> ApplyContext<'a> {
             RequestExtension::PutPool(name, capacity, members, _) => {
                 self.put_pool(name, *capacity, Some(members))
             }
+            RequestExtension::SkipStep(run, skip, _) => self.skip_waiting_step(*run, skip),
             RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
         }
     }

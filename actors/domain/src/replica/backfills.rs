@@ -18,6 +18,7 @@ use super::shards::Transfer;
 use super::timers::TaskKey;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::counting::{RunKind, RunRole};
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
@@ -76,20 +77,31 @@ footprint! {
 
 impl Backfill {
     pub(super) fn bytes(&self) -> usize {
-        let BackfillExtension { given, of_schedules, positions } = &self.extension;
+        let BackfillExtension { given, of_schedules, positions, dates, kind: _, is_again: _ } =
+            &self.extension;
         let values: usize = of_schedules.iter().map(|values| size_of_value(values.as_ref())).sum();
         RUN_BYTES
             + self.total as usize * size_of::<Timestamp>()
             + size_of_value(given.as_ref())
             + values
             + positions.len()
+            + size_of_val(&dates[..])
+    }
+
+    fn started(&self) -> usize {
+        (self.total as usize).saturating_sub(self.left.len())
+    }
+
+    /// The role of its next instant.
+    pub(super) fn next_role(&self) -> RunRole {
+        let BackfillExtension { ref dates, kind, is_again, .. } = self.extension;
+        RunRole { kind, dates: dates.get(self.started()).copied(), is_again, is_dated_step: false }
     }
 
     /// The values of its next instant: those of the request, and then those of the instant's schedule.
     pub(super) fn next_values(&self) -> Option<Sealed> {
-        let BackfillExtension { given, of_schedules, positions } = &self.extension;
-        let started = (self.total as usize).saturating_sub(self.left.len());
-        let position = positions.get(if Defect::MixedUpSchedules.is_planted() { 0 } else { started });
+        let BackfillExtension { given, of_schedules, positions, .. } = &self.extension;
+        let position = positions.get(if Defect::MixedUpSchedules.is_planted() { 0 } else { self.started() });
         let of_schedule = position.and_then(|position| of_schedules.get(usize::from(*position))?.as_ref());
 
         let mut values = parameters::by_name(of_schedule);
@@ -258,6 +270,28 @@ impl ApplyContext<'_> {
             return Err(Rejection::Overtaken { since: Since });
         }
         self.backfill(Way::CatchUp, task, instants, concurrency, values)
+    }
+
+    /// The arguments are those of [`StartRequest::MakeUp`](crate::start::StartRequest::MakeUp).
+    pub(super) fn make_up(
+        &mut self,
+        task: TaskId,
+        instants: &[Timestamp],
+        concurrency: u32,
+        as_of: u64,
+        values: &BackfillExtension,
+    ) -> Result<Accepted, Rejection> {
+        check_limit("instants in one backfill", instants.len(), BACKFILL_INSTANTS_MAX)?;
+        self.own_task(task)?;
+        if values.kind != RunKind::Extra && !values.is_again {
+            self.check_unclaimed(task, instants, as_of)?;
+        }
+        match self.client {
+            Some(client) if instants.is_empty() => {
+                Ok(Accepted::Backfill { backfill: client.command, total: 0 })
+            }
+            _ => self.backfill(Way::Backfill, task, instants, concurrency, values),
+        }
     }
 
     pub(super) fn backfill(

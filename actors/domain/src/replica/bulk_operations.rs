@@ -172,11 +172,10 @@ impl ApplyContext<'_> {
     }
 
     /// The original cluster may have completed the operations of a backup.
-    pub(super) fn stop_restored_bulk_operations(&mut self) {
+    pub(super) fn stop_bulk_operations(&mut self, only: Option<TenantId>, reason: &str) {
         for (tenant, operation) in (*self.replica.bulk_operations).clone() {
-            if operation.end.is_none() {
-                let reason = "the cluster was restored from a backup".into();
-                self.record_bulk_event(tenant, BulkEvent::Ended(operation.id, Some(reason)));
+            if operation.end.is_none() && only.is_none_or(|only| only == tenant) {
+                self.record_bulk_event(tenant, BulkEvent::Ended(operation.id, Some(reason.into())));
             }
         }
     }

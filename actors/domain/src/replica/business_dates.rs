@@ -1,4 +1,4 @@
-//! The business date of a run. It reads time zone data, so no command may depend on it.
+//! The business date of a run. For a run that has not recorded it, this reads time zone data, so no command may depend on it.
 //!
 //! Invariant: a run that another one has called or started has the date of that run.
 
@@ -84,19 +84,23 @@ impl Replica {
     }
 
     fn dates_of_uncalled(&self, run: &Execution, definition: &Definition) -> BusinessDates {
-        let dated = |definition: &Definition, at: Timestamp| {
+        let dated = |task, definition: &Definition, at: Timestamp| {
             let dating = self.dating_definition(run.tenant, definition);
-            (self.dating_clock(run.tenant, definition).date(at), self.business_calendar(run.tenant, &dating))
+            let date = self.date_at(run.tenant, task, self.dating_clock(run.tenant, definition), at);
+            (date, self.business_calendar(run.tenant, &dating))
         };
 
-        if let Some(date) = self.origin_of_run(run).and_then(|origin| origin.occurrence.date()) {
-            return BusinessDates::new(date, dated(definition, run.scheduled_at).1);
+        let of_join = || Some(self.origin_of_run(run)?.occurrence.date()?.into());
+        if let Some(dates) = run.role().dates.or_else(of_join) {
+            let dating = self.dating_definition(run.tenant, definition);
+            return BusinessDates::new(dates, self.business_calendar(run.tenant, &dating));
         }
 
         // Any other join runs at a time of its own, and works for the latest date among its predecessors.
         let causes = self.chains.run(run.run()).into_iter().flat_map(|chain| chain.causes());
         let joined = causes.filter_map(|(task, end)| {
             Some(dated(
+                task,
                 &self.task(run.tenant, task)?.definition.open_definition().ok()?,
                 end.execution.scheduled_at(),
             ))
@@ -105,8 +109,12 @@ impl Replica {
         let (date, calendar) = joined.max_by_key(|(date, _)| *date).unwrap_or_else(|| {
             let origin = self.chains.origin_of(run.occurrence);
             let own = dated_time(run.occurrence, run.scheduled_at);
-            dated(definition, origin.map_or(own, |origin| dated_time(origin.occurrence, origin.scheduled_at)))
+            dated(
+                run.task,
+                definition,
+                origin.map_or(own, |origin| dated_time(origin.occurrence, origin.scheduled_at)),
+            )
         });
-        BusinessDates::new(date, calendar)
+        BusinessDates::new(date.into(), calendar)
     }
 }

@@ -1,7 +1,7 @@
 //! The watched occurrences of the tasks that have a [deadline](crate::deadline), and their timers.
 //!
-//! Every occurrence is watched, unless it is a backfill or was withheld on purpose. A watch ends when its
-//! execution succeeds, when a later one succeeds after it has failed or was not run, or at its deadline.
+//! Every occurrence is watched, unless it is a backfill, an extra run or was withheld on purpose. A watch ends
+//! when its execution succeeds, when a later one succeeds after it has failed or was not run, or at its deadline.
 //!
 //! Invariants: only a task with a deadline has an entry; every watch has exactly one timer.
 
@@ -16,6 +16,7 @@ use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::counting::RunRole;
 use crate::deadline::{Deadline, DeadlineCheck, DeadlineEvent, DeadlineRule, Progress, Watch};
 use crate::event::{Event, SkipReason};
 use crate::execution::binding::Binding;
@@ -298,7 +299,7 @@ impl Replica {
         let key = record.event.task().map(|task| (tenant, task));
         let Some(key) = key.filter(|key| self.deadlines.tasks.contains_key(key)) else { return };
         let busy_time = self.follow_busy_time(key, record);
-        if record.event.is_of_step() {
+        if record.event.is_of_step() || self.is_of_ignored_run(key, &record.event) {
             return;
         }
         let watches_pings = self.supports(Capability::ExpectedPings);
@@ -378,6 +379,18 @@ impl Replica {
         }
     }
 
+    /// Whether an event begins or completes an extra run that neither has a watch nor satisfies one.
+    fn is_of_ignored_run(&self, (tenant, task): TaskKey, event: &Event) -> bool {
+        let binding = match event {
+            Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } => binding.as_deref(),
+            Event::TaskCompleted { execution, .. } => {
+                self.executions.get(execution).and_then(|open| open.binding.as_deref())
+            }
+            _ => None,
+        };
+        self.task(tenant, task).is_some_and(|task| task.rules.ignores(RunRole::of(binding)))
+    }
+
     /// Counts the running steps of a workflow. Returns the busy time of a run that ends.
     fn follow_busy_time(&mut self, key: TaskKey, record: &Record) -> Option<Span> {
         let open = self.executions.get(&record.event.execution()?)?;
@@ -452,6 +465,7 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
     match reason {
         SkipReason::Forbidden { .. }
         | SkipReason::ByHand
+        | SkipReason::Extension(SkipReasonExtension::Closed(_))
         | SkipReason::Paused
         | SkipReason::Exhausted
         | SkipReason::NoneFailed

@@ -40,6 +40,7 @@ impl Replica {
         self.logged = self.logged.max(header.at);
         self.follow_deadlines(record);
         self.follow_dates(record);
+        self.note_claim(record);
         self.evolve_test_history(record);
         self.evolve_monitors(record);
         self.evolve_workflows(record);
@@ -142,6 +143,7 @@ impl Replica {
             EventExtension::ExecutionRedefined(_, id, _, binding, _) => {
                 self.evolve_redefined(*id, binding.as_ref())
             }
+            EventExtension::StepSkipped(_, run, skip, _) => self.workflows.skip_step(*run, skip.step),
             EventExtension::RunHeld(_, run, _) => self.workflows.set_held(*run, true),
             EventExtension::PoolMembers(pool, members, _) => {
                 self.queue.set_members(header.tenant, pool, members)

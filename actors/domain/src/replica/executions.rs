@@ -92,6 +92,7 @@ impl ApplyContext<'_> {
         if self.replica.reopened.get(&id).is_some_and(|(index, _)| *index > reopening.as_of) {
             return Err(Rejection::Outdated);
         }
+        self.check_retry_unclaimed(reopening)?;
         if !self.reopen_in_run(reopening)? {
             self.record_reopened(reopening);
         }
@@ -116,6 +117,9 @@ impl ApplyContext<'_> {
         };
         self.resume_workflow(reopening);
         self.record(self.tenant, event);
+        if let Some(skip) = reopening.workflow.as_ref().and_then(|workflow| workflow.skip.as_deref()) {
+            self.record_skip_of_step(reopening.task, reopening.execution, skip);
+        }
         self.admit_reopened(reopening.execution);
     }
 

@@ -201,6 +201,7 @@ impl Replica {
                     | StartRequest::Retry(..)
                     | StartRequest::RetryRun(..)
                     | StartRequest::CatchUp { .. }
+                    | StartRequest::MakeUp { .. }
                     | StartRequest::Backfill { .. }
             ),
             Request::Extension(RequestExtension::Date(request, _)) => {

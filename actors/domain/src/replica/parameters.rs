@@ -10,6 +10,7 @@ use super::run_references::{RunIdentity, fill_defaults};
 use crate::braces;
 use crate::capability::Capability;
 use crate::command::Client;
+use crate::counting::{RunKind, RunRole, Values, overrides};
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::Occurrence;
@@ -58,6 +59,9 @@ impl Replica {
         let is_exclusive = definition.as_ref().is_some_and(|it| it.is_exclusive());
         let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
         let run = definition.as_ref().and_then(|it| self.values_of_opened(task, it, event, &mut work));
+        let is_requested = matches!(occurrence, Some(Occurrence::Manual(_) | Occurrence::Timer { .. }));
+        let is_judged = is_requested && task.rules.has_parameters && self.supports(Capability::RunRoles);
+        let regular = definition.as_ref().filter(|_| is_judged).map(Definition::regular_values);
         let (mut parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
         work += run.as_ref().map_or(0, |run| fill_defaults(&mut parameters, run));
         let reads_cause = parameters.values().any(|parameter| parameter.from.is_some());
@@ -70,6 +74,16 @@ impl Replica {
             return work;
         };
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));
+
+        let mut kind = binding.as_ref().map_or(RunKind::Regular, |binding| binding.kind);
+        if let Some(regular) = regular.filter(|_| kind == RunKind::Regular) {
+            let none = Values::new();
+            let given = if let Some(Json::Object(given)) = &given { given } else { &none };
+            if regular.iter().all(|regular| overrides(&parameters, regular, given)) {
+                kind = RunKind::Extra;
+            }
+        }
+        let role = RunRole { kind, ..RunRole::of(binding.as_deref()) };
 
         // These are read when the run starts. A retry has them already, unless they were declared since.
         let mut awaits_watermarks = reads_previous && occurrence.is_some();
@@ -98,8 +112,10 @@ impl Replica {
             }
             requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
             requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
-        } else if let Some(keyed) = binding.as_ref().filter(|binding| binding.extension.key.is_some()) {
-            // A retried job keeps the requesters who joined it.
+        } else if let Some(keyed) =
+            binding.as_ref().filter(|binding| binding.extension.key.is_some() || role.is_again)
+        {
+            // A retried job keeps the requesters who joined it, and a rerun the one who asked for it.
             requesters.clone_from(&keyed.requesters);
         }
         let title = title.map(|title| {
@@ -114,7 +130,7 @@ impl Replica {
             extension.change(|options| {
                 options.is_exclusive = true;
                 options.awaits_watermarks |= awaits_watermarks;
-                options.moves_watermarks = moves_watermarks;
+                options.moves_watermarks = moves_watermarks && role.is_regular();
             });
         }
         let is_inherited = |name: &str, value: &str| {
@@ -135,6 +151,7 @@ impl Replica {
             is_backlog,
             title,
             caller,
+            kind,
             ..Binding::default()
         }));
         work + JSON_BYTE_COST * bytes

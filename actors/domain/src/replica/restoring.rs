@@ -70,8 +70,8 @@ impl Replica {
         let mut records = Vec::new();
         let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
         if skip_catch_up {
-            step.end_backfills_and_dispatches();
-            step.stop_restored_bulk_operations();
+            step.end_backfills_and_dispatches(None);
+            step.stop_bulk_operations(None, "the cluster was restored from a backup");
         }
         step.restart_monitors();
         step.lose_every_worker();
@@ -116,7 +116,8 @@ impl Replica {
 }
 
 impl ApplyContext<'_> {
-    fn end_backfills_and_dispatches(&mut self) {
+    /// Drops the rest of the backfills and published events of one tenant, or of all.
+    pub(super) fn end_backfills_and_dispatches(&mut self, only: Option<TenantId>) {
         let backfills = self.replica.backfills.iter().filter(|(_, backfill)| !backfill.left.is_empty());
         let mut ends: Vec<(TenantId, Event)> = backfills
             .map(|(id, backfill)| {
@@ -128,6 +129,7 @@ impl ApplyContext<'_> {
         ends.extend(published.map(|(tenant, event)| {
             (tenant, Event::EventHandedOut(Distribution { event, up_to: None, met: 0 }))
         }));
+        ends.retain(|(tenant, _)| only.is_none_or(|only| only == *tenant));
         for (tenant, end) in ends {
             self.record(tenant, end);
         }

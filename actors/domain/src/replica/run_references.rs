@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use super::Replica;
 use super::business_dates::dated_time;
 use crate::braces;
+use crate::capability::Capability;
+use crate::counting::RunRole;
 use crate::day::Day;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence};
@@ -88,6 +90,9 @@ impl Replica {
             None => self.recorded_dates(definition, run, work),
         };
         values.extend(dates.iter().flat_map(BusinessDates::entries));
+        if self.supports(Capability::RunRoles) {
+            values.extend(dates.iter().flat_map(BusinessDates::months));
+        }
         Some(Json::Object(values))
     }
 
@@ -98,14 +103,17 @@ impl Replica {
         run: RunIdentity<'_>,
         work: &mut usize,
     ) -> Option<BusinessDates> {
-        let offsets =
-            offsets_of(definition).filter(|_| !matches!(definition.trigger, Trigger::After { .. }))?;
-        let face = offsets.face(dated_time(run.occurrence, run.scheduled_at));
-        let date = Day::in_utc(Timestamp(face.0 - i64::from(definition.day_starts_at()) * 1_000));
+        let by_zone = || {
+            let offsets =
+                offsets_of(definition).filter(|_| !matches!(definition.trigger, Trigger::After { .. }))?;
+            let face = offsets.face(dated_time(run.occurrence, run.scheduled_at));
+            Some(Day::in_utc(Timestamp(face.0 - i64::from(definition.day_starts_at()) * 1_000)).into())
+        };
+        let dates = RunRole::of(run.binding).dates.or_else(by_zone)?;
 
         let calendar = self.business_calendar(run.tenant, definition);
         *work += calendar.map_or(0, |calendar| VALUES_COST + DAYS_COST * calendar.days.len());
-        Some(BusinessDates::new(date, calendar))
+        Some(BusinessDates::new(dates, calendar))
     }
 }
 

@@ -185,6 +185,7 @@ impl Replica {
         self.publications.ended(open.occurrence);
         let Some(task) = self.tasks.get_mut(open.slot).filter(|task| task.id == open.task) else { return };
         match status {
+            _ if task.rules.ignores(open.role()) => {}
             Status::Succeeded => task.failures = 0,
             status if status.is_failure() => task.failures = task.failures.saturating_add(1),
             _ => {}

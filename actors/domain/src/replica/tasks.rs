@@ -211,6 +211,9 @@ impl ApplyContext<'_> {
                 {
                     Arc::make_mut(binding.get_or_insert_default()).parameters = Some(values);
                 }
+                if let Some((dates, event)) = item.dates.zip(events.last_mut()) {
+                    self.replica.date_occurrence(task, dates, event);
+                }
                 (task.tenant, events)
             });
             self.record_occurrence(item.slot, decided, &mut settled);

@@ -2,8 +2,8 @@
 //!
 //! A run lacks these parameters until it starts, because the run before it may still move them. Its retries keep them.
 //!
-//! Invariant: a watermark moves only to a value in the result of the successful run that started last. Backfills and
-//! retries of older runs do not count as starts.
+//! Invariant: a watermark moves only to a value in the result of the successful run that started last. Extra runs,
+//! backfills and retries of older runs do not count as starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -83,6 +83,18 @@ impl BusinessClock {
         Self { clock, start_millis: i64::from(day_starts_at) * 1_000 }
     }
 
+    /// The clock of its zone.
+    #[must_use]
+    pub fn local_clock(self) -> LocalClock {
+        self.clock
+    }
+
+    /// The second of the local day at which a date begins.
+    #[must_use]
+    pub fn day_starts_at(self) -> u32 {
+        u32::try_from(self.start_millis / 1_000).unwrap_or(0)
+    }
+
     /// The business date of an instant.
     #[must_use]
     pub fn date(self, at: Timestamp) -> Day {
@@ -101,6 +113,11 @@ impl BusinessClock {
         self.instant(date.start().0)
     }
 
+    /// Whether a clock change can have moved an occurrence to this instant, so that only its schedule knows its date.
+    pub(crate) fn follows_gap(self, at: Timestamp) -> bool {
+        self.clock.gap_before(at).is_some()
+    }
+
     /// The last instant before a date.
     pub(crate) fn before(self, date: Day) -> Timestamp {
         Timestamp(self.first_instant(date).0 - 1)
@@ -109,6 +126,13 @@ impl BusinessClock {
     /// The instant of a date at which the local clock shows this second of the day.
     pub(crate) fn time_on(self, date: Day, second: u32) -> Timestamp {
         self.instant(date.start().0 + (i64::from(second) * 1_000 - self.start_millis).rem_euclid(DAY_MILLIS))
+    }
+
+    /// The first instant, at or after `from`, at which the local clock shows this second of the day.
+    pub(crate) fn time_from(self, from: Timestamp, second: u32) -> Timestamp {
+        let date = self.date(from);
+        let same_date = self.time_on(date, second);
+        if same_date >= from { same_date } else { self.time_on(Day(date.0 + 1), second) }
     }
 
     /// The instant with the same time of day, this many dates later.
@@ -126,6 +150,15 @@ impl BusinessClock {
         let second = Zone::of(self.clock.zone()).first_instant_from(local.div_euclid(1_000));
         Timestamp(second * 1_000 + local.rem_euclid(1_000))
     }
+}
+
+/// An occurrence of a schedule on business days. Of several at one instant, one that has not moved comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DatedInstant {
+    pub(super) at: Timestamp,
+    /// The date from which it has moved, if it has.
+    moved_from: Option<Day>,
+    pub(super) date: Day,
 }
 
 /// A cron expression or a recurrence rule on business days. Dates are day numbers.
@@ -209,8 +242,9 @@ impl BusinessSchedule {
     }
 
     /// The first instant after `after` that an occurrence of one date gets.
-    fn first_of(&self, source: i64, after: Timestamp) -> Option<Timestamp> {
+    fn first_of(&self, source: i64, after: Timestamp) -> Option<DatedInstant> {
         let clock = self.clock();
+        let own = Day(i32::try_from(source).ok()?);
         let targets =
             Vec::from_iter((0..=self.days.edits().len()).map(|version| self.target(version, source)));
 
@@ -224,12 +258,21 @@ impl BusinessSchedule {
         }
 
         let first_between = |bounds: &[i64]| {
-            let shift = (self.after_edits(&targets, bounds[0])? - source) * DAY_MILLIS;
+            let target = self.after_edits(&targets, bounds[0])?;
+            let date = Day(i32::try_from(target).ok()?);
+            let dated = |at| DatedInstant { at, moved_from: (date != own).then_some(own), date };
+
+            let shift = (target - source) * DAY_MILLIS;
             let start = source * DAY_MILLIS + bounds[0];
             let end = source * DAY_MILLIS + bounds[1];
             if shift == 0 {
-                let from = after.max(Timestamp(clock.instant(start).0 - 1));
-                return self.base.next_after(from).filter(|at| *at < clock.instant(end));
+                // A clock change can put the last occurrence of a date after the start of the next one.
+                let start_of = |date| self.base.start_of(date, self.day_starts_at);
+                let from = clock.instant(start).max(start_of(own));
+                let until =
+                    if bounds[1] == DAY_MILLIS { start_of(Day(own.0 + 1)) } else { clock.instant(end) };
+                let next = self.base.next_after(after.max(Timestamp(from.0 - 1)));
+                return next.filter(|at| *at < until).map(dated);
             }
 
             let first = self.regular_from(start.max(clock.reading(after) - shift + 1));
@@ -238,12 +281,13 @@ impl BusinessSchedule {
                 .take_while(|reading| *reading < end)
                 .map(|it| clock.instant(it + shift))
                 .find(|at| *at > after)
+                .map(dated)
         };
         bounds.windows(2).filter_map(first_between).min()
     }
 
-    /// The first instant after `after`, with the date of its occurrence unless that is its own.
-    pub(super) fn next_after(&self, after: Timestamp) -> Option<(Timestamp, Option<Day>)> {
+    /// The first occurrence after `after`.
+    pub(super) fn next_after(&self, after: Timestamp) -> Option<DatedInstant> {
         let clock = self.clock();
         let after = after.clamp(Timestamp(Timestamp::MIN.0 - 1), Timestamp::MAX);
         let today = i64::from(clock.date(after).0);
@@ -254,9 +298,10 @@ impl BusinessSchedule {
             if source > last {
                 break;
             }
-            let Some(at) = self.first_of(source, after).filter(|at| *at <= Timestamp::MAX) else { continue };
-            let date = clock.date(at);
-            let found = (at, i32::try_from(source).ok().map(Day).filter(|source| *source != date));
+            let Some(found) = self.first_of(source, after).filter(|it| it.at <= Timestamp::MAX) else {
+                continue;
+            };
+            let date = clock.date(found.at);
             if best.is_none_or(|best| found < best) {
                 best = Some(found);
                 last = i64::from(date.0) + self.reach(date.0.into(), 1);
@@ -314,7 +359,8 @@ impl Schedule {
         })))
     }
 
-    fn in_utc(&self) -> Option<Self> {
+    /// The schedule without clock changes, whose instants are its local times.
+    pub(super) fn in_utc(&self) -> Option<Self> {
         match &self.0 {
             Plan::Cron { cron, rules, .. } => {
                 Some(Self(Plan::Cron { cron: *cron, tz: Tz::UTC, rules: *rules }))
@@ -346,7 +392,7 @@ impl Schedule {
     /// The date from which business days have moved an instant.
     pub(crate) fn moved_from(&self, at: Timestamp) -> Option<Day> {
         let found = self.business_parts().filter_map(|part| part.next_after(Timestamp(at.0 - 1)));
-        found.filter(|(next, _)| *next == at).min()?.1
+        found.filter(|next| next.at == at).min()?.moved_from
     }
 }
 

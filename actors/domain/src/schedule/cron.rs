@@ -199,6 +199,16 @@ impl Cron {
         })
     }
 
+    /// Returns whether one of its months is too short for one of its days. An expression for February alone means the leap day.
+    pub(super) fn misses_short_months(&self) -> bool {
+        const COMMON_YEAR: i64 = 2027;
+        let count = |weekday, length| self.days.within(weekday, length).count_ones();
+        self.months != 1 << 2
+            && bits(self.months.into()).any(|month| {
+                (0..7).all(|weekday| count(weekday, days_in_month(COMMON_YEAR, month)) < count(weekday, 31))
+            })
+    }
+
     /// Returns the first local time at or after `local` that the expression names; `None` past the year 9999.
     pub(super) fn at_or_after(&self, local: i64) -> Option<i64> {
         let day = local.div_euclid(DAY_SECONDS);

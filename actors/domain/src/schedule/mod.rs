@@ -23,6 +23,7 @@ mod calendar_lookup;
 mod civil;
 mod clock;
 mod cron;
+mod dating;
 mod description;
 mod error;
 mod evaluation;
@@ -194,7 +195,7 @@ impl Schedule {
         match &self.0 {
             Plan::Never => None,
             Plan::Several { parts, .. } => parts.iter().filter_map(|part| part.next_after(after)).min(),
-            Plan::Business(schedule) => Some(schedule.next_after(after)?.0),
+            Plan::Business(schedule) => Some(schedule.next_after(after)?.at),
             Plan::Once(at) => (*at > after).then_some(*at),
             Plan::Interval { every, anchor } => next_interval(*every, *anchor, after),
             Plan::Cron { cron, tz, rules } => {

@@ -85,13 +85,6 @@ impl Calendar {
         }
     }
 
-    /// Whether a date is a business day.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_open_on(&self, date: Day) -> bool {
-        OpenDays::of(self).is_open(0, date.0.into())
-    }
-
     /// The business days before a date, latest first, for about a year.
     pub(crate) fn open_days_before(&self, date: Day) -> impl Iterator<Item = Day> + use<> {
         let days = OpenDays::of(self);

@@ -23,6 +23,7 @@ pub use self::residency::{
     Arrival, ArrivalStatus, DepartedAttempt, Departure, Location, MoveFailure, Place, Residency,
 };
 use crate::identifier::TenantId;
+use crate::timestamp::Timestamp;
 
 /// The size of one part of a tenant's state, and of one batch of records unless a single record is larger.
 pub const PART_BYTES: usize = 384 * 1024;
@@ -34,6 +35,17 @@ pub const RECORDS_PER_COMMAND_MAX: usize = 4_096;
 pub const RESUMES_PER_COMMAND_MAX: usize = 4_096;
 /// The reason of the pauses that an import starts.
 pub const IMPORT_PAUSE_REASON: &str = "the tenant was imported";
+
+/// The work of an imported task that the original may have done since the export.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ImportedWork {
+    /// The first occurrence that was due at the import.
+    pub first_occurrence: Option<Timestamp>,
+    /// The number of its timers that were due.
+    pub timers: usize,
+    /// The number of its open executions and steps.
+    pub executions: usize,
+}
 
 const COPY_PREFIX: &str = "$copy:";
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PART_BYTES, RECORDS_PER_COMMAND_MAX};
 use crate::codec::Since;
-use crate::command::AttemptResult;
+use crate::command::{AttemptResult, Due};
 use crate::identifier::ExecutionId;
 use crate::record::{ChainHead, Hash, Record, RecordHeader};
 use crate::replica::corrections::Corrections;
@@ -98,6 +98,9 @@ pub enum ShardStep {
     Stall(Option<Arc<str>>, Since<23>),
     /// Source: continues without such artifacts.
     Force(Since<23>),
+    /// Gives up some of an imported tenant's work that was due by this time, because the original may have done it. The
+    /// items are the gaps in its schedules. It is repeated until nothing is left, and ignored once the tenant is resumed.
+    Forgo(Timestamp, Vec<Due>, Since<26>),
 }
 
 impl ShardStep {

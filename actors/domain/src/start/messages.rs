@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::command::{Due, RecalledRun, Reopening, Request};
+use crate::counting::RunRole;
 use crate::event::{Event, SkipReason};
 use crate::execution::binding::Binding;
 use crate::extension::{BackfillExtension, EventExtension, RejectionExtension, RequestExtension};
@@ -36,6 +37,15 @@ pub struct NewJob {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub scheduled_at: Option<Timestamp>,
+    /// Its role, as far as the proposer knows it. The state judges the values of a job without `scheduled_at`.
+    #[serde(with = "Since::<26>")]
+    pub role: RunRole,
+    /// The log index at which the proposer has found no closure for the occurrence at `scheduled_at`.
+    #[serde(with = "Since::<26>")]
+    pub as_of: Option<u64>,
+    /// The coming occurrence that it replaces, in place of `scheduled_at`.
+    #[serde(with = "Since::<26>")]
+    pub replaces: Option<Timestamp>,
 }
 
 impl NewJob {
@@ -162,6 +172,21 @@ pub enum StartRequest {
         /// The request that it stands for.
         kind: FireKind,
     },
+    /// A backfill whose proposer has chosen the instants. There may be none, so that a repeated request gets its first response.
+    MakeUp {
+        /// The task.
+        task: TaskId,
+        /// The instants, in order.
+        instants: Vec<Timestamp>,
+        /// The maximum number of its open executions.
+        concurrency: u32,
+        /// The log index at which none of them had a closure. It is ignored for extra runs, and with `again`.
+        as_of: u64,
+        /// The values and the role of its runs.
+        values: BackfillExtension,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 impl From<StartRequest> for Request {
@@ -201,7 +226,7 @@ pub enum StartEvent {
     CatchUp(TaskId, CommandId),
     /// A change of holds was applied to this execution, or else to the next part of a large backlog.
     HoldsApplied(Option<ExecutionId>),
-    /// The backfill that has just started gives values to parameters.
+    /// The backfill that has just started gives its runs their dates, and any values.
     BackfillValues(TaskId, CommandId, BackfillExtension),
     /// A run that is about to start got its parameters from the previous result.
     PreviousRead(TaskId, ExecutionId, Arc<Binding>),

@@ -71,6 +71,17 @@ pub fn is_catch_up(task: &Task, instant: Timestamp, now: Timestamp) -> bool {
     now.since(due) > misfire.grace && !(missed && misfire.policy == MisfirePolicy::Skip)
 }
 
+/// Whether the schedule may still run an instant, also as a catch-up after the present pause. `is_latest` says that no later
+/// one is due.
+#[must_use]
+pub fn may_still_fire(task: &Task, due: Timestamp, is_latest: bool, now: Timestamp) -> bool {
+    let is_unsettled =
+        task.next.is_some_and(|next| next <= due) && !task.activity.overrides.contains_key(&due);
+    let missed = Missed { due, jitter: task.rules.jitter, due_in_pause: true };
+    let is_caught_up = now.since(due) <= PAUSE_CATCH_UP_MAX && missed.runs(task, is_latest, now);
+    is_unsettled && (task.paused.is_none() || now < due || is_caught_up)
+}
+
 impl Misfire {
     /// Whether a host runs a lent occurrence that is `late`. `is_latest` says that no later one is due.
     #[must_use]

@@ -23,7 +23,7 @@ use crate::schedule::{
 };
 use crate::timestamp::{Span, Timestamp};
 
-pub use super::misfire::is_catch_up;
+pub use super::misfire::{is_catch_up, may_still_fire};
 
 /// The maximum number of instants checked in a search for one that the calendars allow.
 const SEARCH_STEPS_MAX: usize = 100_000;
@@ -34,7 +34,9 @@ const LOOKAHEAD: Span = Span::minutes(1);
 /// A task's schedule within the bounds of its definition, and the calendars that narrow it.
 #[derive(Clone, Debug)]
 pub struct Timetable {
-    schedule: Schedule,
+    pub(super) schedule: Schedule,
+    /// The second of the local day at which its business dates begin.
+    pub(super) day_starts_at: u32,
     start_at: Option<Timestamp>,
     end_at: Option<Timestamp>,
     calendars: Vec<Arc<Calendar>>,
@@ -89,6 +91,7 @@ impl Timetable {
     fn new(schedule: Schedule, definition: &Definition, calendars: Vec<Arc<Calendar>>) -> Self {
         Self {
             schedule,
+            day_starts_at: definition.day_starts_at(),
             start_at: definition.start_at,
             end_at: definition.end_at,
             calendars,
@@ -137,6 +140,34 @@ impl Timetable {
         after: Timestamp,
     ) -> Option<Timestamp> {
         self.search(after, Timestamp::MAX, |instant| self.allows(lookup, instant))
+    }
+
+    /// The last instant strictly before `before` that no calendar forbids, even if it is before `start_at`. `None` too when
+    /// none is found among a hundred thousand.
+    #[must_use]
+    pub fn last_allowed_before(&self, before: Timestamp) -> Option<Timestamp> {
+        let mut lookup = CalendarLookup::default();
+        let mut steps = 0..SEARCH_STEPS_MAX;
+
+        // A schedule only searches forwards, so ever longer periods before the instant are scanned.
+        let mut to = Timestamp(before.0 - 1);
+        let mut length = 1_000;
+        while to >= Timestamp::MIN {
+            let from = Timestamp(to.0 - length);
+            let mut last = None;
+            for instant in self.schedule.between(from, to) {
+                steps.next()?;
+                if self.allows(&mut lookup, instant) {
+                    last = Some(instant);
+                }
+            }
+            if last.is_some() {
+                return last;
+            }
+            to = from;
+            length *= 2;
+        }
+        None
     }
 
     /// Whether no calendar forbids an instant.
@@ -451,6 +482,7 @@ impl Plan<'_> {
             passed: None,
             next,
             next_allowed: self.next_allowed(instant, next),
+            dates: Some(self.timetable.dates_of(instant)),
         }
     }
 
@@ -470,6 +502,7 @@ impl Plan<'_> {
             passed: Some(SkippedRange { last, count, cause }),
             next,
             next_allowed: self.next_allowed(last, next),
+            dates: None,
         }
     }
 }

@@ -3,6 +3,7 @@
 //! The schedule of an instant depends on time zone data. So the proposer finds it, and the command has its position.
 
 use super::definition::Definition;
+use super::plan::Timetable;
 use super::sealed::Sealed;
 use super::state::Task;
 use super::trigger::Trigger;
@@ -83,27 +84,45 @@ impl Task {
     }
 }
 
-/// Completes a fire or a backfill with the schedules of its instants, if these give values. Every proposer calls it.
+/// The timetable that gives a task's occurrences their dates, if the format records those.
+fn dating_timetable(replica: &Replica, task: &Task) -> Option<Timetable> {
+    let is_recorded = replica.supports(Capability::RunRoles);
+    is_recorded.then(|| Timetable::of(task, replica.calendars().named_by(task)).ok())?
+}
+
+/// Completes a fire or a backfill with the dates of its instants, and with their schedules if these give values. Every
+/// proposer calls it.
 #[must_use]
 pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) -> Request {
     let add_values = |task: TaskId, instants: &[Timestamp], values: &mut BackfillExtension| {
         let Origin::Client(client) = origin else { return None };
         let task = replica.task(replica.tenant_number(&client.tenant)?, task)?;
-        let definition = task.definition_with_schedule_values()?;
-        values.positions = definition.schedules_at(task.id, task.created_at, instants);
-        for (_, extension) in definition.triggers() {
-            values.of_schedules.push(extension.parameters.clone());
+        if values.dates.is_empty()
+            && let Some(timetable) = dating_timetable(replica, task)
+        {
+            values.dates = instants.iter().map(|at| timetable.dates_of(*at)).collect();
         }
-        Some(())
+        if let Some(definition) = task.definition_with_schedule_values() {
+            values.positions = definition.schedules_at(task.id, task.created_at, instants);
+            values.of_schedules.extend(definition.triggers().map(|(_, it)| it.parameters.clone()));
+        }
+        (*values != BackfillExtension::default()).then_some(())
     };
 
     match &mut request {
-        Request::Fire(items) => fire(replica, items, FireKind::Due).unwrap_or(request),
+        Request::Fire(items) => {
+            if !replica.supports(Capability::RunRoles) {
+                items.iter_mut().for_each(|item| item.dates = None);
+            }
+            fire(replica, items, FireKind::Due).unwrap_or(request)
+        }
         Request::FireMoved(moved) | Request::MissMoved(moved) => {
             let mut items = Vec::new();
             for &(slot, due) in &*moved {
-                let revision = replica.tasks().get(slot).map_or(0, |task| replica.revision(task));
-                items.push(Due { slot, revision, due, passed: None, next: None, next_allowed: None });
+                let task = replica.tasks().get(slot);
+                let revision = task.map_or(0, |task| replica.revision(task));
+                let dates = task.and_then(|task| dating_timetable(replica, task)).map(|it| it.dates_of(due));
+                items.push(Due { slot, revision, due, passed: None, next: None, next_allowed: None, dates });
             }
             let kind =
                 if matches!(request, Request::FireMoved(_)) { FireKind::Moved } else { FireKind::Missed };
@@ -118,6 +137,7 @@ pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) 
         }
         Request::Extension(RequestExtension::Start(start, _)) => {
             if let StartRequest::Backfill { task, instants, values, .. }
+            | StartRequest::MakeUp { task, instants, values, .. }
             | StartRequest::CatchUp { task, instants, values, .. } = &mut **start
             {
                 add_values(*task, instants, values);
@@ -128,7 +148,7 @@ pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) 
     }
 }
 
-/// `None` if no item is of a task whose schedules give values.
+/// `None` if the plain request says the same: no schedule gives values, and no moved occurrence has dates.
 fn fire(replica: &Replica, items: &[Due], kind: FireKind) -> Option<Request> {
     let mut positions = Vec::new();
     let mut done = 0;
@@ -142,5 +162,7 @@ fn fire(replica: &Replica, items: &[Due], kind: FireKind) -> Option<Request> {
         }
         done += of_task.len();
     }
-    (!positions.is_empty()).then(|| StartRequest::Fire { items: items.to_vec(), positions, kind }.into())
+    let has_moved_dates = kind != FireKind::Due && items.iter().any(|item| item.dates.is_some());
+    (has_moved_dates || !positions.is_empty())
+        .then(|| StartRequest::Fire { items: items.to_vec(), positions, kind }.into())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Matrix;
+use super::{Matrix, SkipCause, StepSkip};
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::execution::state::Status;
@@ -81,6 +81,9 @@ pub struct RecalledWorkflow {
     pub from: Option<RetryFrom>,
     /// Who started it or retried it before.
     pub requesters: Vec<Arc<str>>,
+    /// The failed step that an operator skips instead of repeating it.
+    #[serde(with = "Since::<26>")]
+    pub skip: Option<Box<StepSkip>>,
 }
 
 /// The step from which a run is repeated.
@@ -118,6 +121,9 @@ pub struct KeptStep {
     /// With retry items: the digest of its matrix. If a repeated step changes that, all items run whole.
     #[serde(with = "Since::<23>")]
     pub matrix: Option<crate::record::Hash>,
+    /// Why it was skipped.
+    #[serde(with = "Since::<26>")]
+    pub skip_cause: Option<SkipCause>,
 }
 
 impl KeptStep {
@@ -125,6 +131,7 @@ impl KeptStep {
     #[doc(hidden)]
     pub fn ask_again(&mut self) {
         self.status = Some(Status::Queued);
+        self.skip_cause = None;
         self.results.clear();
     }
 

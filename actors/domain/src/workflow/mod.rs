@@ -9,7 +9,9 @@ mod definition;
 mod matrix;
 mod messages;
 mod plan;
+mod results;
 mod rollout;
+mod skips;
 pub mod split;
 mod waiting;
 mod workspace;
@@ -22,7 +24,9 @@ pub use messages::{
     WorkflowRejection, WorkflowRequest,
 };
 pub use plan::{Plan, PlannedStep};
+pub use results::result_of_steps;
 pub use rollout::{HostOrder, KeptRollout};
+pub use skips::{SkipCause, SkipRefusal, StepEnd, StepSkip};
 #[doc(hidden)]
 pub use waiting::{AwaitedEvent, Poll, Wait};
 #[doc(hidden)]

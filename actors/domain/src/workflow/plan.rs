@@ -225,7 +225,9 @@ impl Plan {
     #[must_use]
     pub fn keeps_workspace(&self, kept: &[KeptStep]) -> bool {
         kept.iter().any(|kept| {
-            let has_run = kept.status.is_some_and(|it| it != Status::Skipped) || !kept.succeeded.is_empty();
+            let has_run = kept.status.is_some_and(|it| it != Status::Skipped)
+                || kept.skip_cause == Some(super::SkipCause::Operator)
+                || !kept.succeeded.is_empty();
             has_run && self.steps.get(usize::from(kept.step)).is_some_and(|it| it.step.shares_workspace())
         })
     }

@@ -110,6 +110,7 @@ impl KeptRollout {
             calls: Vec::new(),
             retry_items: Vec::new(),
             matrix: None,
+            skip_cause: None,
         };
 
         let mut by_step = vec![Vec::new(); plan.steps.len()];

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Step, StepWork};
+use crate::codec::Since;
 use crate::expression::Expression;
 use crate::footprint::footprint;
 use crate::identifier::TaskId;
@@ -12,18 +13,20 @@ use crate::task::action::{Action, Operation};
 use crate::task::definition::{Definition, Retry};
 use crate::timestamp::Span;
 
-/// What a `wait` step waits for. The last two fail after their duration.
+/// What a `wait` step waits for. A wait for an event or a task fails after its duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum Wait {
     /// A duration from the start of the step.
     Duration(Span),
-    /// This second of the local day, on the run's business date.
+    /// This second of the local day, at or after the run's scheduled time.
     TimeOfDay(u32),
     /// The first matching event since the run began.
     Event(AwaitedEvent, Span),
-    /// A task's success for the run's business date.
+    /// The work of a task for the run's business date.
     Task(TaskId, Span),
+    /// The work of a task for the last date before the run's on which it was due. `None` is the run's own task.
+    Previous(Option<TaskId>, Span, Since<26>),
 }
 
 /// The events that end a wait.
@@ -64,7 +67,7 @@ footprint! {
 
 footprint! {
     match Wait, 112 {
-        Self::Duration(_) | Self::TimeOfDay(_) | Self::Task(..) => [],
+        Self::Duration(_) | Self::TimeOfDay(_) | Self::Task(..) | Self::Previous(..) => [],
         Self::Event(event, _) => [event],
     }
 }
@@ -79,20 +82,36 @@ impl Wait {
     pub fn within(&self) -> Option<Span> {
         match self {
             Self::Duration(_) | Self::TimeOfDay(_) => None,
-            Self::Event(_, within) | Self::Task(_, within) => Some(*within),
+            Self::Event(_, within) | Self::Task(_, within) | Self::Previous(_, within, _) => Some(*within),
         }
     }
 
-    /// The task that it waits for.
+    /// The task that it names.
     #[must_use]
     pub fn task(&self) -> Option<TaskId> {
-        if let Self::Task(task, _) = self { Some(*task) } else { None }
+        match self {
+            Self::Task(task, _) => Some(*task),
+            Self::Previous(task, ..) => *task,
+            Self::Duration(_) | Self::TimeOfDay(_) | Self::Event(..) => None,
+        }
+    }
+
+    /// The task that it waits for in a run of the task `own`.
+    #[must_use]
+    pub fn awaited_task(&self, own: TaskId) -> Option<TaskId> {
+        self.task().or(self.is_for_previous_date().then_some(own))
+    }
+
+    /// Whether it has `date: previous`.
+    #[must_use]
+    pub fn is_for_previous_date(&self) -> bool {
+        matches!(self, Self::Previous(..))
     }
 
     pub(crate) fn needs_date(&self) -> bool {
         match self {
             Self::Duration(_) => false,
-            Self::TimeOfDay(_) | Self::Task(..) => true,
+            Self::TimeOfDay(_) | Self::Task(..) | Self::Previous(..) => true,
             Self::Event(event, _) => {
                 event.expression.iter().flat_map(Expression::paths).any(|path| path[0] == "run")
             }
@@ -134,5 +153,10 @@ impl Definition {
     #[doc(hidden)]
     pub fn awaited_tasks(&self) -> impl Iterator<Item = TaskId> {
         self.action.steps().iter().filter_map(|step| step.wait()?.task())
+    }
+
+    /// Whether a step waits for the previous date of its own task, without naming it.
+    pub(crate) fn waits_for_itself(&self) -> bool {
+        self.action.steps().iter().any(|step| matches!(step.wait(), Some(Wait::Previous(None, ..))))
     }
 }

@@ -118,8 +118,10 @@ fn a_retried_run_remembers_its_requesters_and_kept_steps_even_if_its_row_was_pru
             calls: Vec::new(),
             retry_items: Vec::new(),
             matrix: None,
+            skip_cause: None,
         }];
-        let workflow = RecalledWorkflow { version: 1, definition: None, steps, from: None, requesters };
+        let workflow =
+            RecalledWorkflow { version: 1, definition: None, steps, from: None, requesters, skip: None };
         let reopening = Reopening {
             execution: run,
             task: row.task,

@@ -144,6 +144,7 @@ impl World {
                 passed: None,
                 next,
                 next_allowed: next,
+                dates: None,
             })
         });
         let Some(due) = due else { return };

@@ -136,6 +136,9 @@ impl Problem {
             RejectionExtension::LostValue(..) => {
                 Self::new(StatusCode::CONFLICT, "value_not_declared", "Value not declared", detail)
             }
+            RejectionExtension::Unskippable(..) => {
+                Self::new(StatusCode::CONFLICT, "skip_refused", "Skip refused", detail)
+            }
             RejectionExtension::NameTaken(..) => {
                 Self::new(StatusCode::CONFLICT, "task_exists", "Task exists", detail)
                     .with_subcode(Subcode::NameTaken)

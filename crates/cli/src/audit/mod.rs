@@ -24,10 +24,11 @@ use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::with_node;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::schedule::BusinessClock;
 use serde_json::{Value, json};
 
 use crate::arguments::completion::task_names;
+use crate::arguments::date_range::{RangeEnd, RangeOptions, clock_of, parse_range_end, utc_days};
 use crate::arguments::time_input::parse_instant;
 use crate::audit::data_source::DataSource;
 use crate::audit::events::Events;
@@ -157,12 +158,12 @@ pub enum AuditCommand {
 /// Selects the occurrences to reconcile.
 #[derive(Debug, Args)]
 pub(crate) struct FiresOptions {
-    /// Start of the time range
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Timestamp,
-    /// End of the time range (exclusive)
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Timestamp,
+    /// The first date, or the start time. A date is the business date of --task, or else a day in UTC
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    from: RangeEnd,
+    /// The last date, which is included, or the end time, which is not
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    to: RangeEnd,
     /// Only this task
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
@@ -179,12 +180,8 @@ pub(crate) struct ExportOptions {
     /// JSON Lines, or CSV with a header
     #[arg(long, value_enum)]
     format: Format,
-    /// Only from this time on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
-    /// Only before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    #[command(flatten)]
+    range: RangeOptions,
     /// Add each event's stored bytes, from which `ledger --events` computes the ledger; exports all events of one tenant
     #[arg(long, conflicts_with_all = ["from", "to", "task"])]
     records: bool,
@@ -281,7 +278,7 @@ impl AuditCommand {
 
 impl ExportOptions {
     fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Self { format, from, to, records, task, tenant, source } = self;
+        let Self { format, range, records, task, tenant, source } = self;
         if records {
             if format != Format::Jsonl {
                 return Err(Failure::Usage("--records requires --format jsonl".into()));
@@ -292,6 +289,10 @@ impl ExportOptions {
             return crate::ledger::records::write(&archive, tenant, screen);
         }
         let task = source.task_id(task, connection)?;
+        let clock = source.clock(task.filter(|_| range.has_dates()), connection)?;
+        let from = range.from.map(|from| from.start(clock));
+        let to = range.to.map(|to| to.end(clock));
+
         match source.stopped()? {
             Some(node) => {
                 let options =
@@ -317,11 +318,13 @@ impl ExportOptions {
 impl FiresOptions {
     fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Self { from, to, task, tenant, source } = self;
-        if to <= from {
+        let task = source.task_id(task, connection)?;
+        let clock = source.clock(task.filter(|_| from.is_date() || to.is_date()), connection)?;
+        let range = Range { from: from.start(clock), to: to.end(clock) };
+        if range.to <= range.from {
             return Err(Failure::Usage("--to must be later than --from".into()));
         }
-        let range = Range { from, to };
-        let task = source.task_id(task, connection)?;
+
         let reconciliation = match source.stopped()? {
             Some(node) => FireReconciliation::archived(
                 &node,
@@ -337,6 +340,18 @@ impl FiresOptions {
 }
 
 impl DataSource {
+    /// The clock of a task's business dates, or else that of UTC. Only a running node can look one up.
+    fn clock(&self, task: Option<TaskId>, connection: &ConnectionOptions) -> Result<BusinessClock, Failure> {
+        match task {
+            None => Ok(utc_days()),
+            Some(_) if self.data.is_some() => {
+                let problem = "with --data, a task's business dates are unknown: give times such as 2026-03-01T00:00:00Z";
+                Err(Failure::Usage(problem.into()))
+            }
+            Some(task) => with_node(connection, async |client| clock_of(task, &client).await),
+        }
+    }
+
     /// Resolves the task's id. Only a running node can look up a name.
     fn task_id(
         &self,
@@ -481,6 +496,8 @@ fn state(replayed: &Replayed) -> String {
 
 #[cfg(test)]
 mod tests {
+    use escapement_domain::timestamp::Timestamp;
+
     use super::*;
 
     #[test]

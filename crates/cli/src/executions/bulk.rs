@@ -14,7 +14,6 @@ use escapement_client::zone::Zone;
 use escapement_domain::bulk_operation::BulkAction;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::CommandId;
-use escapement_domain::timestamp::Timestamp;
 use escapement_responses::bulk_operations::{BulkOperation, BulkOutcomes};
 use escapement_responses::executions::NotRetried;
 use escapement_responses::failure_groups::ExecutionCount;
@@ -23,7 +22,7 @@ use serde_json::json;
 use super::correction::{Fields, with_fields};
 use super::filter::SearchOptions;
 use crate::arguments::completion::task_names;
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::RangeOptions;
 use crate::tasks::task_ref::{TaskRef, find_any};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -40,12 +39,8 @@ pub(super) struct BulkOptions {
     /// Only executions of this task
     #[arg(long, value_name = "TASK", add = task_names())]
     pub(super) task: Option<TaskRef>,
-    /// Only from this time on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
-    /// Only before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    #[command(flatten)]
+    range: RangeOptions,
     #[command(flatten)]
     pub(super) search: SearchOptions,
     /// Only show how many executions match
@@ -63,9 +58,9 @@ impl BulkOptions {
         request: Request,
         status: Option<&str>,
     ) -> Result<Request, Failure> {
-        let request =
-            request.query("task_id", find_any(self.task.as_ref(), client).await?).query("status", status);
-        Ok(self.search.narrow(request.query("from", self.from).query("to", self.to)))
+        let task = find_any(self.task.as_ref(), client).await?;
+        let request = self.search.narrow(request.query("task_id", task).query("status", status));
+        self.range.narrow(request, task, client).await
     }
 
     pub(super) async fn count(

@@ -43,7 +43,7 @@ pub(crate) struct CancelOptions {
 impl CancelOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Some(id) = &self.id else { return self.cancel_all(client, screen).await };
-        let found = id.find(client).await?.to_string();
+        let found = id.find_and_name(client).await?.to_string();
 
         let request = Request::post(["api", "executions", &found, "cancel"]).with_fresh_key()?;
         let response = client.execute(&request.query("force", self.force.then_some(true))).await?;

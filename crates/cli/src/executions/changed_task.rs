@@ -45,7 +45,7 @@ pub(crate) async fn note_later_run(execution: &str, client: &Client) {
 }
 
 /// An execution, or the run of a step.
-pub(super) async fn run_of(id: &str, client: &Client) -> Result<Execution, Failure> {
+pub(crate) async fn run_of(id: &str, client: &Client) -> Result<Execution, Failure> {
     let execution: Execution = client.fetch(&Request::get(["api", "executions", id])).await?;
     if execution.step.is_none() {
         return Ok(execution);

@@ -25,6 +25,9 @@ pub(crate) struct CorrectionOptions {
     /// Continue a workflow with the current definition of its task; other retries always use it
     #[arg(long)]
     pub(crate) latest: bool,
+    /// Retry although the occurrence is done, resolved or under way
+    #[arg(long)]
+    again: bool,
 }
 
 impl CorrectionOptions {
@@ -72,6 +75,9 @@ impl CorrectionOptions {
         }
         if self.latest {
             fields.insert("latest".into(), Json::Plain("true".into()));
+        }
+        if self.again {
+            fields.insert("again".into(), Json::Plain("true".into()));
         }
         fields
     }

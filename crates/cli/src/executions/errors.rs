@@ -6,12 +6,12 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::table::{Sheet, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::timestamp::Span;
 use escapement_responses::failure_groups::FailureGroups;
 use serde_json::json;
 
 use crate::arguments::completion::task_names;
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::RangeOptions;
 use crate::tasks::task_ref::TaskRef;
 
 const BARS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -33,19 +33,15 @@ pub(crate) struct ErrorsOptions {
     /// The task's name or id
     #[arg(value_name = "TASK", add = task_names())]
     task: TaskRef,
-    /// Only executions scheduled from this time on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
-    /// Only executions scheduled before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    #[command(flatten)]
+    range: RangeOptions,
 }
 
 impl ErrorsOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let task = self.task.find(client).await?.to_string();
-        let request = Request::get(["api", "scheduled-tasks", &task, "errors"]).slow();
-        let response = client.execute(&request.query("from", self.from).query("to", self.to)).await?;
+        let task = self.task.find(client).await?;
+        let request = Request::get(["api", "scheduled-tasks", &task.to_string(), "errors"]).slow();
+        let response = client.execute(&self.range.narrow(request, Some(task), client).await?).await?;
         if screen.style.is_terse {
             let found: FailureGroups = response.parse()?;
             let causes: Vec<_> = found.groups.iter().map(|group| json!({ "id": group.cause })).collect();

@@ -7,7 +7,6 @@ use escapement_client::screen::{Screen, exact_time, json_text, or_dash, or_empty
 use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
-use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Attempt, Execution};
@@ -27,7 +26,7 @@ use super::list_reason::reason;
 use super::logs::LogsOptions;
 use super::retry::{RETRY_EXAMPLES, RetryOptions};
 use crate::arguments::completion::task_names;
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::RangeOptions;
 use crate::tasks::task_ref::{TaskRef, find_any};
 
 const LIST_EXAMPLES: &str = "\
@@ -112,12 +111,8 @@ pub(crate) struct DeadLetterFilter {
     status: Option<String>,
     #[command(flatten)]
     search: SearchOptions,
-    /// Only from this time on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
-    /// Only before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    #[command(flatten)]
+    range: RangeOptions,
 }
 
 /// Options for listing permanently failed executions.
@@ -161,12 +156,8 @@ pub(crate) struct ListOptions {
     /// Print only the number of executions that match
     #[arg(long, conflicts_with_all = ["run", "host", "limit", "cursor"])]
     count: bool,
-    /// Only from this time on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
-    /// Only before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    #[command(flatten)]
+    range: RangeOptions,
     /// Maximum number of results, up to 1000
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
@@ -246,15 +237,15 @@ impl ListOptions {
             Some(run) => Some(run.find(client).await?),
             None => None,
         };
+        let task = find_any(self.task.as_ref(), client).await?;
         let request = self
             .search
             .narrow(Request::get(["api", "executions", if self.count { "count" } else { "" }]))
-            .query("task_id", find_any(self.task.as_ref(), client).await?)
+            .query("task_id", task)
             .query("run_id", run)
             .query("host", self.host.as_ref())
-            .query("status", self.status.as_ref().map(value_name))
-            .query("from", self.from)
-            .query("to", self.to);
+            .query("status", self.status.as_ref().map(value_name));
+        let request = self.range.narrow(request, task, client).await?;
         if self.count {
             let response = client.execute(&request.slow()).await?;
             return screen.response(&response, |found: &ExecutionCount, _| format!("{}\n", found.count));
@@ -280,7 +271,7 @@ impl DeadLetterFilter {
     async fn narrow(&self, client: &Client, request: Request) -> Result<Request, Failure> {
         let task = find_any(self.task.as_ref(), client).await?;
         let request = request.query("task_id", task).query("status", self.status.as_ref());
-        Ok(self.search.narrow(request).query("from", self.from).query("to", self.to))
+        self.range.narrow(self.search.narrow(request), task, client).await
     }
 }
 
@@ -362,6 +353,17 @@ pub(crate) fn label(execution: &Execution, deleted_name: Option<&str>) -> String
     }
 }
 
+/// What it means that a run is extra.
+pub(crate) const EXTRA_MEANING: &str = "it counts for no verdict, join, wait, watermark or incident";
+
+/// Adds a run's business date, and whether it is extra.
+pub(crate) fn add_role(sheet: &mut Sheet, extension: &ExecutionExtension) {
+    sheet.line("business date", or_empty(&extension.business_date));
+    if extension.extra {
+        sheet.line("extra run", EXTRA_MEANING);
+    }
+}
+
 fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &execution.id);
@@ -385,6 +387,7 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
     sheet.line("task version", execution.task_version.to_string());
     sheet.line("tenant", &execution.tenant);
     sheet.line("trigger", execution.trigger.as_str());
+    add_role(&mut sheet, extension);
     sheet.line("key", or_empty(&extension.key));
     sheet.line("requested by", extension.requesters.join(", "));
     sheet.line("override", or_empty(&extension.override_calendar));

@@ -5,9 +5,11 @@ use std::str::FromStr;
 
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
+use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
+use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
 use escapement_responses::schedules::explanation::Explanation;
@@ -48,8 +50,54 @@ fn list() -> Request {
     Request::get(["api", "executions", ""])
 }
 
-fn id_of(execution: &Execution) -> Result<ExecutionId, Failure> {
+pub(crate) fn id_of(execution: &Execution) -> Result<ExecutionId, Failure> {
     execution.id.parse().map_err(Failure::stopped)
+}
+
+/// The latest run is the one that began last, whatever its date or its scheduled time is.
+pub(crate) fn latest_run<'a>(runs: impl DoubleEndedIterator<Item = &'a Execution>) -> Option<&'a Execution> {
+    // Lists are ordered by scheduled time, which decides among the runs of an older node, since they have no numbers.
+    runs.rev().filter(|it| it.status != Status::Skipped).max_by_key(|it| it.number)
+}
+
+/// The executions of a task with the latest scheduled times, and its latest run.
+pub(crate) async fn recent_executions(task: TaskId, client: &Client) -> Result<Vec<Execution>, Failure> {
+    let of_task = list().query("task_id", Some(task));
+    let page: List<Execution> =
+        client.fetch(&of_task.clone().query("limit", Some(RECENT_EXECUTIONS))).await?;
+    let mut recent = page.items;
+    let highest = latest_run(recent.iter()).and_then(|run| run.number);
+    let Some(mut number) = highest.filter(|_| page.next_cursor.is_some()) else { return Ok(recent) };
+
+    // A run for an old date is on a later page. A backfill can have thousands, so the search doubles its steps.
+    let mut step = 1;
+    while step > 0 {
+        let found: List<Execution> =
+            client.fetch(&of_task.clone().query("number", Some(number + step))).await?;
+        if found.items.is_empty() {
+            step /= 2;
+        } else {
+            recent.extend(found.items);
+            number += step;
+            step *= 2;
+        }
+    }
+    Ok(recent)
+}
+
+/// Says on standard error which run a task's name has selected.
+pub(crate) async fn name_latest(id: ExecutionId, client: &Client) -> Result<(), Failure> {
+    let response = client.execute(&Request::get(["api", "executions", &id.to_string()])).await?;
+    let run: Execution = response.parse()?;
+    let extension: ExecutionExtension = response.parse()?;
+
+    let date = match extension.business_date {
+        Some(date) => format!("for {date}"),
+        None => format!("scheduled at {}", run.scheduled_at),
+    };
+    let extra = if extension.extra { " (extra)" } else { "" };
+    note(&visible(&format!("the latest run is {}, {date}{extra}", run.run_label())));
+    Ok(())
 }
 
 /// The executions that a reference selects.
@@ -58,26 +106,46 @@ pub(crate) struct Selection {
     pub(crate) run: Option<ExecutionId>,
     /// Its task's latest skip, unless a run was fired after it.
     pub(crate) skip: Option<ExecutionId>,
+    /// Whether the reference names a task.
+    is_latest: bool,
 }
 
 impl Selection {
     fn latest(recent: &[Execution]) -> Result<Self, Failure> {
-        // The list is ordered by scheduled time, which several runs can share.
-        let run = recent.iter().rev().filter(|it| it.status != Status::Skipped).max_by_key(|it| it.number);
+        let run = latest_run(recent.iter());
         let skip =
             recent.iter().filter(|it| it.status == Status::Skipped && it.step.is_none()).find(|skip| {
                 run.is_none_or(|run| {
                     (&skip.finished_at, &skip.scheduled_at) >= (&run.fired_at, &run.scheduled_at)
                 })
             });
-        Ok(Self { run: run.map(id_of).transpose()?, skip: skip.map(id_of).transpose()? })
+        Ok(Self { run: run.map(id_of).transpose()?, skip: skip.map(id_of).transpose()?, is_latest: true })
+    }
+
+    /// Names the run, unless the reference has.
+    pub(crate) async fn name(&self, client: &Client) -> Result<(), Failure> {
+        match self.run {
+            Some(run) if self.is_latest => name_latest(run, client).await,
+            _ => Ok(()),
+        }
     }
 }
 
 impl ExecutionRef {
     /// Resolves the reference. A whole id needs no request.
     pub(crate) async fn find(&self, client: &Client) -> Result<ExecutionId, Failure> {
-        self.select(client).await?.run.ok_or_else(|| {
+        self.run_in(&self.select(client).await?)
+    }
+
+    /// As [`ExecutionRef::find`], for a command whose output does not say which run it is.
+    pub(crate) async fn find_and_name(&self, client: &Client) -> Result<ExecutionId, Failure> {
+        let selected = self.select(client).await?;
+        selected.name(client).await?;
+        self.run_in(&selected)
+    }
+
+    fn run_in(&self, selected: &Selection) -> Result<ExecutionId, Failure> {
+        selected.run.ok_or_else(|| {
             let task = visible(&self.to_string());
             Failure::stopped(format!("the recent occurrences of `{task}` were all skipped"))
                 .advise(format!("`escapement why {task}` gives the reason"))
@@ -96,17 +164,16 @@ impl ExecutionRef {
     pub(crate) async fn select(&self, client: &Client) -> Result<Selection, Failure> {
         let text = self.to_string();
         if let Ok(id) = text.parse() {
-            return Ok(Selection { run: Some(id), skip: None });
+            return Ok(Selection { run: Some(id), skip: None, is_latest: false });
         }
         if let Some(id) = specific(&self.0, client).await? {
-            return Ok(Selection { run: Some(id), skip: None });
+            return Ok(Selection { run: Some(id), skip: None, is_latest: false });
         }
         let task = self.0.try_find(client).await?.ok_or_else(|| {
             Failure::stopped(format!("`{}` is neither an execution nor a task", visible(&text)))
                 .advise("use an id from `escapement execution list`, TASK#NUMBER or a task's name")
         })?;
-        let request = list().query("task_id", Some(task)).query("limit", Some(RECENT_EXECUTIONS));
-        let latest = Selection::latest(&client.fetch::<List<Execution>>(&request).await?.items)?;
+        let latest = Selection::latest(&recent_executions(task, client).await?)?;
         if latest.run.or(latest.skip).is_none() {
             return Err(Failure::stopped(format!("`{}` has not run yet", visible(&text))));
         }

@@ -19,7 +19,7 @@ use escapement_responses::executions::{Execution, LogLine, Status};
 use serde_json::json;
 
 use super::execution::ExecutionName;
-use super::execution_ref::execution_instead_of_task;
+use super::execution_ref::{execution_instead_of_task, id_of, latest_run, name_latest, recent_executions};
 use super::log_renderer::LogRenderer;
 use super::step_logs::{StepLogs, is_item_of, label};
 use crate::arguments::completion::task_names;
@@ -38,9 +38,6 @@ Examples:
   escapement logs nightly --follow
   escapement logs release --step test      one step of a workflow
   escapement logs patch --host web-1       one host of a task that runs on each host";
-
-/// Number of recent executions searched for the latest one that started.
-const RECENT_EXECUTIONS: u32 = 100;
 
 const LOGS_EXAMPLES: &str = "Examples:
   escapement execution logs ID
@@ -95,42 +92,43 @@ pub(crate) struct TaskLogsOptions {
 
 impl TaskLogsOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Self { named, attempt, follow, step, host } = self;
-        let execution = ExecutionName { id: find(named, host.as_deref(), client).await?.into() };
+        let Self { attempt, follow, step, host, .. } = self;
+        let execution = ExecutionName { id: self.find(client).await?.into() };
         LogsOptions { execution, attempt: *attempt, follow: *follow, step: step.clone(), host: host.clone() }
             .run(client, screen)
             .await
     }
-}
 
-/// Resolves an execution id, or a task to its latest started execution, which ran on `host` unless it has steps.
-async fn find(named: &TaskRef, host: Option<&str>, client: &Client) -> Result<ExecutionId, Failure> {
-    if let Some(id) = execution_instead_of_task(named, client).await? {
-        return Ok(id);
-    }
-    let task = named.find(client).await?;
-    let request = Request::get(["api", "executions", ""])
-        .query("task_id", Some(task))
-        .query("limit", Some(RECENT_EXECUTIONS));
-    let found: List<Execution> = client.fetch(&request).await?;
-    let mut started = found.items.iter().filter(|execution| execution.attempt > 0);
-    let latest = started.clone().next();
-    let is_wanted = |execution: &&Execution| {
-        execution.is_workflow || host.is_none_or(|host| attempts_on(execution, host).next().is_some())
-    };
-    let begun = started.find(is_wanted).or(latest);
-    let id = begun.and_then(|execution| execution.id.parse().ok());
-    if id.is_none() && client.execute(&Request::get(["api", "monitors", &task.to_string()])).await.is_ok() {
-        return Err(Failure::stopped(format!("monitor `{named}` has no recent run"))
-            .advise(format!("`escapement monitor show {named}` shows its last ping")));
-    }
-    id.ok_or_else(|| {
-        if let Some(queued) = found.items.iter().find(|execution| execution.status == Status::Queued) {
-            return Failure::stopped(format!("execution {} is queued and has no output yet", queued.id));
+    /// Resolves an execution id, or a task to its latest run. With `--host`, that is the latest one there.
+    async fn find(&self, client: &Client) -> Result<ExecutionId, Failure> {
+        let named = &self.named;
+        if let Some(id) = execution_instead_of_task(named, client).await? {
+            return Ok(id);
         }
-        Failure::stopped(format!("`{named}` has not run yet"))
-            .advise(format!("`escapement task run {named}` runs it now"))
-    })
+        let task = named.find(client).await?;
+        let recent = recent_executions(task, client).await?;
+        let host = self.host.as_deref();
+        let is_wanted = |run: &&Execution| {
+            run.is_workflow || host.is_none_or(|host| attempts_on(run, host).next().is_some())
+        };
+
+        let Some(run) = latest_run(recent.iter().filter(is_wanted)).or_else(|| latest_run(recent.iter()))
+        else {
+            if client.execute(&Request::get(["api", "monitors", &task.to_string()])).await.is_ok() {
+                return Err(Failure::stopped(format!("monitor `{named}` has no recent run"))
+                    .advise(format!("`escapement monitor show {named}` shows its last ping")));
+            }
+            return Err(Failure::stopped(format!("`{named}` has not run yet"))
+                .advise(format!("`escapement task run {named}` runs it now")));
+        };
+        let id = id_of(run)?;
+        name_latest(id, client).await?;
+        if run.status == Status::Queued && run.attempt == 0 && !self.follow {
+            return Err(Failure::stopped(format!("execution {id} is queued and has no output yet"))
+                .advise(format!("--follow waits for it, and `{named}#NUMBER` selects an earlier run")));
+        }
+        Ok(id)
+    }
 }
 
 /// The numbers of an execution's attempts on a host.
@@ -170,8 +168,8 @@ impl LogsOptions {
     }
 
     async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
-        let execution: Execution =
-            client.fetch(&Request::get(self.execution.path(&[], client).await?)).await?;
+        let id = self.execution.id.find_and_name(client).await?.to_string();
+        let execution: Execution = client.fetch(&Request::get(["api", "executions", &id])).await?;
         let host = self.host.as_deref().filter(|host| !is_item_of(&execution, host));
         if let Some(callee) = execution.called_execution_id.as_ref().filter(|_| self.step.is_none()) {
             let called =

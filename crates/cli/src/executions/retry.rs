@@ -30,7 +30,7 @@ pub(super) const RETRY_EXAMPLES: &str = "Examples:
   escapement execution retry ID --unset dry_run --param preview=true
   escapement execution retry --all --task ID --param region=eu --set region=eu-west
   escapement execution retry --all
-  escapement execution retry --all --task ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
+  escapement execution retry --all --task ID --from 2026-03-01 --to 2026-03-02
   escapement execution retry --all --task ID --error timeout --dry-run
 
 With --all, every execution that `execution dead-letters` lists with the same filter is retried, except steps of a chain that follow another retried step: their run evaluates those again.
@@ -47,7 +47,7 @@ pub(crate) struct RetryOptions {
     /// Retry every permanently failed execution
     #[arg(long)]
     all: bool,
-    /// Run a step that was skipped by its condition, or repeat an occurrence that was made up or resolved
+    /// Run a step that was skipped by its condition; implies --again
     #[arg(long, conflicts_with = "all")]
     force: bool,
     /// Run despite enforced calendars, and record this reason; requires the role admin
@@ -68,7 +68,7 @@ pub(crate) struct RetryOptions {
 impl RetryOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Some(id) = &self.id else { return self.retry_all(client, screen).await };
-        let found = id.find(client).await?.to_string();
+        let found = id.find_and_name(client).await?.to_string();
         note_change(&found, self.correction.latest, client).await;
         note_clean_up(&found, client).await;
 

@@ -36,6 +36,7 @@ impl WhyCommand {
             Err(_) if is_explained => return Ok(()),
             other => other?,
         };
+        selected.name(client).await?;
         // The run may be the cause of the skip, so both are shown. JSON output remains one document.
         let count = if screen.output == Output::Json { 1 } else { 2 };
         for id in selected.skip.into_iter().chain(selected.run).take(count) {

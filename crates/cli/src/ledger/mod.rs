@@ -18,7 +18,7 @@ use escapement_client::screen::Screen;
 use escapement_client::zone::Zone;
 use escapement_client::{system, with_node};
 use escapement_domain::ledger::{Day, Entry, Verdict};
-use escapement_domain::schedule::local_time;
+use escapement_domain::schedule::{BusinessClock, local_time};
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::ledger::export::{Evidence, scope};
 use escapement_responses::ledger::{LedgerPage, PAGE_MAX, Selection, dates};
@@ -26,8 +26,9 @@ use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
 
 use self::offline::Recomputed;
 use crate::arguments::completion::task_names;
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::{RangeEnd, clock_of, parse_date, utc_days};
 use crate::audit::data_source::DataSource;
+use crate::tasks::task_ref::TaskRef;
 
 const EXAMPLES: &str = "Examples:
   escapement ledger                                        the last 7 days
@@ -49,12 +50,12 @@ The exit status is 1 if an occurrence is failed or missing, also for an export. 
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub struct LedgerCommand {
-    /// The first date [default: six days before the last]
+    /// The first business date of each task. `today` is that of --task on a running node, or else the day in UTC [default: six days before the last]
     #[arg(long, value_name = "DATE", value_parser = parse_date, allow_hyphen_values = true)]
-    from: Option<Day>,
-    /// The last date, inclusive [default: today]
+    from: Option<RangeEnd>,
+    /// The last business date, inclusive [default: today]
     #[arg(long, value_name = "DATE", value_parser = parse_date, allow_hyphen_values = true)]
-    to: Option<Day>,
+    to: Option<RangeEnd>,
     /// Only the task with this name or id, which may have been deleted
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<String>,
@@ -86,10 +87,15 @@ fn local_date(at: Timestamp) -> Day {
     local.and_then(|local| Day::parse(&local.date_naive().to_string())).unwrap_or_else(|| Day::in_utc(at))
 }
 
-/// Parses a date, or any time for its date. As in the API, a timestamp has the date that it is written with.
-pub(crate) fn parse_date(text: &str) -> Result<Day, String> {
-    let written = text.get(..10).filter(|_| Timestamp::parse(text).is_ok()).unwrap_or(text);
-    Day::parse(written).map_or_else(|| parse_instant(text).map(local_date), Ok)
+/// The clock on which `ends` have their dates. The ledger also knows deleted tasks by name, and those get UTC.
+async fn clock_for(ends: &[RangeEnd], task: Option<&str>, client: &Client) -> Result<BusinessClock, Failure> {
+    let Some(task) = task.filter(|task| !task.is_empty() && ends.iter().any(|end| end.needs_clock())) else {
+        return Ok(utc_days());
+    };
+    match TaskRef(task.to_owned()).try_find(client).await? {
+        Some(task) => clock_of(task, client).await,
+        None => Ok(utc_days()),
+    }
 }
 
 /// The dates on which the occurrences between two instants can lie, whatever their time zones.
@@ -153,9 +159,10 @@ impl LedgerCommand {
         if problems == 0 { Ok(()) } else { Err(Failure::Reported) }
     }
 
-    fn query(&self, now: Timestamp) -> Result<LedgerQuery, Failure> {
+    fn query(&self, now: Timestamp, clock: BusinessClock) -> Result<LedgerQuery, Failure> {
+        let [from, to] = [self.from, self.to].map(|end| Some(end?.date(clock)));
         // West of Greenwich, schedules in UTC reach the next date in the evening.
-        let days = dates(self.from, self.to, local_date(now).max(Day::in_utc(now)));
+        let days = dates(from, to, local_date(now).max(Day::in_utc(now)));
         if !(0..DAYS_MAX).contains(&(days.end().0 - days.start().0)) {
             let problem =
                 format!("--to must not be before --from, and the range can have up to {DAYS_MAX} days");
@@ -169,7 +176,8 @@ impl LedgerCommand {
 
     /// Prints a node's ledger, and returns the number of its problems.
     async fn show_fetched(&self, client: &Client, screen: &mut Screen<'_>) -> Result<u64, Failure> {
-        let query = self.query(system::now())?;
+        let ends = Vec::from_iter(self.from.into_iter().chain(self.to));
+        let query = self.query(system::now(), clock_for(&ends, self.task.as_deref(), client).await?)?;
         let page = if self.csv || self.html {
             let export = request(&query).query("format", Some(if self.csv { "csv" } else { "html" }));
             screen.text(&client.execute(&export).await?.body)?;
@@ -184,7 +192,7 @@ impl LedgerCommand {
 
     /// Prints a ledger that was computed here, and returns the number of its problems.
     fn show_recomputed(&self, ledger: &Recomputed, screen: &mut Screen<'_>) -> Result<u64, Failure> {
-        let query = self.query(ledger.as_of)?;
+        let query = self.query(ledger.as_of, utc_days())?;
         let view = ledger.view(&query)?;
         let gap = ledger.gap(&query);
         gap.iter().for_each(|gap| escapement_client::screen::note(&format!("warning: {gap}")));

@@ -4,10 +4,10 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::timestamp::Span;
 use escapement_formats::duration;
 
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::{RangeEnd, parse_range_end, utc_days};
 
 const EXAMPLES: &str = "Examples:
   escapement report                                            the last 7 days, as text
@@ -25,9 +25,9 @@ pub(crate) struct ReportOptions {
     /// The length of the period
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
     period: Span,
-    /// End of the period [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    /// End of the period: its last day in UTC, or a time [default: now]
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    to: Option<RangeEnd>,
     /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
@@ -54,7 +54,7 @@ impl ReportOptions {
         };
         let request = Request::get(["api", "report"])
             .query("period", Some(self.period))
-            .query("to", self.to)
+            .query("to", self.to.map(|to| to.end(utc_days())))
             .query("label", self.label)
             .query("objective", self.objective)
             .query("compliance", self.compliance.then_some(true))

@@ -8,10 +8,10 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::{Narrow, Table, shortened};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::timestamp::Span;
 use escapement_responses::reports::{Metrics, Statistics};
 
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::{RangeEnd, parse_range_end, utc_days};
 
 /// Durations of at least this many milliseconds are shown in whole seconds.
 const SECONDS_ONLY: u64 = 10_000;
@@ -28,12 +28,12 @@ Tasks with the most failures come first, unless --sort is given. DURATION shows 
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct StatisticsOptions {
-    /// Only executions scheduled at or after this time [default: a day before --to]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
-    /// Only executions scheduled before this time [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Option<Timestamp>,
+    /// Only executions scheduled on or after this day in UTC, or from this time on [default: a day before --to]
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    from: Option<RangeEnd>,
+    /// Only executions scheduled up to and including this day in UTC, or before this time [default: now]
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    to: Option<RangeEnd>,
     /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
@@ -45,8 +45,8 @@ pub(crate) struct StatisticsOptions {
 impl StatisticsOptions {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let request = Request::get(["api", "statistics"])
-            .query("from", self.from)
-            .query("to", self.to)
+            .query("from", self.from.map(|from| from.start(utc_days())))
+            .query("to", self.to.map(|to| to.end(utc_days())))
             .query("label", self.label.as_ref())
             .query("sort", self.sort.as_ref())
             .slow();

@@ -12,30 +12,31 @@ use escapement_client::screen::{Screen, instant, note, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
 use escapement_domain::identifier::CommandId;
-use escapement_domain::ledger::Verdict;
+use escapement_domain::json::Json;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use escapement_responses::received::Task;
-use escapement_responses::schedules::occurrence::Backfill;
+use escapement_responses::schedules::occurrence::{Backfill, LeftOutOccurrence};
 use escapement_responses::workflows::run::Run;
-use escapement_service::ledger::LedgerQuery;
 
-use crate::arguments::time_input::parse_instant;
-use crate::ledger::{dates_around, fetch};
+use crate::arguments::date_range::{RangeEnd, clock_of, parse_range_end, utc_days};
+use crate::executions::correction::{Fields, with_fields};
+use crate::executions::execution::EXTRA_MEANING;
 use crate::tasks::task::{ResolvedTask, TaskName};
 use crate::tasks::task_run::{by_name, parse_assignment, typed_values};
 
 /// Polling interval of `--follow`.
 const POLL: Duration = Duration::from_millis(250);
-/// The successes among which an occurrence is looked for. The others are manual runs.
-const EXECUTIONS_READ: u32 = 100;
+/// The dates of left-out occurrences that one line names.
+const LISTED_DATES_MAX: usize = 10;
 
 const BACKFILL_EXAMPLES: &str = "Examples:
-  escapement task backfill ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
+  escapement task backfill ID --from 2026-03-01 --to 2026-03-07
+  escapement task backfill ID --from 2026-03-01 --to 2026-03-07 --again
   escapement task backfill ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z --concurrency 4 --follow
 
-Every occurrence in the range runs once, oldest first, even if it ran before. Occurrences excluded by a calendar are omitted. Only --concurrency limits them; the overlap policy does not apply. An occurrence ends when the tasks that run after it have ended. At most 10000 occurrences are allowed.";
+The missing and failed occurrences of the range run once, oldest first. Those that are done, resolved or under way are left out and listed. Occurrences excluded by a calendar are omitted. Only --concurrency limits them; the overlap policy does not apply. An occurrence ends when the tasks that run after it have ended. At most 10000 occurrences are allowed.";
 
 const BACKFILLS_EXAMPLES: &str = "\
 Examples:
@@ -51,7 +52,7 @@ Remaining occurrences are not run, and running executions are cancelled.";
 /// Commands on backfills.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackfillCommand {
-    /// Run every occurrence in a past time range
+    /// Run the missing and failed occurrences of a past range
     #[command(after_long_help = BACKFILL_EXAMPLES)]
     Backfill(BackfillOptions),
     /// List a task's unfinished backfills
@@ -73,18 +74,24 @@ pub(crate) enum BackfillCommand {
 pub(crate) struct BackfillOptions {
     #[command(flatten)]
     task: TaskName,
-    /// Start of the time range
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Timestamp,
-    /// End of the time range, which must be in the past
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    to: Timestamp,
+    /// The first business date of the task, or a time
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    from: RangeEnd,
+    /// The last business date, or a time in the past; inclusive
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    to: RangeEnd,
     /// Number of concurrent runs, up to 100
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100))]
     concurrency: u32,
     /// A value for a parameter, in place of the schedule's or the default
     #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     parameters: Vec<(String, String)>,
+    /// Also run the occurrences that are done, resolved or under way
+    #[arg(long)]
+    again: bool,
+    /// Let the runs count as regular, although --param overrides a value
+    #[arg(long)]
+    regular: bool,
     /// Show progress until the backfill ends
     #[arg(short, long)]
     follow: bool,
@@ -117,67 +124,36 @@ impl BackfillOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let task = self.task.find(client).await?;
         let given = by_name(&self.parameters)?;
-        let Self { from, to, concurrency, .. } = self;
-        let mut fields = format!(r#""from":"{from}","to":"{to}","concurrency":{concurrency}"#);
-        if !given.is_empty() {
-            let declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
-            fields += &format!(r#","parameters":{}"#, typed_values(&declared, &given));
-        }
+        let is_relative = [self.from, self.to].iter().any(|end| matches!(end, RangeEnd::Relative(_)));
+        let clock = if is_relative { clock_of(task.0, client).await? } else { utc_days() };
+        let written = |end: RangeEnd| match end {
+            RangeEnd::Instant(at) => Json::Text(at.to_string()),
+            date => Json::Text(date.date(clock).to_string()),
+        };
 
-        // Before the start, because the backfill's own successes would count afterwards.
-        let done = if given.is_empty() { self.done_occurrence(client, task).await } else { Ok(None) };
-
-        let request = Request::post(task.path(&["backfill"])).with_fresh_key()?.body(format!("{{{fields}}}"));
-        let response = client.execute(&request).await?;
-        screen.response(&response, started)?;
-        let backfill: Backfill = response.parse()?;
-        match done {
-            Ok(Some(at)) => note(&format!(
-                "warning: this repeats work that is done, such as the occurrence at {at}; to stop it, run \
-                 `escapement task cancel-backfill {} {}`",
-                task.0, backfill.id
-            )),
-            Ok(None) if given.is_empty() => {}
-            Ok(None) => note(
-                "a backfill with --param changes no verdict; `escapement resolve` closes an occurrence that it replaces",
-            ),
-            Err(failure) => {
-                note(&format!("warning: it is unknown whether this repeats work that is done: {failure}"))
+        let mut fields = Fields::from([
+            ("from".into(), written(self.from)),
+            ("to".into(), written(self.to)),
+            ("concurrency".into(), Json::Plain(self.concurrency.to_string())),
+        ]);
+        for (name, is_set) in [("again", self.again), ("regular", self.regular)] {
+            if is_set {
+                fields.insert(name.into(), Json::Plain("true".into()));
             }
         }
-        if self.follow { self.follow(client, task, &backfill).await } else { Ok(()) }
-    }
-
-    /// The scheduled time of an occurrence in the range that has succeeded.
-    async fn done_occurrence(&self, client: &Client, task: ResolvedTask) -> Result<Option<String>, Failure> {
-        // The ledger only counts the successes of a frequent task, and lacks the time before a task existed.
-        let request =
-            self.executions(task).query("status", Some("succeeded")).query("limit", Some(EXECUTIONS_READ));
-        let executions: List<Execution> = client.fetch(&request).await?;
-        let is_occurrence =
-            |it: &Execution| it.trigger == TriggeredBy::Schedule || it.trigger == TriggeredBy::Backfill;
-        if let Some(execution) = executions.items.into_iter().find(is_occurrence) {
-            return Ok(Some(execution.scheduled_at));
+        if !given.is_empty() {
+            let declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
+            fields.insert("parameters".into(), typed_values(&declared, &given));
         }
 
-        // Verdicts last longer than executions.
-        let query = LedgerQuery {
-            days: dates_around(self.from, self.to),
-            task: Some(task.0.to_string()),
-            label: None,
-        };
-        let done = fetch(client, &query, &[Verdict::Done, Verdict::Late]).await?.items;
-        let is_in_range = |at: &String| instant(at).is_some_and(|at| (self.from..=self.to).contains(&at));
-        Ok(done.into_iter().map(|item| item.scheduled_at).find(is_in_range))
-    }
-
-    /// Requests the task's executions in the range.
-    fn executions(&self, task: ResolvedTask) -> Request {
-        // The API's `to` is exclusive, and the backfill's is inclusive.
-        Request::get(["api", "executions", ""])
-            .query("task_id", Some(task.0))
-            .query("from", Some(self.from))
-            .query("to", Some(Timestamp(self.to.0.saturating_add(1))))
+        let request = Request::post(task.path(&["backfill"])).with_fresh_key()?;
+        let response = client.execute(&with_fields(request, fields)).await?;
+        screen.response(&response, started)?;
+        let backfill: Backfill = response.parse()?;
+        if backfill.extra {
+            note(&format!("each run is extra, so {EXTRA_MEANING}; with --regular, it would count"));
+        }
+        if self.follow && backfill.total > 0 { self.follow(client, task, &backfill).await } else { Ok(()) }
     }
 
     /// Shows progress until the backfill is no longer listed, then summarizes the outcomes.
@@ -192,7 +168,7 @@ impl BackfillOptions {
             progress.show(ended(backfill), total);
             tokio::time::sleep(POLL).await;
         }
-        let outcomes = self.outcomes(client, task, instant(&started.started_at)).await?;
+        let outcomes = self.outcomes(client, task, started).await?;
         let run = outcomes.values().sum();
         progress.show(run, total);
         progress.finish();
@@ -200,16 +176,23 @@ impl BackfillOptions {
         Ok(())
     }
 
-    /// Counts the backfill's runs in the range, fired since `since`, by status.
+    /// Counts the backfill's runs by status.
     async fn outcomes(
         &self,
         client: &Client,
         task: ResolvedTask,
-        since: Option<Timestamp>,
+        started: &Backfill,
     ) -> Result<BTreeMap<String, u64>, Failure> {
+        let since = instant(&started.started_at);
+        // The API's `to` is exclusive, and the backfill's is inclusive.
+        let request = Request::get(["api", "executions", ""])
+            .query("task_id", Some(task.0))
+            .query("from", Some(&started.from))
+            .query("to", instant(&started.to).map(|to| Timestamp(to.0.saturating_add(1))));
+
         let mut outcomes = BTreeMap::new();
         let mut has_steps = true;
-        for execution in client.fetch_all::<Execution>(&self.executions(task)).await? {
+        for execution in client.fetch_all::<Execution>(&request).await? {
             if execution.trigger != TriggeredBy::Backfill || instant(&execution.fired_at) < since {
                 continue;
             }
@@ -248,17 +231,56 @@ fn ended(backfill: &Backfill) -> u64 {
     u64::from(backfill.total.saturating_sub(backfill.left).saturating_sub(backfill.open))
 }
 
+/// A count with its noun.
+pub(crate) fn occurrences(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "occurrence" } else { "occurrences" })
+}
+
 fn started(backfill: &Backfill, zone: Zone) -> String {
-    format!(
-        "backfill {} runs {} occurrence{} from {} to {} ({}), with concurrency {}\n",
-        backfill.id,
-        backfill.total,
-        if backfill.total == 1 { "" } else { "s" },
-        short_time(&backfill.from, zone),
-        short_time(&backfill.to, zone),
-        zone.name(),
-        backfill.concurrency,
-    )
+    let headline = match backfill.total {
+        0 => "nothing to run\n".into(),
+        total => format!(
+            "backfill {} runs {} from {} to {} ({}), with concurrency {}\n",
+            backfill.id,
+            occurrences(total.into()),
+            short_time(&backfill.from, zone),
+            short_time(&backfill.to, zone),
+            zone.name(),
+            backfill.concurrency,
+        ),
+    };
+    headline + &left_out(&backfill.left_out)
+}
+
+/// One line for each reason to leave occurrences out, with their dates.
+fn left_out(all: &[LeftOutOccurrence]) -> String {
+    let mut by_reason = BTreeMap::<&str, Vec<&str>>::new();
+    for occurrence in all {
+        by_reason.entry(&occurrence.reason).or_default().push(&occurrence.date);
+    }
+
+    let mut text = String::new();
+    for (reason, mut dates) in by_reason {
+        let count = occurrences(dates.len() as u64);
+        let reason = match reason {
+            "under_way" => "under way",
+            "coming" => "still to run on schedule",
+            "unknown" => "outcome no longer known",
+            other => other,
+        };
+        dates.dedup();
+        let dates = match dates[..] {
+            [first, .., last] if dates.len() > LISTED_DATES_MAX => {
+                format!("{} dates from {first} to {last}", dates.len())
+            }
+            _ => dates.join(", "),
+        };
+        text += &format!("left out {count} ({reason}): {dates}\n");
+    }
+    if all.iter().any(|occurrence| occurrence.reason != "coming") {
+        text += "with --again, a backfill repeats such occurrences\n";
+    }
+    text
 }
 
 fn table(backfills: &[Backfill], zone: Zone) -> String {
@@ -291,6 +313,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_backfill_without_work_says_what_it_left_out() {
+        let out = |day: u32, reason: &str| json!({ "scheduled_at": "", "date": format!("2026-03-{day:02}"), "reason": reason });
+        let mut all = Vec::from_iter((1..=12).map(|day| out(day, "done")));
+        all.extend([out(13, "under_way"), out(13, "under_way"), out(14, "under_way")]);
+        let backfill: Backfill = read(json!({ "id": "b", "task_id": "t", "from": "", "to": "", "total": 0,
+            "concurrency": 1, "open": 0, "left": 0, "started_at": "", "left_out": all }));
+        let expected = "\
+nothing to run
+left out 12 occurrences (done): 12 dates from 2026-03-01 to 2026-03-12
+left out 3 occurrences (under way): 2026-03-13, 2026-03-14
+with --again, a backfill repeats such occurrences
+";
+        assert_eq!(started(&backfill, Zone(Tz::UTC)), expected);
+    }
 
     #[test]
     fn a_backfill_shows_its_progress() {

@@ -13,14 +13,14 @@ use escapement_client::{system, with_node};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::{
-    DisplayedInstant, LocalClock, Schedule, ScheduleError, describe, looks_like_quartz,
+    BusinessClock, DisplayedInstant, LocalClock, Schedule, ScheduleError, describe, looks_like_quartz,
 };
 use escapement_domain::task::trigger::{self, Dst, Syntax, Trigger};
 use escapement_domain::timestamp::Timestamp;
 use serde_json::json;
 
 use super::{forecast, vectors};
-use crate::arguments::time_input::parse_instant;
+use crate::arguments::date_range::{RangeEnd, parse_range_end};
 
 /// Maximum number of fire times in one preview.
 const COUNT_MAX: i64 = 100_000;
@@ -78,9 +78,9 @@ pub(crate) struct PreviewOptions {
     /// The IANA time zone of the expression or rule
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     timezone: String,
-    /// Show fires after this time [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
-    from: Option<Timestamp>,
+    /// Show fires from this date on, in the schedule's time zone, or after this time [default: now]
+    #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
+    from: Option<RangeEnd>,
     /// Use Quartz syntax: seconds first, an optional year last, and 1 for Sunday
     #[arg(long)]
     quartz: bool,
@@ -126,8 +126,12 @@ impl ScheduleCommand {
 
 impl PreviewOptions {
     fn run(&self, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let from = self.from.unwrap_or_else(system::now);
         let trigger = self.trigger();
+        let from = match self.from {
+            None => system::now(),
+            Some(RangeEnd::Instant(at)) => at,
+            Some(date) => Timestamp(date.start(BusinessClock::new(LocalClock::of(&trigger), 0)).0 - 1),
+        };
         // As for a task created at `from`. `H` is derived from the nil task id.
         let schedule = Schedule::compile(&trigger, TaskId(0), from).map_err(|error| self.refused(&error))?;
         if let Some(warning) = self.cron.as_deref().and_then(looks_like_quartz).filter(|_| !self.quartz) {
@@ -222,7 +226,7 @@ mod tests {
     use super::*;
 
     fn preview(cron: &str, timezone: &str, from: &str, output: Output) -> Result<String, Failure> {
-        let from = Some(Timestamp::parse(from).expect("an instant"));
+        let from = Some(parse_range_end(from).expect("an instant"));
         let cron = Some(cron.into());
         let timezone = timezone.into();
         let gap = Gap::Cron;
@@ -275,7 +279,7 @@ UTC                       LOCAL (Europe/Berlin)          DAY
 
     /// The first fires after `from` in Berlin under a choice of gap and fold.
     fn chosen(gap: Gap, fold: Fold, from: &str) -> Vec<String> {
-        let from = Some(Timestamp::parse(from).expect("an instant"));
+        let from = Some(parse_range_end(from).expect("an instant"));
         let cron = Some("30 2 * * *".into());
         let timezone = "Europe/Berlin".into();
         let found = run(

@@ -18,9 +18,9 @@ use escapement_client::failure::{Failure, with_causes};
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system::RandomBits;
-use escapement_client::table::Sheet;
+use escapement_client::table::{Sheet, visible};
 use escapement_responses::secrets::Undecryptable;
-use escapement_responses::tenant_files::{ResumedTenant, TenantImport};
+use escapement_responses::tenant_files::{LeftOutWork, ResumedTenant, TenantImport};
 use escapement_security::Vault;
 use escapement_service::shards::{ExportFileError, ExportHeader, ExportReader, TenantExport};
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ The file contains the tenant's tasks, timers, open executions, settings, secrets
 const IMPORT_EXAMPLES: &str = "Examples:
   escapement tenant import acme.tenant --master-key-file master.key
 
-An encrypted file needs the master key of the cluster that it is from. The whole file is verified first. The tenant keeps its name, must not exist here, and stays paused until `escapement tenant resume`. After an interruption, run the command again. Requires the role cluster-admin.";
+An encrypted file needs the master key of the cluster that it is from. The whole file is verified first. The tenant keeps its name, must not exist here, and stays paused until `escapement tenant resume`. Occurrences, timers and executions that were due or under way since the export do not run, because the original may have run them; they are listed, and can be backfilled or retried. After an interruption, run the command again. Requires the role cluster-admin.";
 
 const RESUME_EXAMPLES: &str = "Examples:
   escapement tenant resume acme
@@ -75,6 +75,9 @@ pub(crate) enum TenantFileCommand {
         /// The master key of the cluster that the file is from [default: ESCAPEMENT_MASTER_KEY]
         #[arg(long, value_name = "FILE")]
         master_key_file: Option<PathBuf>,
+        /// Keep the work that was due or under way since the export, although the original may have done it
+        #[arg(long)]
+        again: bool,
     },
     /// End the pause of an imported tenant
     #[command(after_long_help = RESUME_EXAMPLES)]
@@ -105,8 +108,8 @@ impl TenantFileCommand {
                 }
                 publish(file, &path, screen)
             }
-            Self::Import { file, master_key_file } => {
-                import(client, &file, &vault(master_key_file)?, screen).await
+            Self::Import { file, master_key_file, again } => {
+                import(client, &file, &vault(master_key_file)?, again, screen).await
             }
             Self::Resume { tenant, keep_tasks_paused } => {
                 let request = Request::post(["api", "tenants", &tenant, "resume"])
@@ -170,7 +173,13 @@ fn publish(mut file: NewFile, path: &Path, screen: &mut Screen<'_>) -> Result<()
     show(&header, json!({ "bytes": bytes }), screen)
 }
 
-async fn import(client: &Client, path: &Path, vault: &Vault, screen: &mut Screen<'_>) -> Result<(), Failure> {
+async fn import(
+    client: &Client,
+    path: &Path,
+    vault: &Vault,
+    again: bool,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
     let unreadable = |error: io::Error| Failure::file("read", path, &error);
     let mut file = File::open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
@@ -188,10 +197,12 @@ async fn import(client: &Client, path: &Path, vault: &Vault, screen: &mut Screen
     let mut progress = Progress::new("bytes imported");
     let mut epoch = None;
     let mut undecryptable = Vec::new();
+    let mut left_out = Vec::new();
     while let Some(step) = reader.next_step().map_err(unusable(path))? {
-        let state = send_step(client, tenant, epoch, &step).await?;
+        let state = send_step(client, tenant, epoch, &step, again).await?;
         epoch = Some(state.epoch);
         undecryptable = state.undecryptable;
+        left_out = state.left_out;
         progress.show(reader.offset(), metadata.len());
     }
     progress.show(reader.offset(), metadata.len());
@@ -205,10 +216,27 @@ async fn import(client: &Client, path: &Path, vault: &Vault, screen: &mut Screen
             "set these values again, or add the missing key as a further line to every node's master key file",
         );
     }
+    note_left_out(&left_out);
     note(&format!(
         "imported tenant {tenant}; it is paused until you run `escapement tenant resume {tenant}`"
     ));
-    show(&header, json!({ "undecryptable": undecryptable }), screen)
+    show(&header, json!({ "undecryptable": undecryptable, "left_out": left_out }), screen)
+}
+
+fn note_left_out(all: &[LeftOutWork]) {
+    for LeftOutWork { task, missed_since, timers, executions } in all {
+        let parts = [
+            missed_since.as_ref().map(|since| format!("occurrences missed since {since}")),
+            (*timers > 0).then(|| format!("timers skipped: {timers}")),
+            (*executions > 0).then(|| format!("executions lost: {executions}")),
+        ];
+        note(&visible(&format!("{task}: {}", Vec::from_iter(parts.into_iter().flatten()).join("; "))));
+    }
+    if !all.is_empty() {
+        note(
+            "the original may have done this work, so it will not run; backfill or retry what is needed, or delete the tenant and import it with --again",
+        );
+    }
 }
 
 async fn send_step(
@@ -216,9 +244,15 @@ async fn send_step(
     tenant: &str,
     epoch: Option<u64>,
     step: &[u8],
+    again: bool,
 ) -> Result<TenantImport, Failure> {
     let request = Request::post(["api", "tenants", tenant, "import"]).idempotent().timeout(REQUEST_TIMEOUT);
-    let request = request.json(&json!({ "epoch": epoch, "step": STANDARD.encode(step) }))?;
+    let mut body = json!({ "epoch": epoch, "step": STANDARD.encode(step) });
+    // An older node refuses the field.
+    if again {
+        body["again"] = true.into();
+    }
+    let request = request.json(&body)?;
     client.fetch(&request).await.map_err(|failure| match failure {
         Failure::Refused(problem) if problem.status == 409 && epoch.is_none() => {
             Failure::stopped(format!("nothing was imported: {}", problem.detail))

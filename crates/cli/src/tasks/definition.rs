@@ -54,6 +54,9 @@ pub(crate) struct DefinitionOptions {
     /// Required outcome of the --after tasks: all_succeeded (the default), all_done or any_failed
     #[arg(long, value_name = "CONDITION", help_heading = "When it runs")]
     condition: Option<String>,
+    /// How to pair the outcomes of several --after tasks: date (the default) or order
+    #[arg(long, value_name = "KEY", help_heading = "When it runs")]
+    by: Option<String>,
     /// Run when an event with this name is published
     #[arg(long, value_name = "NAME", group = "trigger", help_heading = "When it runs")]
     on_event: Option<String>,
@@ -66,7 +69,7 @@ pub(crate) struct DefinitionOptions {
     /// How long its ended executions are kept; `none` restores the nodes' setting
     #[arg(long, value_name = "DURATION")]
     keep_executions: Option<String>,
-    /// IANA time zone of --cron and --rrule (UTC by default) or --at (the local zone by default)
+    /// IANA time zone of --cron and --rrule (UTC by default), --after (that of those tasks by default) or --at (the local zone by default)
     #[arg(long, value_name = "ZONE", help_heading = "When it runs")]
     timezone: Option<String>,
     /// Call this URL
@@ -326,9 +329,15 @@ impl DefinitionOptions {
         }
 
         for (value, kinds, field, misplaced) in [
-            (zone, &ZONED[..], "timezone", "--timezone requires --cron, --rrule or --at"),
+            (
+                zone,
+                &["cron", "rrule", "after"][..],
+                "timezone",
+                "--timezone requires --cron, --rrule, --after or --at",
+            ),
             (self.start.as_ref(), &["rrule"][..], "start", "--start requires --rrule"),
             (self.condition.as_ref(), &["after"][..], "condition", "--condition requires --after"),
+            (self.by.as_ref(), &["after"][..], "by", "--by requires --after"),
         ] {
             let Some(value) = value else { continue };
             if !task.kind("trigger").is_some_and(|kind| kinds.contains(&kind.as_str())) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod definition;
 pub mod demo;
+mod earlier_run;
 pub(crate) mod editing;
 pub mod files;
 pub(crate) mod host_options;

@@ -88,6 +88,8 @@ const RUN_EXAMPLES: &str = "Examples:
   escapement task run nightly
   escapement task run dump --param database=crm --wait
   escapement task run release --follow
+  escapement task run nightly --date 2027-01-29
+  escapement task run --like dump#12 --param database=shop
   escapement task run refresh --key shelf-7 --delay 30s --priority 8
   escapement task run --label team=qa --wait
 
@@ -152,6 +154,9 @@ pub(crate) enum TaskCommand {
         /// First give its waiting jobs its current definition; they keep their values
         #[arg(long)]
         latest: bool,
+        /// Let its waiting jobs keep the definition with which they were started
+        #[arg(long, conflicts_with = "latest")]
+        keep_version: bool,
     },
     /// Show when a task fires next
     #[command(after_long_help = NEXT_EXAMPLES)]
@@ -293,8 +298,9 @@ impl TaskCommand {
             Self::Delete(tasks) => tasks.run(&TaskOperation::Delete, client, screen).await,
             Self::Run(options) => options.run(client, screen).await,
             Self::Pause(options) => options.run(client, screen).await,
-            Self::Resume { tasks, latest } => {
-                tasks.run(&TaskOperation::Resume { is_latest: latest }, client, screen).await
+            Self::Resume { tasks, latest, keep_version } => {
+                let latest = (latest || keep_version).then_some(latest);
+                tasks.run(&TaskOperation::Resume { latest }, client, screen).await
             }
             Self::Next { task, count } => {
                 let response = client

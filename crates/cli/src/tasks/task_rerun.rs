@@ -6,13 +6,12 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::Table;
-use escapement_domain::ledger::Day;
 use escapement_responses::ledger::rerun::Rerun;
 use serde_json::json;
 
 use super::task::TaskName;
 use crate::arguments::confirmation::confirm;
-use crate::ledger::parse_date;
+use crate::arguments::date_range::{RangeEnd, clock_of, parse_date, utc_days};
 
 pub(super) const EXAMPLES: &str = "Examples:
   escapement task rerun prices --date 2027-01-29 --downstream
@@ -27,7 +26,7 @@ pub(crate) struct RerunOptions {
     task: TaskName,
     /// The business date
     #[arg(long, value_name = "DATE", value_parser = parse_date)]
-    date: Day,
+    date: RangeEnd,
     /// Also run the joins by date and the waits that have used its result
     #[arg(long)]
     downstream: bool,
@@ -41,9 +40,10 @@ pub(crate) struct RerunOptions {
 
 impl RerunOptions {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let id = self.task.task.find(client).await?.to_string();
-        let request = Request::post(["api", "scheduled-tasks", &id, "rerun"]);
-        let mut body = json!({ "date": self.date.to_string(), "downstream": self.downstream });
+        let id = self.task.task.find(client).await?;
+        let clock = if self.date.needs_clock() { clock_of(id, client).await? } else { utc_days() };
+        let request = Request::post(["api", "scheduled-tasks", &id.to_string(), "rerun"]);
+        let mut body = json!({ "date": self.date.date(clock).to_string(), "downstream": self.downstream });
         let listed = client.execute(&request.clone().with_fresh_key()?.json(&body)?).await?;
         if self.dry_run || screen.output == Output::Table {
             screen.response(&listed, |rerun: &Rerun, _| table(rerun))?;

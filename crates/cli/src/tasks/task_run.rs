@@ -14,22 +14,24 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_documents::tasks::typed_value;
 use escapement_domain::json::Json;
+use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_domain::timestamp::Span;
 use escapement_formats::duration;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status};
-use escapement_responses::ledger::{LedgerItem, LedgerPage};
-use escapement_responses::received::Task;
+use escapement_responses::received::{Task, TaskFields};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::earlier_run::EarlierRun;
 use super::task::ResolvedTask;
 use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
 use super::uploads::upload_files;
 use crate::executions::causes::causes_of;
 use crate::executions::correction::with_fields;
-use crate::executions::execution::with_summary;
+use crate::executions::execution::{EXTRA_MEANING, with_summary};
+use crate::executions::execution_ref::ExecutionRef;
 use crate::executions::holds::{note_obstacle, warn_of_older};
 use crate::executions::logs::LogsOptions;
 use crate::secrets::secret;
@@ -43,6 +45,7 @@ pub(crate) const FAILED_POLLS_MAX: u32 = 60;
 
 /// The options of `task run`.
 #[derive(Debug, Args)]
+#[command(mut_arg("task", |arg| arg.required_unless_present("like")))]
 pub(crate) struct RunOptions {
     #[command(flatten)]
     tasks: TaskSelection,
@@ -59,6 +62,22 @@ pub(crate) struct RunOptions {
     /// Work for this business date, such as 2027-01-29. A success makes up for the date's only occurrence
     #[arg(long, value_name = "DATE", conflicts_with = "key")]
     date: Option<String>,
+    /// With --date: run although the date's occurrence is done, resolved or under way
+    #[arg(long, requires = "date")]
+    again: bool,
+    /// With --date: run now in place of the date's occurrence, which is still to come
+    #[arg(long, requires = "date", conflicts_with = "extra")]
+    replace: bool,
+    /// With --date: make it an extra run, which counts for nothing and leaves the date's occurrence as it is
+    #[arg(long, requires = "date", conflicts_with = "regular")]
+    extra: bool,
+    /// Let the run count as regular, although it overrides a value or narrows its hosts; for operators
+    #[arg(long)]
+    regular: bool,
+    /// Start with the values and hosts of this earlier run, unless --param or --on gives others. Secret values must be given
+    /// again, and those from a cause, a watermark or a default with references are computed again
+    #[arg(long, value_name = "RUN", conflicts_with = "label")]
+    like: Option<ExecutionRef>,
     /// Share the job that waits with this key and the same values; if one runs, wait behind it
     #[arg(long)]
     key: Option<String>,
@@ -117,16 +136,28 @@ impl RunOptions {
             ));
         }
         let waits = self.wait || self.follow;
-        if given.is_empty() && !waits && self.options().is_empty() {
+        if given.is_empty() && !waits && self.like.is_none() && self.options().is_empty() {
             return self.tasks.run(&TaskOperation::Run, client, screen).await;
         }
-        let Some(task) = &self.tasks.task else { return self.run_labelled(&given, client, screen).await };
-        let task = ResolvedTask(task.find(client).await?);
+
+        let earlier = match &self.like {
+            Some(run) => Some(EarlierRun::find(run, client).await?),
+            None => None,
+        };
+        let task = match (&self.tasks.task, &earlier) {
+            (Some(task), _) => ResolvedTask(task.find(client).await?),
+            (None, Some(earlier)) => earlier.task,
+            (None, None) => return self.run_labelled(&given, client, screen).await,
+        };
+        if earlier.as_ref().is_some_and(|earlier| earlier.task.0 != task.0) {
+            return Err(Failure::stopped("--like names a run of another task"));
+        }
+
         let mut declared = BTreeMap::new();
-        if !given.is_empty() {
+        if !given.is_empty() || earlier.is_some() {
             declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
         }
-        let response = self.start(task, &declared, &given, client).await?;
+        let response = self.start(task, &declared, &given, earlier.as_ref(), client).await?;
         self.note_start(&response, client, screen).await?;
         if !waits {
             return TaskOperation::Run.print(task, "", &response, screen);
@@ -140,6 +171,9 @@ impl RunOptions {
         let options = [
             ("on", (!self.on.is_empty()).then(|| Json::Plain(Value::from(&self.on[..]).to_string()))),
             ("date", self.date.clone().map(Json::Text)),
+            ("again", self.again.then(|| Json::Plain("true".into()))),
+            ("replace", (self.replace || self.extra).then(|| Json::Plain(self.replace.to_string()))),
+            ("regular", self.regular.then(|| Json::Plain("true".into()))),
             ("key", self.key.clone().map(Json::Text)),
             ("delay", self.delay.map(|delay| Json::Text(delay.to_string()))),
             ("priority", self.priority.map(|priority| Json::Plain(priority.to_string()))),
@@ -154,6 +188,7 @@ impl RunOptions {
         task: ResolvedTask,
         declared: &BTreeMap<String, Value>,
         given: &BTreeMap<&str, &str>,
+        earlier: Option<&EarlierRun>,
         client: &Client,
     ) -> Result<ApiResponse, Failure> {
         let mut fields = self.options();
@@ -165,10 +200,23 @@ impl RunOptions {
             );
             return Err(Failure::Usage(text));
         }
-        if !given.is_empty() {
+
+        let mut copied = BTreeMap::new();
+        if let Some(earlier) = earlier {
+            copied = earlier.values(declared, given)?;
+            if self.on.is_empty() && !earlier.hosts.is_empty() {
+                fields
+                    .insert("on".into(), Json::List(earlier.hosts.iter().cloned().map(Json::Text).collect()));
+            }
+        }
+        if !given.is_empty() || !copied.is_empty() {
             let mut values = typed_values(declared, given);
             let is_file = |name: &str| declared.get(name).is_some_and(|schema| schema["type"] == "file");
             upload_files(&mut values, &is_file, &task.0.to_string(), client).await?;
+            // A copied file has been uploaded already.
+            if let Json::Object(values) = &mut values {
+                values.extend(copied);
+            }
             fields.insert("parameters".into(), values);
         }
         client.execute(&with_fields(Request::post(task.path(&["run"])).with_fresh_key()?, fields)).await
@@ -182,9 +230,7 @@ impl RunOptions {
     ) -> Result<(), Failure> {
         note_options(started, screen)?;
         let execution: Execution = started.parse()?;
-        if let Some(date) = &self.date {
-            warn_of_coming(&execution.task_id, date, client).await;
-        }
+        note_role(started, self.date.is_some(), client).await?;
         note_obstacle(started);
         if self.override_calendar.is_some() {
             warn_of_older(&execution, client).await;
@@ -231,7 +277,7 @@ impl RunOptions {
             let declared = &task.definition.parameters;
             let mut own = given.clone();
             own.retain(|name, _| declared.contains_key(*name));
-            match self.start(ResolvedTask(id_of(task)?), declared, &own, client).await {
+            match self.start(ResolvedTask(id_of(task)?), declared, &own, None, client).await {
                 Ok(response) => started.push(response),
                 Err(failure @ Failure::Refused(_)) => outcomes.add_refusal(task, &failure),
                 Err(failure) => return Err(failure),
@@ -341,18 +387,35 @@ fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failur
     Ok(())
 }
 
-/// A run for a date does not replace an occurrence that is still to come. A caller who may only start the task gets no warning.
-async fn warn_of_coming(task: &str, date: &str, client: &Client) {
-    let request = Request::get(["api", "ledger"]).query("task", Some(task));
-    let request = request.query("from", Some(date)).query("to", Some(date));
-    let items = client.fetch::<LedgerPage>(&request).await.map(|page| page.items).unwrap_or_default();
-    if let [LedgerItem { verdict, execution_id: None, scheduled_at, .. }] = &items[..]
-        && verdict == "pending"
-    {
-        note(&visible(&format!(
-            "warning: the task is still due for {date}, at {scheduled_at}, and will run for that date again"
-        )));
+/// Says that a run is extra, and what that means if its task has work that it could be taken for.
+pub(crate) async fn note_role(started: &ApiResponse, has_date: bool, client: &Client) -> Result<(), Failure> {
+    let run: Execution = started.parse()?;
+    let role: ExecutionExtension = started.parse()?;
+    let job = visible(&run.run_label());
+    let date = role.business_date.map(|date| format!(" for {date}")).unwrap_or_default();
+    if !role.extra {
+        if has_date && !date.is_empty() {
+            note(&format!("{job} is the regular run{date}"));
+        }
+        return Ok(());
     }
+
+    // A caller who may only start the task cannot read it.
+    let task = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", &run.task_id])).await;
+    if task.is_ok_and(|task| !has_regular_work(&task.definition)) {
+        note(&format!("{job} is an extra run{date}"));
+    } else {
+        note(&format!("{job} is an extra run{date}: {EXTRA_MEANING}"));
+    }
+    Ok(())
+}
+
+/// Whether a task has a schedule, predecessors or a watermark.
+fn has_regular_work(task: &TaskFields) -> bool {
+    let is_due = ["cron", "rrule", "interval", "once", "after"].contains(&task.trigger.kind.as_str());
+    let is_watermark =
+        |schema: &Value| schema["from"].as_str().is_some_and(|it| it.starts_with(PREVIOUS_RESULT));
+    is_due || !task.trigger.schedules.is_empty() || task.parameters.values().any(is_watermark)
 }
 
 fn announce(started: &ApiResponse) -> Result<(), Failure> {

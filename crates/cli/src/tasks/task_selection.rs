@@ -1,6 +1,7 @@
 //! Selects one task, or all tasks with a label, and runs, pauses, resumes or deletes them.
 
 use std::collections::BTreeSet;
+use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::Args;
 use escapement_client::client::{Client, Request};
@@ -21,6 +22,7 @@ use serde_json::value::RawValue;
 use super::pause::paused;
 use super::task::{ResolvedTask, changed};
 use super::task_ref::{TaskRef, id_of};
+use super::task_run::note_role;
 use crate::arguments::completion::task_names;
 use crate::executions::holds::note_obstacle;
 
@@ -44,7 +46,7 @@ fn parse_selector(text: &str) -> Result<String, String> {
 pub(crate) enum TaskOperation {
     Run,
     Pause { body: serde_json::Value, holds: bool },
-    Resume { is_latest: bool },
+    Resume { latest: Option<bool> },
     Delete,
 }
 
@@ -77,18 +79,33 @@ impl TaskOperation {
         let request = match self {
             Self::Run => Request::post(task.path(&["run"])),
             Self::Pause { body, .. } => Request::post(task.path(&["pause"])).json(body)?,
-            Self::Resume { is_latest } => {
-                Request::post(task.path(&["resume"])).query("latest", is_latest.then_some(true))
-            }
+            Self::Resume { latest } => Request::post(task.path(&["resume"])).query("latest", *latest),
             Self::Delete => {
                 warn_of_loan(task, client).await;
                 warn_of_timers(task, client).await;
                 Request::delete(task.path(&[]))
             }
         };
-        let response = client.execute(&request.with_fresh_key()?).await?;
+        let response = match client.execute(&request.with_fresh_key()?).await {
+            Err(Failure::Refused(mut problem)) if problem.errors.iter().any(|it| it.pointer == "?latest") => {
+                let Some(latest) = ask_for_definition(task, client).await? else {
+                    problem.errors.clear();
+                    problem.detail =
+                        "the task has changed since its held runs were started: add --latest to give \
+                                      them the current definition, or --keep-version"
+                            .into();
+                    return Err(Failure::Refused(problem));
+                };
+                let request = Request::post(task.path(&["resume"])).query("latest", Some(latest));
+                client.execute(&request.with_fresh_key()?).await?
+            }
+            response => response?,
+        };
         match self {
-            Self::Run => note_obstacle(&response),
+            Self::Run => {
+                note_role(&response, false, client).await?;
+                note_obstacle(&response);
+            }
             Self::Resume { .. } => {
                 let Ok(task) = response.parse::<Task>() else { return Ok(response) };
                 for warning in &task.warnings {
@@ -137,6 +154,27 @@ impl TaskOperation {
             Self::Delete => true,
         }
     }
+}
+
+/// Asks whether the held runs of a task get its current definition. `None` without a terminal or a clear reply.
+async fn ask_for_definition(task: ResolvedTask, client: &Client) -> Result<Option<bool>, Failure> {
+    if !io::stdin().is_terminal() {
+        return Ok(None);
+    }
+    let found = client.fetch::<Task>(&Request::get(task.path(&[]))).await;
+    let name = found.map_or_else(|_| task.0.to_string(), |found| visible(&found.definition.name));
+
+    write!(
+        io::stderr(),
+        "`{name}` has changed since its held runs were started. Give them the [l]atest definition, or [k]eep theirs? "
+    )?;
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply)?;
+    Ok(match reply.trim().to_lowercase().as_str() {
+        "l" | "latest" => Some(true),
+        "k" | "keep" => Some(false),
+        _ => None,
+    })
 }
 
 /// Warns that a change may not reach the host that holds the task's loan.

@@ -27,7 +27,7 @@ use crate::executions::causes::{causes_of, causes_section};
 use crate::executions::changed_task::note_changes_of_run;
 use crate::executions::clean_up::{clean_up_note, note_clean_up};
 use crate::executions::correction::{CorrectionOptions, Fields, with_fields};
-use crate::executions::execution::{Status, label, with_summary};
+use crate::executions::execution::{Status, add_role, label, with_summary};
 use crate::executions::execution_ref::ExecutionRef;
 use crate::executions::logs::LogsOptions;
 use crate::executions::retry::{lasting_wait, note_retry};
@@ -43,6 +43,7 @@ const EXAMPLES: &str = "Examples:
   escapement run retry ID --from deploy   repeat a step of a workflow, and those that follow it
   escapement run retry ID --failed-cases  repeat only the test cases that failed
   escapement run retry ID --latest --param region=eu    continue with the current definition and another value
+  escapement run skip ID lint --reason \"checked manually\"    go on without a step that has failed or waits
   escapement run cancel ID                cancel unfinished steps and start no more, except `always` and `finally` steps
   escapement execution list --run ID
 
@@ -86,6 +87,42 @@ pub(crate) enum RunCommand {
         #[arg(long)]
         follow: bool,
     },
+    /// Let a run go on without a step that has failed, or that waits, polls or retries
+    #[command(after_long_help = EXAMPLES)]
+    Skip(SkipOptions),
+}
+
+/// Selects the step to skip.
+#[derive(Debug, Args)]
+pub(crate) struct SkipOptions {
+    #[command(flatten)]
+    run: RunName,
+    /// The step; it cannot be an approval
+    step: String,
+    /// Why it is skipped; this is recorded, and shown with the step and in the ledger
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Continue an ended run although its occurrence is done, resolved or under way
+    #[arg(long)]
+    again: bool,
+    /// Wait until the run ends, and exit with 0 only if it succeeded
+    #[arg(long)]
+    wait: bool,
+}
+
+impl SkipOptions {
+    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let id = self.run.id.find(client).await?.to_string();
+        let body = serde_json::json!({ "step": self.step, "reason": self.reason, "again": self.again });
+        let request = Request::post(["api", "runs", &id, "skip"]).with_fresh_key()?.body(body.to_string());
+        let response = client.execute(&request).await?;
+
+        if self.wait {
+            let own = client.execute(&Request::get(["api", "executions", &id])).await?;
+            return wait_for(own, None, client, screen).await;
+        }
+        screen.confirmation(&response, &format!("run {} goes on without step `{}`", self.run.id, self.step))
+    }
 }
 
 /// Selects a run, or the items of one of its matrices.
@@ -131,7 +168,8 @@ pub(crate) struct RunName {
 
 impl RunName {
     async fn cancel(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let request = Request::post(["api", "runs", &self.id.find(client).await?.to_string(), "cancel"]);
+        let id = self.id.find_and_name(client).await?.to_string();
+        let request = Request::post(["api", "runs", &id, "cancel"]);
         let response = client.execute(&request.with_fresh_key()?).await?;
         screen.confirmation(&response, &format!("run {} is being cancelled", self.id))
     }
@@ -248,8 +286,9 @@ impl RunCommand {
         match self {
             Self::Show(options) => options.run(client, screen).await,
             Self::Cancel(run) => run.cancel(client, screen).await,
+            Self::Skip(options) => options.run(client, screen).await,
             Self::Retry { run, from, failed_cases, values, correction, override_calendar, wait, follow } => {
-                let id = run.id.find(client).await?.to_string();
+                let id = run.id.find_and_name(client).await?.to_string();
                 // The notes come first, because they also help if the retry is refused.
                 note_changes_of_run(&id, correction.latest, client).await;
                 if from.is_none() {
@@ -295,6 +334,7 @@ fn sheet(
     }
     sheet.line("id", &run.id);
     sheet.line("task", &run.task_id);
+    add_role(&mut sheet, options);
     sheet.line("status", with_summary(run.status.as_str(), step_summary(run)));
     // No step explains the failure of a run that could not start.
     if !run.steps.iter().any(|step| step.error.is_some()) {

@@ -6,11 +6,13 @@ use escapement_domain::record::Record;
 use serde_json::Value;
 
 /// Types that carry a person's name, but only accompany another event or request.
-const BOOKKEEPING: [&str; 11] = [
+const BOOKKEEPING: [&str; 13] = [
     "ApiKeyUsed",
     "AwaitedEventReceived",
     "BackfillEnded",
+    "BackfillValuesGiven",
     "CommandAnswered",
+    "DateGivenUp",
     "EventOfferedToWaits",
     "HoldsApplied",
     "PreviousValueKept",
@@ -43,6 +45,7 @@ fn execution_phrase(record: &Record, data: &Value) -> Option<&'static str> {
     Some(match record.event.name() {
         "ApprovalGranted" => "approved a step of",
         "ApprovalRejected" => "rejected a step of",
+        "StepSkipped" => "skipped a step of",
         "OutputRead" => "read the output of",
         "ArtifactRead" => "downloaded an artifact of",
         _ if is_step => return None,

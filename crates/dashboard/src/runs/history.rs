@@ -170,6 +170,9 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
             event if is_own && let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => {
                 ("Calendars overridden", format!(": {reason}"))
             }
+            Event::Extension(EventExtension::StepSkipped(_, _, skip, _)) if is_own => {
+                ("Skipped", format!(" at step `{}`: {}", skip.name, skip.reason))
+            }
             Event::TaskPriorityChanged { priority, .. } if is_own => {
                 ("Priority changed", format!(" to {priority}"))
             }

@@ -39,6 +39,7 @@ impl Field {
             "action.junit" if self.kinds == "http" => "action.has_report",
             "trigger.expression" if self.kinds == "event" => "trigger.filter_expression",
             "trigger.expression" => "when",
+            "trigger.timezone" if self.kinds == "after" => "trigger.successor_timezone",
             "trigger.timezone" => "timezone",
             "retry.max_attempts" => "attempts",
             path => path,

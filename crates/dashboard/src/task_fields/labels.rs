@@ -145,8 +145,13 @@ const ACTION: &[Label] = &[
     label("call.task", "Called task", "Its name or id"),
     label("call.parameters", "Its parameters", "YAML, such as `commit: \"{{parameters.commit}}\"`"),
     label("wait.duration", "For a duration", "Such as `10m`"),
-    label("wait.until", "Or until a time of day", "Such as `06:00`, on the run's business date"),
+    label("wait.until", "Or until a time of day", "Such as `06:00`: the first one after the scheduled time"),
     label("wait.task", "Or for a task", "Its success for the run's business date"),
+    label(
+        "wait.date",
+        "Date of that task",
+        "Default: the run's. Without a task, `previous` waits for this one",
+    ),
     label("wait.event", "Or for an event", "Its name"),
     label("wait.expression", "Condition on the event", "Such as `event.payload.day == run.business_date`"),
     label("wait.filter", "Values that the event must have", "YAML, such as `/branch: main`"),
@@ -191,7 +196,7 @@ const TRIGGER: &[Label] = &[
     label("trigger.expression", "Cron expression, or words", "`weekdays at 2:30`, `in 30m`").of("cron"),
     label("trigger.rule", "Recurrence rule", "Such as `FREQ=WEEKLY;INTERVAL=2;BYDAY=FR`").with(Script),
     label("trigger.start", "Rule starts at", "Such as `2027-01-01T09:00:00`"),
-    label("trigger.timezone", "Time zone", "Such as Europe/Berlin"),
+    label("trigger.timezone", "Time zone", "Such as Europe/Berlin").of("cron rrule"),
     label("trigger.every", "Interval", "Such as `10m` or `2 hours`"),
     label("trigger.anchor", "Counted from", "Default: the task's creation").with(Time),
     label("trigger.at", "Time", "`in 30m`, `tomorrow at 9:00` or `2027-01-31 08:00`").with(Time),
@@ -207,7 +212,8 @@ const TRIGGER: &[Label] = &[
         .with(Script)
         .of("event"),
     label("trigger.tasks", "Preceding tasks", "One name or id per line"),
-    label("trigger.by", "Join by", "By date, it runs once for each business date"),
+    label("trigger.by", "Join by", "Default: by date, once for each business date"),
+    label("trigger.timezone", "Time zone of its dates", "Default: that of the preceding tasks").of("after"),
     label("trigger.condition", "Required outcome", ""),
     label("calendars", "Calendars", "Separated by commas").with(Words),
     label(

@@ -95,6 +95,14 @@ fn another_kind_keeps_shared_fields_and_starts_in_the_zone_of_the_viewer() {
 }
 
 #[test]
+fn a_new_successor_leaves_its_zone_to_its_predecessors() {
+    let task =
+        draft(json!({ "trigger": { "type": "cron", "expression": "@daily", "timezone": "Europe/Berlin" } }));
+    let edited = edit(task, &[("trigger", "after"), ("trigger.tasks", "lint")]).document;
+    assert_eq!(edited["trigger"], json!({ "type": "after", "tasks": ["lint"] }));
+}
+
+#[test]
 fn steps_are_added_renamed_and_removed() {
     let first = || draft(json!({ "steps": { "a": {}, "b": { "needs": ["a"] } } })).navigate("open:a");
     let renamed = edit(first(), &[("step.name", "c"), ("step.action", "approval")]);

@@ -157,7 +157,15 @@ async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Prob
     match action {
         Action::Pause => drop(tasks.pause_task(caller, id, PauseTerms::NONE).await?),
         Action::Hold => drop(tasks.hold_task(caller, id, PauseTerms::NONE).await?),
-        Action::Resume => drop(tasks.resume_task(caller, id).await?),
+        Action::Resume => match tasks.resume_as_chosen(caller, id, None).await {
+            Err(ServiceError::Invalid { .. }) => {
+                return Err(invalid(
+                    "task",
+                    "its held runs have an earlier definition: resume it from its page",
+                ));
+            }
+            resumed => drop(resumed?),
+        },
         Action::Delete => tasks.delete_task(caller, id, None).await?,
         Action::Run if !can_start(visitor, &tasks.task(caller, id).await?) => {
             return Err(invalid("task", "it monitors a job that runs elsewhere"));

@@ -1,11 +1,13 @@
-//! "Retry from here": what it repeats, and the question before it discards an approval.
+//! "Retry from here": what it repeats, and the question before it discards an approval or repeats an occurrence.
 
 use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::workflow::{Plan, PlannedStep};
+use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::workflows::steps::WorkflowView;
 
 use crate::confirm::Confirmation;
-use crate::frame::{Frame, Page, Visitor, encoded, see_other};
+use crate::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use crate::paging::excerpt;
 
 /// What a retry from a step does.
@@ -46,29 +48,55 @@ impl Repetition {
 /// Repeats a step and those that follow it.
 pub(crate) async fn retry_from(visitor: Visitor) -> Page {
     let (id, name) = (visitor.call.execution()?, visitor.call.text_segment("step"));
-    let (workflows, caller) = (visitor.call.service.workflow_service(), &visitor.caller);
-    let back = format!("/executions/{id}");
-    if !visitor.call.parameters()?.has("confirmed")
-        && let Some(run) = workflows.workflow_run(caller, id).await?
-        && let Some(step) = run.step(&name)
-        && let Some(repetition) =
-            Repetition::of(&visitor, &run, workflows.plan_of(&run.row).await?.as_deref(), step.position)
-        && !repetition.approvals.is_empty()
-    {
-        visitor.call.service.execution_service().may_control(caller, &run.row)?;
-        let Repetition { action, steps, approvals } = repetition;
-        return Ok(visitor.show(&Confirmation {
-            frame: Frame::new("Executions", format!("Retry from {name} and discard the approval?"), &visitor),
-            consequence: format!(
-                "This repeats {steps}. The run will wait until {approvals} is approved again."
-            ),
-            items: Vec::new(),
-            button: "Discard approval and retry",
-            action: format!("{action}?confirmed"),
-            fields: Vec::new(),
-            back,
-        }));
+    let is_again = visitor.call.parameters()?.has("again");
+    if !is_again && let Some(question) = confirmation(&visitor, id, &name).await? {
+        return Ok(visitor.show(&question));
     }
-    workflows.retry_whole_run(caller, id, Some(&name)).await?;
-    Ok(see_other(&back))
+
+    let correction = if is_again { RetryCorrection::again() } else { RetryCorrection::default() };
+    let service = visitor.call.service.correcting(correction).await?;
+    service.workflow_service().retry_whole_run(&visitor.caller, id, Some(&name)).await?;
+    Ok(see_other(&format!("/executions/{id}")))
+}
+
+/// The question that a retry from a step needs. Only one that says that work is repeated leads to `again`.
+async fn confirmation(
+    visitor: &Visitor,
+    id: ExecutionId,
+    name: &str,
+) -> Result<Option<Confirmation>, PageError> {
+    let workflows = visitor.call.service.workflow_service();
+    let Some(run) = workflows.workflow_run(&visitor.caller, id).await? else { return Ok(None) };
+    let Some(step) = run.step(name) else { return Ok(None) };
+    let plan = workflows.plan_of(&run.row).await?;
+    let Some(Repetition { action, steps, approvals }) =
+        Repetition::of(visitor, &run, plan.as_deref(), step.position)
+    else {
+        return Ok(None);
+    };
+
+    let executions = visitor.call.service.execution_service();
+    executions.may_control(&visitor.caller, &run.row)?;
+    let mut consequence = format!("This repeats {steps}.");
+    if !approvals.is_empty() {
+        consequence += &format!(" The run will wait until {approvals} is approved again.");
+    }
+
+    let (question, button, answer) = match executions.closure_against_retry(&visitor.caller, &run.row)? {
+        Some(closure) => {
+            consequence += &format!(" The work is done again, although {closure}.");
+            ("do the work again", "Do the work again", "again")
+        }
+        None if approvals.is_empty() || visitor.call.parameters()?.has("confirmed") => return Ok(None),
+        None => ("discard the approval", "Discard approval and retry", "confirmed"),
+    };
+    Ok(Some(Confirmation {
+        frame: Frame::new("Executions", format!("Retry from {name} and {question}?"), visitor),
+        consequence,
+        items: Vec::new(),
+        button,
+        action: format!("{action}?{answer}"),
+        fields: Vec::new(),
+        back: format!("/executions/{id}"),
+    }))
 }

@@ -2,7 +2,7 @@
 
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
-use escapement_domain::execution::state::Status;
+use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::timestamp::Span;
 use escapement_responses::workflows::steps::host_reason;
 use escapement_service::executions::causes::error_of;
@@ -150,6 +150,12 @@ pub(super) fn items_address(
 
 /// Why an execution has its status, who decided it, or how long it waited.
 pub(super) fn explain(run: &Run<'_>, row: &ExecutionRow) -> String {
+    if let Occurrence::Step { step, .. } = row.occurrence
+        && let Some(skip) = run.view.row.workflow.as_ref().and_then(|workflow| workflow.skip_of(step))
+    {
+        return skip;
+    }
+
     let is_approval = row.attempts.is_empty();
     let decision = row.result_text().filter(|_| is_approval).and_then(|text| serde_json::from_str(text).ok());
     let waits = || run.visitor.call.service.execution_service().standing(row.id)?.waiting_for;

@@ -147,6 +147,7 @@ fn check_offline(
     let users = ProcessUsers { by_tenant: BTreeMap::from([(TENANT.to_owned(), allowed)]), others: None };
     let is_trusted = purpose != Purpose::Create;
     let context = ValidationContext {
+        own_name: None,
         now,
         purpose,
         programs: &ProgramsOffered::Unknown,

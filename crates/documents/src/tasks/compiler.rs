@@ -97,7 +97,9 @@ pub(super) fn compile(
 ) -> Compiled {
     let mut errors = ValidationErrors::default();
     let field = Field::new(node, pointer);
-    let body = TaskDefinition::read(&field, &hosts::context_of(&field, context), names, &mut errors);
+    let own_name = predecessors::written_name(node);
+    let own = ValidationContext { own_name: own_name.as_deref(), ..hosts::context_of(&field, context) };
+    let body = TaskDefinition::read(&field, &own, names, &mut errors);
 
     let task = body.map(|body| {
         let state = match body.state {

@@ -16,10 +16,11 @@ use utoipa::ToSchema;
 
 use super::enums::Roll;
 use super::trigger_values::written_parts;
-use super::{check_name, references};
+use super::{check_name, dropped_occurrences, references};
 
 const BUSINESS_DAYS: &str = "business_days";
 const DAY_STARTS_AT: &str = "day_starts_at";
+pub(super) const UTC: &str = "UTC";
 const OFFSET_MAX: i8 = 100;
 
 request_body! {
@@ -29,7 +30,7 @@ request_body! {
         /// The name of a calendar without windows. It lists the closed days or, with `mode: only`, the business days.
         #[schema(example = "bank")]
         calendar: String = required(calendar_name),
-        /// Whether an occurrence on a closed day is dropped, or moves to the previous or the next business day. Default: `skip`.
+        /// Whether an occurrence on a closed day is dropped, or moves to the previous or the next business day. Default: required if the schedule fires less than weekly, otherwise `skip`.
         roll: domain::Roll as Roll = optional(Field::word) or domain::Roll::default(),
         /// The business days by which each occurrence then moves; earlier if negative. Default: `0`.
         #[schema(minimum = -100, maximum = 100)]
@@ -42,6 +43,7 @@ string_enum! {
     #[derive(Debug, Serialize, ToSchema)]
     pub(crate) enum JoinKey {
         Date = "date",
+        Order = "order",
     }
 }
 
@@ -104,13 +106,17 @@ fn read_part(part: &Field<'_>, errors: &mut ValidationErrors) -> DateRules {
             .filter(|node| node.shape() != Shape::Null && fields_of(&kind).contains(&name))?;
         Some(Field::new(node, part.pointer_to(name)))
     };
+    let is_by_date = matches!(field("by").and_then(|field| field.word(errors)), Some(JoinKey::Date));
+    // UTC is stored as no zone, as it always was, so a plain chain needs no later format.
+    let timezone =
+        field("timezone").and_then(|field| zone(&field, errors)).filter(|zone| is_by_date || zone != UTC);
     DateRules {
         day_starts_at: field(DAY_STARTS_AT).and_then(|field| time_of_day(&field, errors)).unwrap_or(0),
         business_days: field(BUSINESS_DAYS)
             .and_then(|field| BusinessDays::read(&field, errors))
             .map(Into::into),
-        timezone: field("timezone").and_then(|field| zone(&field, errors)),
-        is_by_date: field("by").and_then(|field| field.word::<JoinKey>(errors)).is_some(),
+        timezone,
+        is_by_date,
     }
 }
 
@@ -149,6 +155,8 @@ pub(super) fn read(
                 part.pointer_to(BUSINESS_DAYS),
                 "business days need an expression with times of day, which `@every` and `@at` lack",
             );
+        } else if rules.business_days.is_some() {
+            dropped_occurrences::check_roll(trigger, part, errors);
         }
     }
     definition.extension.change(|extension| {
@@ -179,24 +187,20 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
     if !definition.joins_by_date() {
         return;
     }
-    let place = |name: &str| format!("{}/{name}", task.pointer_to("trigger"));
     if !matches!(definition.trigger, Trigger::After { condition: AfterCondition::AllSucceeded, .. }) {
         errors.add(
-            place("condition"),
+            format!("{}/condition", task.pointer_to("trigger")),
             "a join by date runs when all of its tasks have succeeded; leave out `condition`",
         );
     }
+}
+
+/// Whether a default, a title or a call has a date in the zone of the task, which the state knows only if the task stores it.
+pub(super) fn records_local_dates(definition: &mut Definition) -> bool {
     let is_zoned = |name: &str| {
         !["id", "number", "scheduled_at", TASK_NAME].contains(&name) && !name.ends_with("business_date")
     };
-    if let Some(reference) =
-        references::first_recorded(definition, is_zoned).filter(|_| !definition.has_zone())
-    {
-        let detail = format!(
-            "`{reference}` in a default, a title or a call needs the zone of this trigger; add `timezone`"
-        );
-        errors.add(place("by"), detail);
-    }
+    references::first_recorded(definition, is_zoned).is_some()
 }
 
 /// The pointer to the name of the calendar in a trigger's `business_days`.
@@ -218,19 +222,4 @@ pub fn unfit_calendars(definition: &Definition, find: FindCalendar<'_>) -> Vec<V
         Some(ValidationError { pointer: business_calendar_pointer(definition).into(), detail })
     };
     definition.business_calendars().filter_map(error).collect()
-}
-
-/// Warns if a task without a zone runs after one that is not in UTC. `find` returns the tasks that exist.
-#[must_use]
-pub fn zone_warning(definition: &Definition, find: &dyn Fn(TaskId) -> Option<Definition>) -> Option<String> {
-    let Trigger::After { tasks, .. } = &definition.trigger else { return None };
-    let predecessor = tasks
-        .iter()
-        .filter(|_| !definition.has_zone() && !definition.joins_by_date())
-        .find_map(|task| find(*task).filter(|it| !it.is_in_utc()))?;
-    let zone = predecessor.clock().name();
-    Some(format!(
-        "/trigger: `{}` has its dates in {zone}, but this task has them in UTC, apart from the business date; add `timezone: {zone}`",
-        predecessor.name
-    ))
 }

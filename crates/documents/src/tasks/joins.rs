@@ -1,23 +1,26 @@
 //! Checks a join, and the waits of a task, against the tasks that they depend on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::identifier::TaskId;
+use escapement_domain::json::steps;
+use escapement_domain::limits::CHAIN_TASKS_MAX;
 use escapement_domain::monitor::grace_of;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::Rules;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
 use escapement_domain::timestamp::Timestamp;
-use escapement_formats::json::ValidationError;
+use escapement_domain::workflow::Wait;
+use escapement_formats::json::{ValidationError, escaped, nearest, shown};
 
 /// The coming occurrences in which two of one date are looked for. A daily schedule passes both clock changes.
 const EXAMINED_MAX: usize = 400;
 
 /// Returns the definition of a task, if it is known.
-type Find<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;
+pub(super) type Find<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;
 
-fn predecessors(definition: &Definition) -> &[TaskId] {
+pub(super) fn predecessors(definition: &Definition) -> &[TaskId] {
     if let Trigger::After { tasks, .. } = &definition.trigger { tasks } else { &[] }
 }
 
@@ -43,23 +46,43 @@ fn ancestors(first: &[TaskId], find: Find<'_>) -> Vec<(TaskId, Definition)> {
     reached(first.to_vec(), find, |definition| predecessors(definition).to_vec())
 }
 
-/// Whether a task pairs the outcomes of several chains in the order in which they arrive.
-fn joins_by_order(definition: &Definition, find: Find<'_>) -> bool {
-    let is_chained =
-        |definition: &Definition| !predecessors(definition).is_empty() && !definition.joins_by_date();
-    if predecessors(definition).len() < 2 || definition.joins_by_date() {
-        return false;
+/// The first task of the chain of each task that has been looked up; `None` if it is not known.
+type Roots = BTreeMap<TaskId, Option<TaskId>>;
+
+/// The first tasks of the chains that `tasks` belong to. A join of several chains, or by date, begins a chain of its own.
+fn roots_of(tasks: &[TaskId], find: Find<'_>, known: &mut Roots, depth: usize) -> Option<BTreeSet<TaskId>> {
+    if depth > CHAIN_TASKS_MAX {
+        return None;
     }
-    let chains = reached(predecessors(definition).to_vec(), find, |it| {
-        if it.joins_by_date() { Vec::new() } else { predecessors(it).to_vec() }
-    });
-    chains.iter().filter(|(_, it)| !is_chained(it)).count() > 1
+    let mut roots = BTreeSet::new();
+    for id in tasks {
+        if !known.contains_key(id) {
+            // A cycle meets this entry.
+            known.insert(*id, None);
+            let earlier = find(*id)
+                .map(|it| if it.joins_by_date() { Vec::new() } else { predecessors(&it).to_vec() })?;
+            let of_earlier = roots_of(&earlier, find, known, depth + 1)?;
+            known.insert(*id, if of_earlier.len() == 1 { of_earlier.first().copied() } else { Some(*id) });
+        }
+        roots.insert(known[id]?);
+    }
+    Some(roots)
+}
+
+/// Whether a task pairs the outcomes of several chains in the order in which they arrive; `None` if that depends on an
+/// unknown task.
+pub(super) fn joins_by_order(definition: &Definition, find: Find<'_>) -> Option<bool> {
+    if predecessors(definition).len() < 2 || definition.joins_by_date() {
+        return Some(false);
+    }
+    let is_join = roots_of(predecessors(definition), find, &mut Roots::new(), 0)?.len() > 1;
+    Some(is_join)
 }
 
 /// Why no run of a task has a business date that counts.
 fn undated(definition: &Definition, find: Find<'_>) -> Option<String> {
     let name = &definition.name;
-    if joins_by_order(definition, find) {
+    if joins_by_order(definition, find) == Some(true) {
         return Some(format!(
             "`{name}` joins its tasks by order, so its runs count for no date; give it `by: date`"
         ));
@@ -70,10 +93,9 @@ fn undated(definition: &Definition, find: Find<'_>) -> Option<String> {
 
 fn is_due_twice_a_day(id: TaskId, definition: &Definition, now: Timestamp) -> bool {
     let Ok(timetable) = Timetable::with_calendars(definition, id, now, &|_| None) else { return false };
-    let clock = definition.business_clock();
     let instants = std::iter::successors(timetable.next_after(now), |at| timetable.next_after(*at));
     let mut before = None;
-    instants.take(EXAMINED_MAX).map(|at| clock.date(at)).any(|date| before.replace(date) == Some(date))
+    instants.take(EXAMINED_MAX).map(|at| timetable.date_of(at)).any(|date| before.replace(date) == Some(date))
 }
 
 /// Why these tasks cannot be joined by date.
@@ -102,6 +124,58 @@ fn obstacle(tasks: &[TaskId], find: Find<'_>, now: Timestamp) -> Option<String> 
     ))
 }
 
+/// Why a task cannot wait for the previous date of an `other` one, or else for its own.
+fn obstacle_to_previous(own: &Definition, other: Option<TaskId>, find: Find<'_>) -> Option<String> {
+    let awaited = match other {
+        Some(task) => find(task)?,
+        None if own.overlap == Overlap::Allow => own.clone(),
+        None => {
+            let reason = "a run that waits would keep its previous date from running again; set `overlap: allow`, since the \
+                          wait keeps the dates in order";
+            return Some(reason.into());
+        }
+    };
+
+    let mut all = Vec::from_iter(ancestors(predecessors(&awaited), find).into_iter().map(|(_, it)| it));
+    all.push(awaited);
+    all.iter().find_map(|it| undated(it, find)).or_else(|| {
+        let unscheduled = all.iter().find(|it| predecessors(it).is_empty() && !it.trigger.has_schedule())?;
+        Some(format!("`{}` has no schedule, so it has no previous date", unscheduled.name))
+    })
+}
+
+/// The errors of the parameters and inputs that read the result of a step that a predecessor does not have.
+pub(super) fn result_errors(definition: &Definition, find: Find<'_>) -> Vec<ValidationError> {
+    let missing_step = |source: &str| {
+        let path = steps(source)?;
+        let ["tasks", task, "result", name, ..] = Vec::from_iter(path.iter().map(String::as_str))[..] else {
+            return None;
+        };
+        let workflow = find(task.parse().ok()?)?;
+        let known = Vec::from_iter(workflow.action.steps().iter().map(|step| step.name.as_str()));
+        if known.is_empty() || known.contains(&name) {
+            return None;
+        }
+        let advice =
+            nearest(name, &known).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
+        Some(format!(
+            "the result of `{}` has one field for each step, and there is no step `{}`{advice}",
+            workflow.name,
+            shown(name)
+        ))
+    };
+
+    let parameters = definition.parameters.iter();
+    let parameters =
+        parameters.filter_map(|(name, it)| Some((format!("/parameters/{name}/from"), it.from.as_ref()?)));
+    let inputs =
+        definition.inputs.iter().map(|(target, source)| (format!("/inputs/{}", escaped(target)), source));
+    parameters
+        .chain(inputs)
+        .filter_map(|(pointer, source)| Some(ValidationError { pointer, detail: missing_step(source)? }))
+        .collect()
+}
+
 /// The errors of a task's join by date and of its waits. `id` is its own, if other tasks can know it.
 #[must_use]
 pub fn date_errors(
@@ -117,9 +191,19 @@ pub fn date_errors(
     }
 
     for step in definition.action.steps() {
+        if let Some(Wait::Previous(task, ..)) = step.wait() {
+            let detail = obstacle_to_previous(definition, task.filter(|task| Some(*task) != id), find);
+            let pointer = format!("/action/steps/{}/wait/date", step.name);
+            errors.extend(detail.map(|detail| ValidationError { pointer, detail }));
+            continue;
+        }
+
+        // A wait for an earlier date closes no cycle.
         let Some(awaited) = step.wait().and_then(|wait| wait.task()) else { continue };
         let before = reached(vec![awaited], find, |it| {
-            predecessors(it).iter().copied().chain(it.awaited_tasks()).collect()
+            let waits = it.action.steps().iter().filter_map(|step| step.wait());
+            let same_date = waits.filter(|wait| !wait.is_for_previous_date()).filter_map(Wait::task);
+            predecessors(it).iter().copied().chain(same_date).collect()
         });
         let detail = match before.iter().any(|(other, _)| Some(*other) == id) {
             true => {
@@ -133,30 +217,14 @@ pub fn date_errors(
     errors
 }
 
-/// Warns of a join by order that could be one by date, and of dates for which a task is never due.
-#[must_use]
-pub fn date_warnings(definition: &Definition, find: Find<'_>, now: Timestamp) -> Vec<String> {
-    let unscheduled = |tasks: &[TaskId]| {
-        let roots = ancestors(tasks, find).into_iter().filter(|(_, it)| predecessors(it).is_empty());
-        Vec::from_iter(roots.filter(|(_, it)| !it.trigger.has_schedule()).map(|(_, it)| it.name))
+/// Why a join of several chains is not by date unless it says so.
+pub(super) fn obstacle_to_default(join: &Definition, find: Find<'_>, now: Timestamp) -> Option<String> {
+    let Trigger::After { tasks, condition: AfterCondition::AllSucceeded } = &join.trigger else {
+        return Some("only the `condition` `all_succeeded` works by date".into());
     };
-
-    let mut warnings = Vec::new();
-    if let Trigger::After { tasks, condition: AfterCondition::AllSucceeded } = &definition.trigger
-        && joins_by_order(definition, find)
-        && unscheduled(tasks).is_empty()
-        && obstacle(tasks, find, now).is_none()
-    {
-        warnings.push(
-            "/trigger: this join pairs the outcomes of its tasks by order, so after one extra run it mixes different days; \
-             add `by: date`"
-                .to_owned(),
-        );
+    let mut roots = ancestors(tasks, find).into_iter().filter(|(_, it)| predecessors(it).is_empty());
+    match roots.find(|(_, it)| !it.trigger.has_schedule()) {
+        Some((_, unscheduled)) => Some(format!("`{}` has no schedule", unscheduled.name)),
+        None => obstacle(tasks, find, now),
     }
-    for name in unscheduled(&Vec::from_iter(definition.tasks_by_date())) {
-        warnings.push(format!(
-            "`{name}` has no schedule, so only its runs with `task run --date` count for a date"
-        ));
-    }
-    warnings
 }

@@ -16,18 +16,15 @@ macro_rules! lints {
 }
 
 lints! {
-    Calendar = "calendar";
     Deadline = "deadline";
     Hosts = "hosts";
     IgnoredFailure = "ignored-failure";
-    Join = "join";
     MissingSecret = "missing-secret";
     NoOccurrence = "no-occurrence";
     OutdatedStep = "outdated-step";
     PlainCredential = "plain-credential";
     Program = "program";
     Syntax = "syntax";
-    TimeZone = "time-zone";
     UnknownWarning = "unknown-warning";
 }
 
@@ -80,7 +77,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// The names in a line's comment such as `# escapement: ignore join, syntax`. A reason may follow the last name.
+/// The names in a line's comment such as `# escapement: ignore hosts, syntax`. A reason may follow the last name.
 #[must_use]
 pub fn silenced_in(line: &str) -> Vec<&str> {
     let mut comments = line.split('#').skip(1).filter_map(|it| it.trim_start().strip_prefix("escapement:"));

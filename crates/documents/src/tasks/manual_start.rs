@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::agent::HostSelector;
+use escapement_domain::counting::{RunKind, RunRole};
 use escapement_domain::ledger::Day;
 use escapement_domain::limits::{
     LABEL_BYTES_MAX, LABELS_MAX, MATRIX_ITEMS_MAX, PRIORITY_MAX, STARTS_PER_COMMAND_MAX,
@@ -55,6 +56,13 @@ pub struct RunRequestExtension {
     #[doc(hidden)]
     #[schema(example = "2027-01-29")]
     pub date: Option<String>,
+    /// With `date`: whether it runs although the date's occurrence is done, resolved or under way. Default: false.
+    pub again: Option<bool>,
+    /// With `date`, and required if its occurrence is still to come: `true` runs in its place, and `false` is an extra run beside it.
+    pub replace: Option<bool>,
+    /// Whether the run counts as regular, although it overrides a value or narrows its hosts. It needs the right to operate the task.
+    /// Not in a bulk start. Default: false.
+    pub regular: Option<bool>,
 }
 
 /// The body of a bulk start.
@@ -80,6 +88,8 @@ pub struct ManualStart {
     /// The business date of a single job, which the service resolves to its scheduled time.
     #[doc(hidden)]
     pub date: Option<Day>,
+    /// Whether a start with `date` takes the place of a coming occurrence, if its request says.
+    pub replaces: Option<bool>,
 }
 
 impl ManualStart {
@@ -97,20 +107,40 @@ impl ManualStart {
                 override_reason: None,
                 selectors: vec![None],
                 date: None,
+                replaces: None,
             });
         };
         read::document(body, |body, errors| {
             let mut fields = body.object(errors)?;
             let override_reason = override_reason(&mut fields, errors);
             let date = fields.read("date", errors, date);
-            let (job, selector) = read_job(parameters, Some(fields), "", errors);
+            let is_again = fields.read("again", errors, Field::boolean).unwrap_or(false);
+            let replaces = fields.read("replace", errors, Field::boolean);
+            let is_regular = fields.read("regular", errors, Field::boolean).unwrap_or(false);
+            let (mut job, selector) = read_job(parameters, Some(fields), "", errors);
+
+            job.role.is_again = is_again;
+            job.role.kind = match (is_regular, replaces) {
+                (true, _) => RunKind::Declared,
+                (false, Some(false)) => RunKind::Extra,
+                (false, _) => RunKind::Regular,
+            };
+            if is_regular && replaces == Some(false) {
+                errors
+                    .add("/regular", "a run beside the date's occurrence is extra, so it cannot be regular");
+            }
+            for (pointer, is_given) in [("/again", is_again), ("/replace", replaces.is_some())] {
+                if is_given && !body.has("date") {
+                    errors.add(pointer, "is only allowed with `date`");
+                }
+            }
             if date.is_some() && job.key.is_some() {
                 errors.add(
                     "/date",
                     "a start with `key` may join a job of another date, so it cannot have `date`",
                 );
             }
-            Some(Self { jobs: vec![job], override_reason, selectors: vec![selector], date })
+            Some(Self { jobs: vec![job], override_reason, selectors: vec![selector], date, replaces })
         })
     }
 
@@ -137,7 +167,7 @@ impl ManualStart {
                 Some(read_job(parameters, fields, &run.pointer, errors))
             });
             let (jobs, selectors) = jobs.unzip();
-            Some(Self { jobs, override_reason, selectors, date: None })
+            Some(Self { jobs, override_reason, selectors, date: None, replaces: None })
         })
     }
 
@@ -148,7 +178,11 @@ impl ManualStart {
             || self.is_narrowed()
             || self.date.is_some()
             || self.jobs.iter().any(|job| {
-                job.key.is_some() || job.delay.is_some() || job.priority.is_some() || job.headers.is_some()
+                job.role != RunRole::default()
+                    || job.key.is_some()
+                    || job.delay.is_some()
+                    || job.priority.is_some()
+                    || job.headers.is_some()
             })
     }
 

@@ -77,7 +77,8 @@ fn shorten_trigger(trigger: &mut Value) {
         .for_each(shorten_trigger);
     shorten(trigger);
     if let Some(rule) = trigger.get_mut("business_days").and_then(Value::as_object_mut) {
-        rule.retain(|name, value| !(name == "roll" && value == "skip" || name == "offset" && *value == 0));
+        // `roll: skip` stays, because a rare schedule must state it.
+        rule.retain(|name, value| !(name == "offset" && *value == 0));
     }
     if trigger["type"] == "event"
         && trigger["filter"].is_null()

@@ -58,6 +58,8 @@ pub fn errors_among_others(
     find_task: &dyn Fn(TaskId) -> Option<Definition>,
 ) -> Vec<ValidationError> {
     let mut errors = parameter_kinds::artifact_errors(definition, find_task);
+    errors.extend(super::joins::result_errors(definition, find_task));
+    errors.extend(super::dropped_occurrences::errors(definition, find_calendar));
     for (position, name) in definition.calendars.iter().enumerate() {
         let is_plain = find_calendar(name).is_some_and(|calendar| !calendar.is_enforced());
         if is_plain && Rules::of(definition).timing == Timing::Unscheduled {

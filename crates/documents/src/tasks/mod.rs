@@ -15,6 +15,7 @@ mod conditions;
 mod container;
 mod dates;
 mod definition;
+mod dropped_occurrences;
 mod enums;
 mod expression;
 mod hosts;
@@ -53,6 +54,7 @@ mod step_order;
 mod step_reads;
 mod step_references;
 mod steps;
+mod successors;
 mod task_env;
 #[cfg(test)]
 mod tests;
@@ -115,11 +117,12 @@ pub use self::without_cluster::{validate_without_cluster, warnings_without_clust
 #[doc(hidden)]
 pub use self::{
     compiler::Compiled,
-    dates::{business_calendar_pointer, unfit_calendars, zone_warning},
-    joins::{date_errors, date_warnings},
+    dates::{business_calendar_pointer, unfit_calendars},
+    joins::date_errors,
     lints::{Lint, Warning, silenced_in},
     reusable::{is_file as is_step_file, new_step_versions},
     standard_steps::{StandardStep, standard_step, standard_steps},
+    successors::{complete_successor, keep_stored_utc, loses_inherited_zone, written_predecessors, zone_of},
     warnings::named_warnings,
     without_cluster::{compile_without_cluster, errors_beside},
 };
@@ -167,6 +170,8 @@ pub struct ValidationContext<'a> {
     pub manages_cluster: bool,
     /// Whether the author may read the tenant's audit log.
     pub audits: bool,
+    /// The name in the document, by which a step can refer to its own task. The compiler sets it.
+    pub own_name: Option<&'a str>,
 }
 
 /// Why a task is being validated.

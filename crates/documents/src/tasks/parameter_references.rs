@@ -189,6 +189,9 @@ impl ReferenceScope<'_> {
             ["run", "number"] if !self.run.contains(&"number") => {
                 Err("a host that runs a task `offline` does not know the number; use `run.id`".into())
             }
+            ["run", name @ run_values::PREVIOUS_SCHEDULED_AT] if !self.run.contains(&name) => {
+                Err("a host that runs a task `offline` does not know the previous occurrence".into())
+            }
             ["run", "commit"] if !self.run.contains(&"commit") => Err("this requires `workspace.git`".into()),
             ["run", run_values::MEMBER, _] if self.unread.has(&["resources"]) => Ok(()),
             ["run", run_values::MEMBER, pool] => known(pool, &self.pools, "`resources` has no pool"),

@@ -132,7 +132,8 @@ pub(super) fn check(
     let has_commit = definition.workspace().is_some_and(|it| it.git.is_some()) || unread.has(&["workspace"]);
     let mut run = if definition.has_run_references() { run_values::NAMES.to_vec() } else { Vec::new() };
     run.retain(|name| {
-        (*name != "number" || definition.offline.is_none()) && (*name != "commit" || has_commit)
+        let needs_cluster = ["number", run_values::PREVIOUS_SCHEDULED_AT].contains(name);
+        (!needs_cluster || definition.offline.is_none()) && (*name != "commit" || has_commit)
     });
     let of_task = ReferenceScope {
         parameters: &definition.parameters,

@@ -378,7 +378,7 @@ fn step(
         exclude.and_then(|field| matrix::exclusions(&field, &matrix, errors)).unwrap_or_default();
     extension.poll = fields.read("poll", errors, waiting::read_poll);
     let mut work = match fields.take("wait") {
-        Some(wait) => waiting::read_wait(&wait, &mut fields, names, errors).map(|wait| {
+        Some(wait) => waiting::read_wait(&wait, &mut fields, context.own_name, names, errors).map(|wait| {
             extension.wait = Some(wait);
             domain::Wait::WORK
         }),

@@ -51,6 +51,7 @@ fn checked(
     let node = json::parse(text.as_bytes()).expect("JSON");
     let rules = &ProcessRules::default();
     let context = ValidationContext {
+        own_name: None,
         now: NOW,
         purpose,
         programs,
@@ -115,6 +116,7 @@ fn a_body_keeps_its_order_and_its_numbers() {
     let purpose = Purpose::Create;
     let rules = &ProcessRules::default();
     let context = ValidationContext {
+        own_name: None,
         now: NOW,
         purpose,
         programs,

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::dates::{BusinessDays, JoinKey};
+use super::dates::{BusinessDays, JoinKey, UTC};
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::expression::FILTER_KEY;
 use super::{Purpose, TaskNames, ValidationContext, dates, inputs, predecessors, trigger_values};
@@ -109,11 +109,13 @@ pub(crate) enum Trigger {
         /// The required outcome of those tasks. Default: `all_succeeded`.
         #[serde(default)]
         condition: AfterCondition,
-        /// With `date`, it runs once for each business date, when all of those tasks have succeeded for it.
+        /// With `date`, it runs once for each business date, when all of those tasks have succeeded for it. With `order`, it
+        /// pairs their outcomes as they arrive. It is required if tasks of several chains cannot be joined by date. Default: by
+        /// date for tasks of several chains.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         by: Option<JoinKey>,
-        /// The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC, or
-        /// with `by` the zone of those tasks.
+        /// The IANA time zone of the dates of its runs and of its deadline. It is required if those tasks have different
+        /// zones. Default: the zone of those tasks.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(example = "Europe/Berlin")]
         timezone: Option<String>,
@@ -211,8 +213,12 @@ impl From<domain::Trigger> for Trigger {
             domain::Trigger::After { tasks, condition } => Self::After {
                 tasks: tasks.iter().map(ToString::to_string).collect(),
                 condition: AfterCondition(condition),
-                by: dates.is_by_date.then_some(JoinKey::Date),
-                timezone: dates.timezone,
+                by: if dates.is_by_date {
+                    Some(JoinKey::Date)
+                } else {
+                    (tasks.len() > 1).then_some(JoinKey::Order)
+                },
+                timezone: dates.timezone.or_else(|| (!dates.is_by_date).then(|| UTC.into())),
             },
             domain::Trigger::Manual => Self::Manual,
             domain::Trigger::Schedules { schedules, .. } => {

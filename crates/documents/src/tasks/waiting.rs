@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
@@ -19,6 +20,8 @@ use super::{TaskNames, dates, inputs, predecessors};
 
 /// A try has several records, so faster polling would flood the log.
 const EVERY_MIN: Span = Span::seconds(1);
+/// The only value of `date`.
+const PREVIOUS: &str = "previous";
 const KINDS: &str = "a wait has exactly one of `duration`, `until`, `event` and `task`";
 
 /// What a step waits for: one of `duration`, `until`, `event` and `task`. A request may have only a duration or a time of day.
@@ -28,7 +31,7 @@ pub(crate) struct StepWait {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "10m")]
     duration: Option<String>,
-    /// The local time on the run's business date until which it waits. If that has passed, the step succeeds at once.
+    /// A local time. It waits until the first such time from the run's scheduled time on, and succeeds at once if that has passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "06:00")]
     until: Option<String>,
@@ -45,6 +48,10 @@ pub(crate) struct StepWait {
     /// The id or name of a task that must succeed for the run's business date. Its result is the step's. Responses contain the id.
     #[serde(skip_serializing_if = "Option::is_none")]
     task: Option<String>,
+    /// With `previous`, it waits for the last earlier date on which `task` was due. Without `task`, that is the step's own task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "previous")]
+    date: Option<String>,
     /// The step fails after this long. Required with `event` and `task`.
     #[serde(skip_serializing_if = "Option::is_none")]
     within: Option<String>,
@@ -78,6 +85,9 @@ impl From<&Wait> for StepWait {
             Wait::Duration(span) => Self { duration: Some(span.to_string()), ..base },
             Wait::TimeOfDay(second) => Self { until: Some(Deadline::TimeOfDay(*second).to_string()), ..base },
             Wait::Task(task, _) => Self { task: Some(task.to_string()), ..base },
+            Wait::Previous(task, ..) => {
+                Self { task: task.map(|task| task.to_string()), date: Some(PREVIOUS.into()), ..base }
+            }
             Wait::Event(event, _) => Self {
                 event: Some(event.name.clone()),
                 filter: event
@@ -128,6 +138,7 @@ fn expression(field: &Field<'_>, roots: &[&str], errors: &mut ValidationErrors) 
 pub(super) fn read_wait(
     field: &Field<'_>,
     step: &mut Fields<'_>,
+    own_name: Option<&str>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<Box<Wait>> {
@@ -152,7 +163,19 @@ pub(super) fn read_wait(
             span,
         )
     };
+    let resolve = |task: &Field<'_>, errors: &mut ValidationErrors| {
+        let found = predecessors::resolve(&task.string(errors)?, names);
+        found.map_err(|detail| errors.add(&task.pointer, detail)).ok()
+    };
     let wait = match kinds {
+        [None, None, None, task] if fields.has("date") => {
+            let date = fields.take("date").and_then(|date| date.choice(&[(PREVIOUS, ())], errors));
+            // Its own task is stored without an id, which a new task does not have yet.
+            let other = task.filter(|task| own_name.is_none() || task.node.string().as_deref() != own_name);
+            let found = other.map_or(Some(None), |task| resolve(&task, errors).map(Some));
+            let within = within(&mut fields, errors);
+            date.and(found).zip(within).map(|(task, within)| Wait::Previous(task, within, Since))
+        }
         [Some(duration), None, None, None] => span(&duration, errors).map(Wait::Duration),
         [None, Some(until), None, None] => dates::time_of_day(&until, errors).map(Wait::TimeOfDay),
         [None, None, Some(name), None] => {
@@ -160,9 +183,7 @@ pub(super) fn read_wait(
             event.zip(within(&mut fields, errors)).map(|(event, within)| Wait::Event(event, within))
         }
         [None, None, None, Some(task)] => {
-            let found = task.string(errors).map(|name| predecessors::resolve(&name, names));
-            let found =
-                found.and_then(|found| found.map_err(|detail| errors.add(&task.pointer, detail)).ok());
+            let found = resolve(&task, errors);
             found.zip(within(&mut fields, errors)).map(|(task, within)| Wait::Task(task, within))
         }
         _ => {

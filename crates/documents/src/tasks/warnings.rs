@@ -68,7 +68,7 @@ fn has_hosts(definition: &Definition, place: &str) -> bool {
 
 fn of_deadline(definition: &Definition) -> Option<String> {
     let deadline = definition.deadline.filter(|deadline| matches!(deadline, Deadline::TimeOfDay(_)))?;
-    (!definition.has_zone() && !definition.joins_by_date()).then(|| {
+    (!definition.has_zone() && super::joins::predecessors(definition).is_empty()).then(|| {
         format!(
             "/deadline: {deadline} is in UTC, because the trigger has no `timezone`, which only `cron`, `rrule` and `after` take"
         )

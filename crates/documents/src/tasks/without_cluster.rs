@@ -51,6 +51,7 @@ pub(super) fn waive_later_refusals(
 
 fn compile_at(task: Node<'_>, pointer: &str, names: &TaskNames, now: Timestamp) -> Compiled {
     let context = ValidationContext {
+        own_name: None,
         now,
         purpose: Purpose::CreateUnderKey,
         programs: &ProgramsOffered::ByHosts,

@@ -93,9 +93,16 @@ pub fn rename_task_of_step(step: &mut Value, rename: &dyn Fn(&str) -> Option<Str
     }
 }
 
-/// Writes out each `call: NAME`.
+/// Writes out each `call: NAME`, and leaves the task's own name out of a wait for its previous date, as the cluster does.
 pub fn expand_calls(task: &mut Value) {
+    let own_name = task["name"].clone();
     change_steps(task, &|step| {
+        if step["wait"]["date"] == "previous"
+            && step["wait"]["task"] == own_name
+            && let Some(wait) = step["wait"].as_object_mut()
+        {
+            wait.remove("task");
+        }
         if let Some(call) = step.get_mut("call").filter(|call| call.is_string()) {
             *call = json!({ "task": call.take() });
         }

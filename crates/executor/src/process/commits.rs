@@ -1,9 +1,10 @@
-//! Returns the refs of a checkout to what they were before a step's first attempt, when the step is repeated.
+//! Returns the refs and the tracked files of a checkout to what they were before a step's first attempt, when it is repeated.
 //!
 //! Otherwise, `git checkout -b` would fail in every further attempt, and `git commit || exit 0; git push` would succeed
-//! after a rejected push, without pushing. The refs are read from their files, so git runs only if there is something to undo.
+//! after a rejected push, without pushing. A script that appends to a file would push its line twice.
 //!
-//! Invariants: files are never changed. Commits that the remote has stay, and so do refs that another step may have moved.
+//! Invariants: untracked files are never changed. Commits that the remote has stay, and so do refs and files that another step
+//! may have changed.
 //! A step whose commits were undone succeeds only if it commits again.
 
 use std::collections::BTreeMap;
@@ -28,6 +29,10 @@ const FILE_BYTES_MAX: u64 = 8 << 20;
 const LOOSE_REFS_MAX: usize = 10_000;
 /// Has a line with the name of its mark for each attempt during which a ref moved.
 const MOVES: &str = "moves";
+/// Has a line for each attempt: the name of its mark, and the tracked files that it found.
+const ATTEMPTS: &str = "attempts";
+/// Stands for those files if the attempt could not save them, or another step was running.
+const UNKNOWN: &str = "-";
 
 /// The branches and tags of a checkout.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -89,6 +94,15 @@ struct Mark {
     /// The lines that [`MOVES`] had then.
     moves: usize,
     has_undone: bool,
+    /// The index and the tracked files at that time, if they could be saved.
+    #[serde(default)]
+    trees: Option<String>,
+    /// The lines that [`ATTEMPTS`] had before the step's latest attempt.
+    #[serde(default)]
+    attempts: Option<usize>,
+    /// Whether another step may have changed the tracked files since they were saved.
+    #[serde(default)]
+    is_mixed: bool,
 }
 
 /// The refs of one step or matrix item.
@@ -118,22 +132,26 @@ impl<'a> StepCommits<'a> {
             refs: attempt_start.clone(),
             moves: moves(files).lines().count(),
             has_undone: false,
+            trees: None,
+            attempts: None,
+            is_mixed: false,
         });
         Self { job, files, remedy: &run.remedy, name, mark, attempt_start }
     }
 
     /// Prepares the checkout for an attempt. `is_alone` says that no other step is running in it.
     pub(super) async fn begin(&mut self, is_alone: bool) -> Result<(), AttemptEnd> {
-        let first = self.mark.refs.clone();
-        let Some(base) = first.commit().filter(|_| first != self.attempt_start) else {
-            return self.write_mark();
-        };
-
         // Git runs commands from the checkout's configuration, which must not let a container or a listed program reach the host.
         let action = &self.job.order.action;
         let is_host_script = matches!(action, Action::Process(_)) && action.script().is_some();
+        let has_changed_files = self.compare_files(is_host_script, is_alone).await?;
+
+        let first = self.mark.refs.clone();
+        let has_moved = first != self.attempt_start;
+        let Some(base) = first.commit().filter(|_| has_moved || has_changed_files) else { return Ok(()) };
+
         let has_other_moves = moves(self.files).lines().skip(self.mark.moves).any(|name| name != self.name);
-        if !is_host_script || !is_alone || has_other_moves {
+        if has_moved && (!is_host_script || !is_alone || has_other_moves) {
             self.job.transcript.system(format!(
                 "warning: the workspace keeps the commits, branches and tags that were made since this step's first attempt, \
                  and they may not be pushed. {}",
@@ -143,11 +161,61 @@ impl<'a> StepCommits<'a> {
         }
 
         let checkout = Checkout::new(self.job, self.files);
-        if self.attempt_start.commit().is_some() {
+        if has_moved && self.attempt_start.commit().is_some() {
             self.undo_commits(&checkout, base).await?;
         }
-        self.restore_refs(&checkout, &first).await?;
-        self.attempt_start = Refs::of(self.files);
+        if has_moved {
+            self.restore_refs(&checkout, &first).await?;
+            self.attempt_start = Refs::of(self.files);
+        }
+        self.restore_files(&checkout, base).await
+    }
+
+    /// Records the start of an attempt, and returns whether the tracked files differ from those before the first.
+    async fn compare_files(&mut self, may_run_git: bool, is_alone: bool) -> Result<bool, AttemptEnd> {
+        // This is read first, because a parallel step may begin while git runs.
+        let attempts = fs::read_to_string(self.path(ATTEMPTS)).unwrap_or_default();
+        let mut trees = None;
+        if may_run_git && self.mark.refs.commit().is_some() {
+            trees = Checkout::new(self.job, self.files).save_files(&self.name).await?;
+        }
+        let found = if is_alone { trees.as_deref().unwrap_or(UNKNOWN) } else { UNKNOWN };
+        self.append(ATTEMPTS, &format!("{} {found}", self.name))?;
+
+        match self.mark.attempts {
+            // The mark of an older release has no files from before the commits that it undoes.
+            None if self.mark.refs != self.attempt_start => {}
+            None => self.mark.trees.clone_from(&trees),
+            // Other steps have changed nothing if each of them found what is here now.
+            Some(known) => {
+                let mut since = attempts.lines().skip(known).filter_map(|line| line.split_once(' '));
+                self.mark.is_mixed |=
+                    since.any(|(name, theirs)| name != self.name && (theirs == UNKNOWN || theirs != found));
+            }
+        }
+        let has_changed = self.mark.trees.is_some() && self.mark.trees != trees;
+        self.mark.is_mixed = !is_alone || self.mark.is_mixed && has_changed;
+        self.mark.attempts = Some(attempts.lines().count());
+        self.write_mark()?;
+        Ok(has_changed)
+    }
+
+    async fn restore_files(&self, checkout: &Checkout<'_>, base: &str) -> Result<(), AttemptEnd> {
+        let Some(trees) = &self.mark.trees else { return Ok(()) };
+        if !self.mark.is_mixed && checkout.restore_files(base, trees).await? {
+            self.job
+                .transcript
+                .system("returned the tracked files to their state before this step's first attempt");
+            return Ok(());
+        }
+
+        let problem = "the tracked files keep the changes of this step's earlier attempts, because those cannot be \
+                       told from the changes of other steps or of pulled commits";
+        // This attempt would commit its changes on top of those, and push both.
+        if self.mark.has_undone {
+            return Err(self.job.fail(FailureClass::Inputs, format!("{problem}. {}", self.remedy)));
+        }
+        self.job.transcript.system(format!("warning: {problem}"));
         Ok(())
     }
 
@@ -169,9 +237,7 @@ impl<'a> StepCommits<'a> {
         checkout
             .git(&["reset", "--quiet", "--mixed", "--intent-to-add", &format!("HEAD~{own}"), "--"])
             .await?;
-        self.job.transcript.system(format!(
-            "undid the unpushed commits of an earlier attempt ({own}), and kept their files"
-        ));
+        self.job.transcript.system(format!("undid the unpushed commits of an earlier attempt ({own})"));
         Ok(())
     }
 
@@ -205,9 +271,7 @@ impl<'a> StepCommits<'a> {
     pub(super) fn end(&self, has_succeeded: bool) -> Result<(), AttemptEnd> {
         let now = Refs::of(self.files);
         if now != self.attempt_start {
-            let moves = File::options().create(true).append(true).open(self.path(MOVES));
-            let written = moves.and_then(|mut file| file.write_all(format!("{}\n", self.name).as_bytes()));
-            written.map_err(|error| self.job.unwritten(&error))?;
+            self.append(MOVES, &self.name)?;
         }
         if !has_succeeded {
             return Ok(());
@@ -228,6 +292,12 @@ impl<'a> StepCommits<'a> {
         // The next step reports a directory that is gone.
         let _ = fs::remove_file(self.path(&self.name));
         Ok(())
+    }
+
+    fn append(&self, name: &str, line: &str) -> Result<(), AttemptEnd> {
+        let file = File::options().create(true).append(true).open(self.path(name));
+        let written = file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
+        written.map_err(|error| self.job.unwritten(&error))
     }
 
     fn write_mark(&self) -> Result<(), AttemptEnd> {

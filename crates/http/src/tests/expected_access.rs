@@ -129,7 +129,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     ),
     (Bearer, CHANGE, AnyLabel, "delete_task_by_name"),
     (Bearer, CHANGE, LabelOfTask, "update_task roll_back_task delete_task"),
-    (Bearer, OPERATE, NoReach, "cancel_run retry_run acknowledge_problem acknowledge_incident"),
+    (Bearer, OPERATE, NoReach, "cancel_run retry_run skip_step acknowledge_problem acknowledge_incident"),
     (
         Bearer,
         OPERATE,

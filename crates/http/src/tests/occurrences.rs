@@ -128,7 +128,7 @@ async fn a_backfill_runs_each_past_occurrence_within_its_concurrency() {
     let body = json!({ "from": ago(5), "to": ago(1), "concurrency": 2 });
     let started = api.post(&format!("{path}/backfill"), &body).await.expect(200);
     let expected = json!({ "id": started["id"], "task_id": task["id"], "from": ago(5), "to": ago(1), "total": 5,
-                           "concurrency": 2, "started_at": NOW.to_string(), "open": 2, "left": 3 });
+                           "concurrency": 2, "started_at": NOW.to_string(), "open": 2, "left": 3, "extra": false });
     assert_eq!(started, expected);
     let list = api.get(&format!("{path}/backfills")).await.expect(200);
     assert_eq!(list, json!({ "items": [expected], "next_cursor": null }));

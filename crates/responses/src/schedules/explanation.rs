@@ -40,6 +40,9 @@ pub struct Explanation {
     pub schedule: String,
     /// The task's IANA time zone.
     pub timezone: String,
+    /// When its business dates begin. Absent in the response of an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub business_day: Option<BusinessDay>,
     /// `active`, `paused`, `finished` or `deleted`.
     pub state: String,
     /// The next fires, if nothing changes. A manual skip or move is mentioned in `note`.
@@ -49,6 +52,15 @@ pub struct Explanation {
     /// The explanation of the time given in `at`.
     #[schema(required = true)]
     pub instant: Option<Instant>,
+}
+
+/// When the business dates of a task begin.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct BusinessDay {
+    /// Their IANA time zone. A task that runs after others has that of its predecessors.
+    pub timezone: String,
+    /// The seconds from local midnight to the beginning of a date.
+    pub starts_at_second: u32,
 }
 
 /// A reason for waiting.
@@ -124,6 +136,10 @@ impl Explanation {
             task_id: task.to_string(),
             schedule: explanation.schedule,
             timezone: explanation.clock.name().into(),
+            business_day: Some(BusinessDay {
+                timezone: explanation.business_clock.local_clock().name().into(),
+                starts_at_second: explanation.business_clock.day_starts_at(),
+            }),
             state: explanation.state.map_or("deleted", escapement_service::TaskState::word).into(),
             next: explanation.next.into_iter().map(Occurrence::from).collect(),
             waits_for: explanation.waits_for.into_iter().map(Wait::from).collect(),

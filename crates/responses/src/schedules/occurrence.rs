@@ -57,6 +57,23 @@ pub struct Backfill {
     pub open: u32,
     /// The number of occurrences not yet started.
     pub left: u32,
+    /// Whether its runs are extra, because they override a value. They then make up for nothing.
+    #[serde(default)]
+    pub extra: bool,
+    /// The occurrences of the range that it does not run. Only the response that starts it has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<LeftOutOccurrence>,
+}
+
+/// An occurrence that a backfill does not run.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LeftOutOccurrence {
+    /// Its scheduled time.
+    pub scheduled_at: String,
+    /// Its business date.
+    pub date: String,
+    /// `done`, `resolved`, `under_way`, `coming` if its schedule will still run it, or `unknown` if its history is gone.
+    pub reason: String,
 }
 
 impl OccurrenceOutcome {
@@ -93,6 +110,12 @@ impl From<BackfillView> for Backfill {
             started_at: view.started_at.to_string(),
             open: view.open,
             left: view.left,
+            extra: view.is_extra,
+            left_out: Vec::from_iter(view.left_out.iter().map(|it| LeftOutOccurrence {
+                scheduled_at: it.at.to_string(),
+                date: it.date.to_string(),
+                reason: it.closure.name().into(),
+            })),
         }
     }
 }

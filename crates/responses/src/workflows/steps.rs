@@ -117,6 +117,7 @@ impl Run {
 
 fn step_of(workflow: &WorkflowView, step: &WorkflowStep, cursor: impl Fn(&str, u32) -> String) -> Step {
     let row = step.row.as_deref();
+    let skip = workflow.row.workflow.as_ref().and_then(|rounds| rounds.skip_of(step.position));
     let matrix = (step.total.is_some() || !step.items.is_empty()).then(|| {
         let List { items, next_cursor } =
             items_of(step, None, 0, ITEMS_IN_RUN, |next| cursor(&step.name, next));
@@ -135,13 +136,13 @@ fn step_of(workflow: &WorkflowView, step: &WorkflowStep, cursor: impl Fn(&str, u
         name: Some(step.name.to_string()),
         needs: step.needs.iter().map(ToString::to_string).collect(),
         matrix,
-        error: row.and_then(|row| Some(row.error.as_ref()?.to_string())),
+        error: if skip.is_some() { None } else { row.and_then(|row| Some(row.error.as_ref()?.to_string())) },
         task_id: workflow.row.task.to_string(),
         task_name: workflow.task_name.as_ref().map(|task| format!("{task}/{}", step.name)),
         execution_id: row.map(|row| row.id.to_string()),
         called_execution_id: row.and_then(ExecutionRow::callee).map(|callee| callee.to_string()),
         status: step.status.map(|status| Status::from(status).into()),
-        reason: row.and_then(|row| Some(row.reason.as_ref()?.explanation().into_owned())),
+        reason: skip.or_else(|| Some(row?.reason.as_ref()?.explanation().into_owned())),
         started_at: step.rows().filter_map(|row| row.fired_at).min().map(|instant| instant.to_string()),
         finished_at: finished.map(|instant| instant.to_string()),
         after: Vec::new(),

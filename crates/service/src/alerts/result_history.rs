@@ -78,7 +78,7 @@ impl Replay {
 }
 
 impl<'a> AlertService<'a> {
-    /// The samples of a run: its own, or those of the watched step. A success has at least one.
+    /// The samples of a run: its own, or those of the watched step. A success has at least one, unless its task ignores it.
     #[boxed('a)]
     pub(super) async fn samples_of_run(
         self,
@@ -86,6 +86,9 @@ impl<'a> AlertService<'a> {
         run: &ExecutionRow,
     ) -> Result<Vec<Sample>, ServiceError> {
         let mut samples = Vec::new();
+        if self.task_service().ignores_run(run) {
+            return Ok(samples);
+        }
         if run.workflow.is_some() && !rule.is_duration {
             for row in self.workflow_service().read_step_rows(run.tenant, run.id).await? {
                 if row.status == Status::Succeeded && rule.watches_step(&row) {
@@ -121,6 +124,7 @@ impl<'a> AlertService<'a> {
         let query = ExecutionQuery { task: Some(task), status, before, ..ExecutionQuery::newest(count) };
         let mut runs = self.execution_service().latest_executions(caller, query, count).await?;
         runs.retain(|run| run.workflow.is_some() || run.status == Status::Succeeded);
+        runs.retain(|run| !self.task_service().ignores_run(run));
         runs.truncate(BASELINE_RESULTS);
 
         let mut by_item = SamplesByItem::new();

@@ -279,7 +279,9 @@ impl RuleCheck<'_> {
                 continue;
             };
             let sample = if execution.is_step() {
-                rule.watches_step(&row).then(|| rule.sample(&row))
+                let is_watched = rule.watches_step(&row)
+                    && !self.service.task_service().ignores_run_with_id(self.tenant, row.run());
+                is_watched.then(|| rule.sample(&row))
             } else {
                 // Its steps were evaluated when they ended, which may be long before the run ends.
                 self.service.samples_of_run(rule, &row).await?.pop().filter(|it| it.execution == *execution)

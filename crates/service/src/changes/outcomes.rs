@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use escapement_domain::change::Subject;
 use escapement_domain::command::Change as OccurrenceChange;
+use escapement_domain::counting::RunRole;
 use escapement_domain::event::{Event, PauseCause};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{TaskId, TenantId};
@@ -37,12 +38,12 @@ pub(super) struct Present {
 impl Present {
     pub(super) fn of(replica: &Replica, tenant: TenantId, id: TaskId) -> Self {
         let Some(task) = replica.task(tenant, id) else { return Self::default() };
-        let pending = replica.backfills_of(id).flat_map(|(_, backfill)| &backfill.left);
+        let pending = replica.work_under_way(task).into_iter().map(|(at, _)| at);
         let lent = replica.loan_of(task).and_then(|(_, loan)| loan.pending.iter().map(|it| it.at).min());
         Self {
             head: Some(task.stream),
             is_paused: task.paused.is_some(),
-            claimed: pending.chain(task.activity.overrides.keys()).copied().collect(),
+            claimed: pending.chain(task.activity.overrides.keys().copied()).collect(),
             unsettled_from: task.next.into_iter().chain(lent).min(),
         }
     }
@@ -78,6 +79,8 @@ impl Outcomes {
 
     fn read_occurrence(&mut self, record: &Record) {
         match &record.event {
+            Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. }
+                if !RunRole::of(binding.as_deref()).is_regular() => {}
             Event::TaskScheduled { occurrence, scheduled_at, .. }
             | Event::TaskSkipped { occurrence, scheduled_at, .. } => match occurrence {
                 Occurrence::Moved(at) => _ = self.settled.insert(*at),

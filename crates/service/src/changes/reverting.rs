@@ -32,6 +32,7 @@ use crate::error::ServiceError;
 use crate::limits::pools::PoolDefinition;
 use crate::tasks::Occasion;
 use crate::tasks::apply_order::ordered;
+use crate::tasks::successors::{EarlierTasks, OtherTasks};
 
 impl<'a> ChangeService<'a> {
     /// Returns warnings about what that breaks.
@@ -245,9 +246,11 @@ impl<'a> ChangeService<'a> {
         let Some(wanted) = wanted else { return Ok(TaskChangeRequest::Delete { task: id, version }) };
         let text = definition_json(&wanted.definition.open_definition()?).to_string();
         let node = json::parse(text.as_bytes()).map_err(|error| ServiceError::internal(error.to_string()))?;
+        // A printed definition inherits nothing, so it needs none of the other reversals.
+        let others = OtherTasks { names, earlier: &EarlierTasks::new() };
         let definition: Definition = self
             .task_service()
-            .check_replacement_among(caller, &task, node, place, names, Occasion::Restore)
+            .check_replacement_among(caller, &task, node, place, others, Occasion::Restore)
             .await?
             .definition;
         if lineage.is_some() {

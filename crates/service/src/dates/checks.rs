@@ -36,7 +36,7 @@ impl DateService<'_> {
         if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
     }
 
-    pub(crate) fn planned_definition(
+    fn planned_definition(
         self,
         caller: &Caller,
         planned: &PlannedTasks<'_>,

@@ -59,7 +59,7 @@ impl<'a> DateService<'a> {
             }
             caller.may_start(Way::Manual, &dependent)?;
             let definition = dependent.definition.open_definition()?;
-            if reads_result(&definition, task) {
+            if reads_result(dependent.id, &definition, task) {
                 return refused(format!(
                     "`{}` reads the result of this task, and there is none; retry or backfill the occurrence instead",
                     definition.name

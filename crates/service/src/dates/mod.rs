@@ -2,6 +2,7 @@
 
 mod checks;
 mod continuing;
+mod passing;
 mod recalling;
 mod reruns;
 mod values;
@@ -15,6 +16,7 @@ use escapement_domain::workflow::{Axis, Plan};
 use escapement_formats::json::ValidationError;
 
 pub(crate) use self::checks::{PlannedTasks, planned_tasks};
+pub use self::passing::pass_waits_while_leading;
 pub use self::recalling::recall_while_leading;
 pub use self::reruns::{ListedRerun, RerunRequest};
 use crate::error::ServiceError;
@@ -31,8 +33,8 @@ fn invalid(pointer: &str, detail: String) -> ServiceError {
     ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
 }
 
-/// Whether a join or a wait reads the result of a task.
-fn reads_result(definition: &Definition, task: TaskId) -> bool {
+/// Whether a join or a wait of the task `own` reads the result of a task.
+fn reads_result(own: TaskId, definition: &Definition, task: TaskId) -> bool {
     let result = format!("/tasks/{task}/result");
     let steps = definition.action.steps();
     let axes = steps.iter().flat_map(|step| step.matrix.values());
@@ -40,8 +42,9 @@ fn reads_result(definition: &Definition, task: TaskId) -> bool {
         .chain(definition.parameters.values().filter_map(|parameter| parameter.from.as_ref()))
         .chain(steps.iter().flat_map(|step| step.condition.keys()))
         .chain(axes.filter_map(|axis| if let Axis::From(pointer) = axis { Some(pointer) } else { None }));
-    let is_awaited =
-        |step: &escapement_domain::workflow::Step| step.wait().and_then(|wait| wait.task()) == Some(task);
+    let is_awaited = |step: &escapement_domain::workflow::Step| {
+        step.wait().and_then(|wait| wait.awaited_task(own)) == Some(task)
+    };
 
     pointers.any(|pointer| pointer.starts_with(&result) || result.starts_with(pointer))
         || Plan::of(definition).steps.iter().any(|planned| planned.is_read && is_awaited(&planned.step))

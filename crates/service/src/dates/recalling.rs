@@ -12,6 +12,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::ledger::Day;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
+use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::StepOutcome;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Span;
@@ -57,19 +58,22 @@ impl<'a> DateService<'a> {
         is_done
     }
 
-    async fn recall(self, tenant: TenantId, task: TaskId) -> Result<(), ServiceError> {
-        let Some(name) = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()) else {
-            return Ok(());
-        };
+    /// The caller of the leader's requests about a task's history; `None` if the tenant is gone.
+    pub(super) fn history_caller(self, tenant: TenantId, task: TaskId) -> Option<Caller> {
+        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned())?;
         let principal =
             Principal { subject: SUBJECT.into(), tenant: name.to_string(), roles: Vec::new(), limits: None };
         let correlation_id = task.to_string().into();
-        let caller = Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local };
+        Some(Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local })
+    }
+
+    async fn recall(self, tenant: TenantId, task: TaskId) -> Result<(), ServiceError> {
+        let Some(caller) = self.history_caller(tenant, task) else { return Ok(()) };
 
         self.await_history(Consistency::Linearizable).await?;
         let reader = caller.clone();
-        let successes =
-            self.offload(&name, move |service| service.date_service().successes(&reader, tenant, task));
+        let successes = self
+            .offload(caller.tenant(), move |service| service.date_service().successes(&reader, tenant, task));
         let request = DateRequest::Recall(task, successes.await?.into_iter().collect());
         self.execute_with_key(&caller, None, Intent::Shared(request.into())).await.map(drop)
     }
@@ -97,12 +101,18 @@ impl<'a> DateService<'a> {
                 } else {
                     Some(row.clone())
                 };
-                let Some(first) = first.filter(|first| first.occurrence.counts_for_date()) else { continue };
-                let date = self
-                    .deps
-                    .machine
-                    .read(|replica| replica.date_of(tenant, task, first.occurrence, first.scheduled_at));
-                let Some(date) = date else { continue };
+                let Some(first) = first.filter(|first| first.role().counts_for_date(first.occurrence)) else {
+                    continue;
+                };
+                let by_clock =
+                    |replica: &Replica| replica.date_of(tenant, task, first.occurrence, first.scheduled_at);
+                let recorded = first.role().dates.map(|dates| dates.business);
+                let listed = || {
+                    self.ledger_service()
+                        .read(caller.tenant(), |it| Some(it.entry(task, row.scheduled_at)?.day))
+                };
+                let date = if recorded.is_some() { recorded } else { listed()?.flatten() };
+                let Some(date) = date.or_else(|| self.deps.machine.read(by_clock)) else { continue };
                 let known = latest.entry(date).or_insert_with(|| row.clone());
                 if known.finished_at < row.finished_at {
                     *known = row;
@@ -115,14 +125,15 @@ impl<'a> DateService<'a> {
         }
 
         let mut bytes = 0;
-        let fitting = latest.into_iter().rev().take(RECALLED_MAX).take_while(|(_, row)| {
-            bytes += row.result.as_ref().map_or(0, Sealed::size);
-            bytes <= RESULTS_BYTES_MAX
-        });
-        Ok(fitting
-            .map(|(date, row)| {
-                (date, StepOutcome { execution: row.id, status: row.status, result: row.result.clone() })
-            })
-            .collect())
+        let mut fitting = BTreeMap::new();
+        for (date, row) in latest.into_iter().rev().take(RECALLED_MAX) {
+            let result = self.workflow_service().result_for_dependents(&row)?;
+            bytes += result.as_ref().map_or(0, Sealed::size);
+            if bytes > RESULTS_BYTES_MAX {
+                break;
+            }
+            fitting.insert(date, StepOutcome { execution: row.id, status: row.status, result });
+        }
+        Ok(fitting)
     }
 }

@@ -8,18 +8,19 @@ use escapement_domain::by_date::{
     DateRequest, KEPT_DAYS, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
 };
 use escapement_domain::capability::Capability;
+use escapement_domain::counting::RunRole;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::json::Json;
 use escapement_domain::ledger::Day;
 use escapement_domain::response::Rejection;
-use escapement_domain::start::{NewJob, Way};
+use escapement_domain::start::Way;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::Span;
 
 use super::{DateService, invalid, reads_result};
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::executions::retry_dates::refuse_foreign_secret;
+use crate::tasks::dated_start::sealed_values;
 
 /// How often a rerun is submitted while a success is about to get its date.
 const TRIES_MAX: usize = 10;
@@ -98,7 +99,7 @@ impl<'a> DateService<'a> {
                     format!("`{name}` is paused, so its chain would skip it; resume it first"),
                 ));
             }
-            let start = self.start_of(caller, &task, date).await?;
+            let start = self.start_of(caller, &task, date, entry.is_chained)?;
             listed.push(ListedRerun { name, entry, parameters: start.parameters.clone() });
             starts.push(start);
         }
@@ -126,7 +127,7 @@ impl<'a> DateService<'a> {
         let lost = if request.is_downstream {
             "the tasks that have used it are no longer known; rerun them one by one"
         } else if definition.joins_by_date()
-            && definition.tasks_by_date().any(|it| reads_result(&definition, it))
+            && definition.tasks_by_date().any(|it| reads_result(task.id, &definition, it))
         {
             "the results that this task reads are no longer known"
         } else {
@@ -135,19 +136,51 @@ impl<'a> DateService<'a> {
         Err(invalid("/date", format!("is more than {KEPT_DAYS} days ago, so {lost}")))
     }
 
-    async fn start_of(self, caller: &Caller, task: &Task, date: Day) -> Result<RerunStart, ServiceError> {
+    fn start_of(
+        self,
+        caller: &Caller,
+        task: &Task,
+        date: Day,
+        is_chained: bool,
+    ) -> Result<RerunStart, ServiceError> {
         let definition = task.definition.open_definition()?;
-        let clock = self.deps.machine.read(|replica| replica.dating_clock(task.tenant, &definition));
-        let (first, end) = (clock.first_instant(date), clock.first_instant(Day(date.0 + 1)));
-        let day = (first, end.minus(Span(1)));
-        if let Some((scheduled_at, values)) = self.given_values(task, first, end)? {
-            let parameters = Some(Sealed::in_clear(Json::Object(values).to_string().into_bytes()));
-            return Ok(RerunStart { task: task.id, day, scheduled_at, parameters });
+        let work = self.task_service().date_of_task(caller, task, &definition, date)?;
+        let mut start = RerunStart {
+            task: task.id,
+            day: work.span,
+            scheduled_at: work.at,
+            parameters: sealed_values(work.values.clone()),
+            hosts: None,
+            role: RunRole { dates: Some(work.dates), is_again: true, ..RunRole::default() },
+        };
+
+        // The others get their values from their predecessors.
+        let has_own_start = !is_chained && !definition.joins_by_date();
+        if has_own_start && work.at > self.now() {
+            let detail = format!(
+                "`{}` is still to run for this date, at {}; `task run --date {date} --replace` runs it now",
+                definition.name, work.at
+            );
+            return Err(invalid("/date", detail));
+        }
+        if has_own_start && let Some(latest) = self.latest_run(caller, task, &definition, &work)? {
+            refuse_foreign_secret(caller, &latest)?;
+            start.scheduled_at = latest.scheduled_at;
+            start.parameters =
+                sealed_values(self.given_values(task, &definition, &latest)?).or(start.parameters);
+            start.hosts.clone_from(&latest.options().hosts);
+            start.role.kind = latest.role().kind;
         }
 
-        let scheduled_at = self.task_service().time_for_date(caller, task, &NewJob::default(), date).await?;
-        let positions = definition.schedules_at(task.id, task.created_at, &[scheduled_at]);
-        let parameters = positions.first().and_then(|position| definition.values_of_trigger(*position));
-        Ok(RerunStart { task: task.id, day, scheduled_at, parameters })
+        if !self.deps.machine.supports(Capability::RunRoles) {
+            if start.hosts.is_some() {
+                return Err(invalid(
+                    "/date",
+                    "its run was narrowed to some hosts, which a rerun keeps only from format 26 on".into(),
+                ));
+            }
+            start.role = RunRole::default();
+        }
+        Ok(start)
     }
 }

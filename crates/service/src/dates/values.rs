@@ -1,23 +1,27 @@
 //! The values of parameters when a date runs again.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use escapement_domain::counting::Values;
+use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::json::Json;
+use escapement_domain::ledger::Outcome;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameter_kinds::keeping_execution;
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::Span;
 
 use super::{DateService, invalid};
+use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::executions::parameter_files::artifact_from;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
+use crate::tasks::dated_start::DateOfTask;
 
 /// The executions of one date among which a task's latest run is searched.
 const EXAMINED_MAX: usize = 1_000;
-
-type Values = BTreeMap<String, Json>;
 
 fn values_of(row: &ExecutionRow) -> Values {
     by_name(row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()))
@@ -37,48 +41,97 @@ pub(super) fn outdated_parameter(row: &ExecutionRow, definition: &Definition, ca
 }
 
 impl DateService<'_> {
-    /// The scheduled time of a task's latest run between two instants, and its values that came neither from a default nor from a
-    /// cause. `None` if there are no such values.
+    /// A task's latest regular run for a date, unless it has had none or that no longer matters.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if the values or the hosts that the date had are gone, or it has had only extra runs.
+    pub(super) fn latest_run(
+        self,
+        caller: &Caller,
+        task: &Task,
+        definition: &Definition,
+        work: &DateOfTask,
+    ) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
+        let date = work.dates.business;
+        let query = ExecutionQuery {
+            task: Some(task.id),
+            from: Some(work.span.0),
+            to: Some(work.span.1.plus(Span(1))),
+            ..ExecutionQuery::newest(EXAMINED_MAX)
+        };
+        let mut rows = self.deps.read_models.executions(task.tenant, &query)?.items;
+
+        // The ledger and the state remember a run for longer than its row is kept. A moved one lies outside its date.
+        let verdicts = self.ledger_service().verdicts(caller.tenant(), task.id, date..=date)?;
+        let outcome =
+            self.deps.machine.read(|it| Some(it.outcome_for_date(task.tenant, task.id, date)?.clone()));
+        let listed = verdicts.entries.iter().filter(|entry| !matches!(entry.outcome, Outcome::Withheld(_)));
+        let known = listed.filter_map(|entry| entry.execution(task.id)).next_back();
+        let known = known.or(outcome.filter(|it| it.status == Status::Succeeded).map(|it| it.execution));
+        rows.extend(known.map(|id| self.deps.read_models.execution(task.tenant, id)).transpose()?.flatten());
+
+        rows.retain(|row| row.role().dates.is_none_or(|dates| dates.business == date));
+        let is_regular =
+            |row: &&Arc<ExecutionRow>| row.role().occurrence_time(row.occurrence, row.scheduled_at).is_some();
+        if let Some(latest) = rows.iter().filter(is_regular).max_by_key(|row| row.fired_at) {
+            return Ok(Some(latest.clone()));
+        }
+
+        let name = &definition.name;
+        let takes_values =
+            definition.parameters.values().any(|it| it.from.is_none() || it.previous_pointer().is_some());
+        let fire = ExecutionId::of(task.id, Occurrence::Scheduled(work.at), work.at);
+        if known.is_some_and(|id| takes_values || definition.hosts.is_some() && id != fire) {
+            let detail = format!(
+                "the run of `{name}` for this date is no longer kept, so its values and hosts are unknown; give them to \
+                 `task run --date {date} --again`"
+            );
+            return Err(invalid("/date", detail));
+        }
+        match rows.iter().find(|row| known.is_none() && matches!(row.occurrence, Occurrence::Backfill { .. }))
+        {
+            Some(extra) => Err(invalid(
+                "/date",
+                format!(
+                    "`{name}` has had only an extra run for this date; `task run --date {date}` does the regular work, and with \
+                     `--like {}` it repeats that run",
+                    extra.id
+                ),
+            )),
+            None => Ok(None),
+        }
+    }
+
+    /// The values of a run that came neither from a default nor from a predecessor.
     pub(super) fn given_values(
         self,
         task: &Task,
-        from: Timestamp,
-        to: Timestamp,
-    ) -> Result<Option<(Timestamp, Values)>, ServiceError> {
-        let query = ExecutionQuery {
-            task: Some(task.id),
-            from: Some(from),
-            to: Some(to),
-            ..ExecutionQuery::newest(EXAMINED_MAX)
-        };
-        let rows = self.deps.read_models.executions(task.tenant, &query)?.items;
-        let runs =
-            rows.iter().filter(|row| row.occurrence.counts_for_date() && row.occurrence.date().is_none());
-        let Some(latest) = runs.max_by_key(|row| row.fired_at) else { return Ok(None) };
-
-        let current = task.definition.open_definition()?;
-        let stored = self.task_service().stored_version(
-            task.tenant,
-            task.id,
-            Some(task.stream),
-            latest.task_version,
-        )?;
-        let former = stored.as_ref().map_or(&current, |stored| &stored.definition);
-        let mut values = values_of(latest);
+        current: &Definition,
+        run: &ExecutionRow,
+    ) -> Result<Values, ServiceError> {
+        if run.lacks_parameters() {
+            return Err(invalid(
+                "/date",
+                format!("this node has lost the values of execution {}; try another node", run.id),
+            ));
+        }
+        let stored =
+            self.task_service().stored_version(task.tenant, task.id, Some(task.stream), run.task_version)?;
+        let former = stored.as_ref().map_or(current, |stored| &stored.definition);
+        let mut values = values_of(run);
         values.retain(|name, value| {
-            former
-                .parameters
-                .get(name)
-                .is_none_or(|it| it.from.is_none() && !it.is_default(&value.to_string()))
+            former.parameters.get(name).is_none_or(|it| {
+                it.previous_pointer().is_some() || it.from.is_none() && !it.is_default(&value.to_string())
+            })
         });
 
         if let Some(lost) = values.keys().find(|name| !current.parameters.contains_key(*name)) {
             let detail = format!(
-                "`{}` ran for this date with the parameter `{lost}`, which it no longer has; first start it with `task run --date`",
+                "`{}` ran for this date with the parameter `{lost}`, which it no longer has; use `task run --date` with `--again`",
                 current.name
             );
             return Err(invalid("/date", detail));
         }
-        Ok((!values.is_empty()).then_some((latest.scheduled_at, values)))
+        Ok(values)
     }
 }

@@ -305,6 +305,9 @@ impl<'a> Tracer<'a> {
             Wait::TimeOfDay(second) => format!("waited until {}", Deadline::TimeOfDay(*second)),
             Wait::Event(event, _) => format!("waited for an event `{}`", event.name),
             Wait::Task(task, _) => format!("waited for `{}` to succeed", self.task_name(*task)),
+            Wait::Previous(task, ..) => {
+                format!("waited for the previous date of `{}`", self.task_name(task.unwrap_or(row.task)))
+            }
         };
         let present = self.service.execution_service().standing(row.id).and_then(|open| open.waiting_for);
         Some(("wait", present.unwrap_or(past)))

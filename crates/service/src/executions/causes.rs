@@ -287,7 +287,9 @@ impl<'a> ExecutionService<'a> {
             // A task that runs on each host has one step, which its author never named.
             let is_named =
                 steps.iter().any(|step| step.step_name() != Some("hosts") || step.bound_host().is_none());
-            steps.retain(|step| step.status.is_failure());
+            let is_skipped =
+                |step: &ExecutionRow| row.workflow.as_ref().is_some_and(|it| it.has_skipped(step));
+            steps.retain(|step| step.status.is_failure() && !is_skipped(step));
             let plan = if steps.is_empty() { None } else { self.workflow_service().plan_of(&row).await? };
             // The definition may have been pruned.
             let allows = |step: &ExecutionRow| {

@@ -32,7 +32,7 @@ use crate::read_models::ExecutionRow;
 type Values = BTreeMap<String, Json>;
 
 /// The fields that [`RetryCorrection::take`] reads.
-pub(crate) const CORRECTION_FIELDS: [&str; 3] = ["parameters", "unset", "latest"];
+pub(crate) const CORRECTION_FIELDS: [&str; 4] = ["parameters", "unset", "latest", "again"];
 
 /// What a retry changes. Each field needs the right to start the task, and is recorded.
 #[derive(Clone, Debug, Default, ToSchema)]
@@ -46,9 +46,18 @@ pub struct RetryCorrection {
     /// Whether a workflow continues with the current definition of its task. Other retries always use it. Default: false.
     #[schema(value_type = Option<bool>)]
     latest: bool,
+    /// Whether it runs although its occurrence is done, resolved or under way. Default: false.
+    #[schema(value_type = Option<bool>)]
+    again: bool,
 }
 
 impl RetryCorrection {
+    /// One that only says `again`.
+    #[must_use]
+    pub fn again() -> Self {
+        Self { again: true, ..Self::default() }
+    }
+
     /// Reads its fields from a body that may have others. The result is valid only if no error was added.
     pub fn take(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Self {
         let mut correction = Self::default();
@@ -76,6 +85,7 @@ impl RetryCorrection {
         }
 
         correction.latest = fields.read("latest", errors, Field::boolean).unwrap_or(false);
+        correction.again = fields.read("again", errors, Field::boolean).unwrap_or(false);
         correction
     }
 
@@ -87,10 +97,16 @@ impl RetryCorrection {
         Some(correction)
     }
 
+    /// One that changes nothing, but may say `again`.
+    #[must_use]
+    pub fn with_again(again: bool) -> Self {
+        Self { again, ..Self::default() }
+    }
+
     /// Whether it changes nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        !self.changes_values() && !self.latest
+        !self.changes_values() && !self.latest && !self.again
     }
 
     pub(crate) fn changes_values(&self) -> bool {
@@ -104,7 +120,8 @@ impl RetryCorrection {
             ("unset", Json::List(self.unset.iter().cloned().map(Json::Text).collect())),
             ("latest", Json::Plain(self.latest.to_string())),
         ];
-        sealed(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        let again = self.again.then(|| ("again", Json::Plain("true".into())));
+        sealed(fields.into_iter().chain(again).map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
     /// Refuses secret values and files, before the correction is recorded anywhere.
@@ -178,6 +195,11 @@ impl Service {
         }
         self.require(Capability::RetryRules, "corrections of retries").await?;
         Ok(Self { correction: Some(Arc::new(correction)), ..self.clone() })
+    }
+
+    /// Whether the retries of this copy may repeat an occurrence that has a closure.
+    pub(crate) fn wants_again(&self) -> bool {
+        self.correction.as_ref().is_some_and(|correction| correction.again)
     }
 
     /// Whether the retries of this copy give workflows their current definitions.

@@ -19,7 +19,7 @@ pub(crate) mod parameter_files;
 mod ping_output;
 pub(crate) mod recent;
 pub(crate) mod restricted_output;
-mod retry_dates;
+pub(crate) mod retry_dates;
 mod search;
 pub mod service;
 pub mod start_lookup;

@@ -1,13 +1,36 @@
-//! Refuses a retry that would work for another business date than its run did, or repeat work that was made up or resolved.
+//! Refuses a retry that would repeat an occurrence with a closure, use another user's secret, or work for another business date.
 
+use escapement_domain::capability::Capability;
+use escapement_domain::command::Reopening;
+use escapement_domain::counting::{Closure, RunRole};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameter_kinds::ciphertext;
+use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::sealed::Sealed;
 
 use super::ExecutionService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
+
+/// Refuses to run with a secret value that somebody else has given.
+pub(crate) fn refuse_foreign_secret(caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
+    let values = by_name(row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()));
+    match values.iter().find(|(_, value)| ciphertext(value).is_some()) {
+        Some((name, _))
+            if row.calling_run().is_none() && !row.requesters().contains(&*caller.principal.subject) =>
+        {
+            let reason = format!(
+                "another user has given the secret parameter `{name}` of execution {0}; start the task with `task run --like {0}`, \
+                 and give your own value",
+                row.id
+            );
+            Err(ServiceError::Forbidden { reason })
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The retries of other tasks follow a new zone.
 fn uses_business_dates(definition: &Definition) -> bool {
@@ -19,39 +42,76 @@ fn uses_business_dates(definition: &Definition) -> bool {
 }
 
 impl ExecutionService<'_> {
-    /// Refuses to repeat an occurrence that was made up or resolved since this execution began.
-    pub(crate) fn refuse_made_up(self, caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
-        // A backfill may do other work at the time of an occurrence.
-        let is_due = matches!(
-            row.occurrence,
-            Occurrence::Scheduled(_)
-                | Occurrence::Moved(_)
-                | Occurrence::After { .. }
-                | Occurrence::Joined { .. }
-        );
-        if !is_due || row.status == Status::Succeeded {
-            return Ok(());
-        }
-
-        // An execution that began after a success was meant to repeat it.
-        let is_known = |other| {
-            let end = || self.find_execution(caller, other).ok()?.finished_at;
-            other == row.id || end().is_some_and(|end| Some(end) <= row.fired_at)
+    /// The closure because of which a retry of an execution needs `again`.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if the ledger cannot be read.
+    #[doc(hidden)]
+    pub fn closure_against_retry(
+        self,
+        caller: &Caller,
+        row: &ExecutionRow,
+    ) -> Result<Option<Closure>, ServiceError> {
+        let is_due = row.role().occurrence_time(row.occurrence, row.scheduled_at).is_some();
+        // Only the ledger knows whether a join by order was due, or a successor from an older format.
+        let may_be_listed = matches!(row.occurrence, Occurrence::After { .. } | Occurrence::Joined { .. })
+            && row.role().is_regular();
+        let ledger = self.ledger_service();
+        let closure = match self.task_service().find_task(caller.tenant(), row.task) {
+            _ if self.wants_again() => None,
+            Some(task) if is_due => ledger.closure(caller.tenant(), &task, row.scheduled_at)?,
+            Some(task) if may_be_listed => {
+                let entry = ledger.read(caller.tenant(), |it| it.entry(task.id, row.scheduled_at))?.flatten();
+                entry.and_then(|entry| Closure::of(task.id, &entry))
+            }
+            _ => None,
         };
-        match self.ledger_service().closure(caller, row.task, row.scheduled_at, &is_known)? {
-            Some(closure) => Err(ServiceError::Unprepared {
-                reason: format!("{closure}; to do the work again, use `execution retry {} --force`", row.id),
-            }),
-            None => Ok(()),
+
+        // An execution that began after a closure was meant to repeat the work.
+        let began_after = |at| Some(at) <= row.fired_at;
+        let closure = match closure {
+            Some(Closure::Done(Some(id))) if id == row.id && row.status != Status::Succeeded => {
+                return Ok(None);
+            }
+            Some(Closure::Done(Some(id)))
+                if row.status != Status::Succeeded
+                    && self
+                        .find_execution(caller, id)
+                        .is_ok_and(|it| it.finished_at.is_some_and(began_after)) =>
+            {
+                return Ok(None);
+            }
+            Some(Closure::UnderWay(Some(id))) if id == row.id => return Ok(None),
+            Some(Closure::Coming) | None => return Ok(None),
+            Some(closure) => closure,
+        };
+        Ok(Some(closure))
+    }
+
+    /// Refuses to repeat an occurrence that has a closure, unless the caller has said `again`.
+    pub(crate) fn refuse_repetition(self, caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
+        let Some(closure) = self.closure_against_retry(caller, row)? else { return Ok(()) };
+        Err(ServiceError::Unprepared { reason: format!("{closure}; to do the work again, pass `--again`") })
+    }
+
+    /// Records in a retry that its requester wants the work done again, so that the state does not guard its occurrence.
+    pub(crate) fn mark_again(self, retry: &mut Reopening) {
+        let role = RunRole::of(retry.binding.as_deref());
+        let is_due = role.occurrence_time(retry.occurrence, retry.scheduled_at).is_some();
+        if is_due && self.deps.machine.supports(Capability::RunRoles) {
+            RunRole { is_again: true, ..role }.store(&mut retry.binding);
         }
     }
 
-    /// A date follows from the current trigger of the task that began the run.
+    /// For a run that has not recorded its dates, they follow from the current trigger of the task that began it.
     pub(crate) async fn refuse_other_date(
         self,
         caller: &Caller,
         row: &ExecutionRow,
     ) -> Result<(), ServiceError> {
+        if row.role().dates.is_some() {
+            return Ok(());
+        }
         let found = row.follows().then(|| self.find_execution(caller, row.run()).ok()).flatten();
         let first = found.as_deref().unwrap_or(row);
         let current = self.deps.machine.read(|replica| {

@@ -374,15 +374,21 @@ impl<'a> ExecutionService<'a> {
     ) -> Result<Reopening, ServiceError> {
         self.refuse_other_date(caller, row).await?;
         if !is_forced {
-            self.refuse_made_up(caller, row)?;
+            if row.status != Status::Succeeded {
+                self.refuse_repetition(caller, row)?;
+            }
             self.workflow_service().refuse_unfiltered(caller, row)?;
         }
-        Ok(Reopening {
+        let mut retry = Reopening {
             cause: self.workflow_service().cause_of(row)?,
             run: self.workflow_service().recalled_run_of(caller, row, as_of).await?.map(Box::new),
             skip: self.workflow_service().recalled_skip(row, is_forced),
             ..self.workflow_service().recalled_execution(caller, row, None, as_of).await?
-        })
+        };
+        if is_forced {
+            self.mark_again(&mut retry);
+        }
+        Ok(retry)
     }
 
     /// Returns the task of an open execution that the caller may cancel or reprioritize. Neither is possible

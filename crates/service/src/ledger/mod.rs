@@ -1,5 +1,6 @@
 //! The [ledger](escapement_domain::ledger) as a caller may see it, and resolving its occurrences.
 
+pub(crate) mod closures;
 mod health;
 mod resolving;
 
@@ -8,8 +9,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::ledger::{Counts, Day, Entry, Outcome, Reader, TaskDays, Verdict};
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
@@ -199,32 +200,6 @@ impl<'a> LedgerService<'a> {
         let mut found = None;
         self.deps.read_models.read_ledger(tenant, self.now(), &mut |reader| found = Some(read(reader)))?;
         Ok(found)
-    }
-
-    /// Why an occurrence needs no further run: it was resolved, or an execution has done its work or is doing it. The
-    /// executions that pass `is_known` do not count.
-    pub(crate) fn closure(
-        self,
-        caller: &Caller,
-        task: TaskId,
-        at: Timestamp,
-        is_known: &dyn Fn(ExecutionId) -> bool,
-    ) -> Result<Option<String>, ServiceError> {
-        let Some(entry) = self.read(caller.tenant(), |ledger| ledger.entry(task, at))?.flatten() else {
-            return Ok(None);
-        };
-        let by = |verb: &str| {
-            let execution = entry.execution(task).filter(|execution| !is_known(*execution))?;
-            Some(format!("execution {execution} {verb} the work of this occurrence"))
-        };
-        Ok(match entry.verdict() {
-            Verdict::Done | Verdict::Late => by("has done"),
-            Verdict::Pending if entry.outcome == Outcome::Open => by("is doing"),
-            Verdict::Resolved => {
-                entry.resolution().map(|it| format!("{} has resolved this occurrence ({})", it.by, it.reason))
-            }
-            _ => None,
-        })
     }
 
     /// Explains a verdict, without naming tasks that are hidden from the caller.

@@ -2,14 +2,17 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::by_date::DateRequest;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Entry, REASON_BYTES_MAX, Verdict};
+use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::Timestamp;
 
+use super::closures::until_unclaimed;
 use super::{LedgerService, invalid};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
@@ -43,11 +46,7 @@ impl<'a> LedgerService<'a> {
         }
         self.require(Capability::Verdicts, "resolving occurrences").await?;
 
-        if matches!(self.occurrence(caller, task, at)?.verdict(), Verdict::Failed | Verdict::Missing) {
-            let request = Request::Extension(RequestExtension::Resolve(task, at, reason.into(), Since));
-            self.execute(caller, Intent::Shared(request)).await?;
-            self.await_applied_history().await?;
-        }
+        until_unclaimed(|| self.record_resolution(caller, task, at, reason)).await?;
 
         // Read again, because a retry may have come first.
         let entry = self.occurrence(caller, task, at)?;
@@ -61,6 +60,35 @@ impl<'a> LedgerService<'a> {
                 Err(invalid("/scheduled_at", detail))
             }
         }
+    }
+
+    async fn record_resolution(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        at: Timestamp,
+        reason: &str,
+    ) -> Result<(), ServiceError> {
+        let as_of = self.await_history(Consistency::Linearizable).await?;
+        let entry = self.occurrence(caller, task, at)?;
+        if !matches!(entry.verdict(), Verdict::Failed | Verdict::Missing) {
+            return Ok(());
+        }
+        let is_waiting = |replica: &Replica| {
+            let task = replica.task(replica.tenant_number(caller.tenant())?, task)?;
+            replica.work_under_way(task).into_iter().find(|(other, _)| *other == at)
+        };
+        if let Some((_, closure)) = self.deps.machine.read(is_waiting) {
+            return Err(invalid("/scheduled_at", format!("{closure}; wait for that, or cancel it")));
+        }
+
+        let reason = reason.into();
+        let request = match self.deps.machine.supports(Capability::RunRoles) {
+            true => DateRequest::Resolve { task, at, date: entry.day, reason, as_of, since: Since }.into(),
+            false => Request::Extension(RequestExtension::Resolve(task, at, reason, Since)),
+        };
+        self.execute(caller, Intent::Shared(request)).await?;
+        self.await_applied_history().await.map(drop)
     }
 
     fn occurrence(self, caller: &Caller, task: TaskId, at: Timestamp) -> Result<Entry, ServiceError> {

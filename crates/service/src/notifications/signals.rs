@@ -4,6 +4,7 @@
 //! labels cannot leave an incident open.
 
 mod agents;
+mod extra_runs;
 mod narrowed_runs;
 mod verdicts;
 
@@ -327,7 +328,7 @@ impl<'a> Translator<'a> {
                 if lateness > Span::seconds(1) { Span::seconds(lateness.0 / 1_000) } else { lateness };
             let reason = format!("it started {rounded} after its scheduled time").into();
             self.problem(record, subject, Detail { event: LATE.into(), reason, ..self.detail(record) }, true);
-        } else if self.has_incident(&subject) {
+        } else if self.has_incident(&subject) && self.may_end(&subject, &row, record.header.at).await {
             let detail = Detail { event: ON_TIME.into(), ..self.detail(record) };
             self.clear(record, subject, detail, self.rule.notifies_on(RECOVERED));
         }
@@ -438,7 +439,7 @@ impl<'a> Translator<'a> {
 
     /// Opens an incident, if the subject is in the notification's scope.
     fn problem(&mut self, record: &Record, subject: Subject, detail: Detail, announce: bool) {
-        if !self.covers(subject.task) {
+        if !self.covers(subject.task) || self.is_about_ignored_run(&subject, record) {
             return;
         }
         self.open(record, subject.clone(), detail.clone(), announce);

@@ -20,7 +20,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::record::Record;
-use escapement_domain::schedule::{DisplayedInstant, LocalClock};
+use escapement_domain::schedule::{BusinessClock, DisplayedInstant, LocalClock};
 use escapement_domain::task::coming::Fires;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::{Override, Phase, Task};
@@ -49,6 +49,8 @@ pub struct Explanation {
     pub schedule: String,
     /// The clock of its time zone.
     pub clock: LocalClock,
+    /// The clock of its business dates.
+    pub business_clock: BusinessClock,
     /// Its state; `None` if it was deleted.
     pub state: Option<TaskState>,
     /// The next fires, including occurrences that were manually skipped or moved.
@@ -146,6 +148,7 @@ impl<'a> ScheduleService<'a> {
         Ok(Explanation {
             schedule: self.describe_schedule(caller, definition),
             clock,
+            business_clock: self.deps.machine.read(|replica| replica.dating_clock(tenant, definition)),
             state: task.as_ref().map(|task| task.phase()),
             next,
             waits_for: task.map_or_else(Vec::new, |task| {

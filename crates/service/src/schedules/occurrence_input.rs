@@ -1,11 +1,13 @@
 //! Validates pauses, changes of single upcoming occurrences, and backfills.
 
 use escapement_domain::command::Change;
+use escapement_domain::ledger::Day;
 use escapement_domain::limits::BACKFILL_CONCURRENCY_MAX;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{
-    Field, Node, Shape, TIMESTAMP_FORMAT, ValidationError, ValidationErrors, read, request_body, string_enum,
+    Encode, Field, Node, Shape, TIMESTAMP_FORMAT, ValidationError, ValidationErrors, read, request_body,
+    string_enum,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -60,21 +62,75 @@ string_enum! {
     }
 }
 
+const RANGE_END_FORMAT: &str = "a date such as 2027-01-29, or an RFC 3339 time";
+
+/// An end of the range of a backfill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RangeEnd {
+    /// A whole business date of the task.
+    Date(Day),
+    /// A time.
+    Instant(Timestamp),
+}
+
+impl Encode<RangeEnd> for String {
+    fn encode(end: &RangeEnd) -> impl Serialize {
+        match end {
+            RangeEnd::Date(date) => date.to_string(),
+            RangeEnd::Instant(at) => at.to_string(),
+        }
+    }
+}
+
+impl RangeEnd {
+    fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Self> {
+        let date = field.node.string().and_then(|text| Day::parse(&text));
+        let instant = || Timestamp::parse(&field.node.string()?).ok();
+        let end = date.map(Self::Date).or_else(|| instant().map(Self::Instant));
+        if end.is_none() {
+            errors.add(&field.pointer, format!("expected {RANGE_END_FORMAT}"));
+        }
+        end
+    }
+
+    fn instant(self) -> Option<Timestamp> {
+        if let Self::Instant(at) = self { Some(at) } else { None }
+    }
+}
+
 request_body! {
     /// A past time range to run.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, ToSchema)]
     pub struct BackfillRange("a backfill", now: Timestamp) ignoring ["parameters"] {
-        /// The start of the range (inclusive).
-        #[schema(example = "2026-03-01T00:00:00Z")]
-        from: Timestamp as String = required(Field::instant, TIMESTAMP_FORMAT),
-        /// The end of the range (inclusive), which must be in the past.
-        #[schema(example = "2026-03-02T00:00:00Z")]
-        to: Timestamp as String = required(Field::instant, TIMESTAMP_FORMAT),
+        /// The start of the range (inclusive): a business date of the task, or a time.
+        #[schema(example = "2026-03-01")]
+        from: RangeEnd as String = required(RangeEnd::read, RANGE_END_FORMAT),
+        /// The end of the range (inclusive): a business date up to today's, or a time in the past.
+        #[schema(example = "2026-03-07")]
+        to: RangeEnd as String = required(RangeEnd::read, RANGE_END_FORMAT),
+        /// Whether it also runs the occurrences that are done, resolved or under way. Default: false.
+        again: bool = optional(Field::boolean) or false,
+        /// Whether its runs count as regular, although `parameters` overrides a value. Default: false.
+        regular: bool = optional(Field::boolean) or false,
         /// Maximum concurrent executions. Default: `1`.
         #[schema(minimum = 1, maximum = 100)]
         concurrency: u32 = optional(read::integer(1..=BACKFILL_CONCURRENCY_MAX)) or 1,
     }
-    check |_, errors| check_range(from, to, now, errors)
+    check |_, errors| check_range(from.and_then(RangeEnd::instant), to.and_then(RangeEnd::instant), now, errors)
+}
+
+impl BackfillRange {
+    /// The occurrences between two times that are missing or have failed, one at a time.
+    #[must_use]
+    pub fn between(from: Timestamp, to: Timestamp) -> Self {
+        Self {
+            from: RangeEnd::Instant(from),
+            to: RangeEnd::Instant(to),
+            again: false,
+            regular: false,
+            concurrency: 1,
+        }
+    }
 }
 
 /// Parses the terms of a pause, and whether it is a hold; `now` is the time of the request.

@@ -13,9 +13,9 @@ use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::response::Rejection;
 use escapement_domain::security::EncryptedKind;
 use escapement_domain::shard::{
-    ArrivalStatus, COMMAND_BYTES_MAX, Place, ShardRejection, ShardRequest, ShardStep,
+    ArrivalStatus, COMMAND_BYTES_MAX, ImportedWork, Place, ShardRejection, ShardRequest, ShardStep,
 };
-use escapement_formats::json::{Node, ValidationError, read, request_body, shown};
+use escapement_formats::json::{Field, Node, ValidationError, read, request_body, shown};
 use escapement_security::{Permission, SUBJECT_BYTES_MAX};
 use utoipa::ToSchema;
 
@@ -28,6 +28,8 @@ use crate::secrets::key_rotation::{UndecryptableValue, decryption_error};
 
 /// The size of a request with the largest step in Base64.
 pub const IMPORT_BODY_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
+/// The tasks whose work the response to an import lists.
+const LEFT_OUT_TASKS_MAX: usize = 1_000;
 /// How often, and at which interval, a step is repeated while the leader's clock is behind the export. Together they
 /// exceed the difference at which the import is refused.
 const CLOCK_POLLS: u32 = 24;
@@ -41,6 +43,9 @@ request_body! {
         epoch: Option<u64> = optional(read::integer(1..=u64::MAX)),
         /// The decrypted content of the export's next frame, in Base64.
         step: String = required(read::text(1..=IMPORT_BODY_BYTES_MAX)),
+        /// Keeps the work that was due or under way since the export, although the original may have done it. Send the
+        /// same value with each step.
+        again: Option<bool> = optional(Field::boolean),
     }
 }
 
@@ -63,6 +68,8 @@ pub struct ImportView {
     pub is_complete: bool,
     /// Once it is complete, the tenant's values that this node cannot decrypt.
     pub undecryptable: Vec<UndecryptableValue>,
+    /// Once it is complete, the work that it has given up, with the names of the tasks.
+    pub left_out: Vec<(String, ImportedWork)>,
 }
 
 fn invalid(pointer: &str, detail: impl Into<String>) -> ServiceError {
@@ -124,6 +131,10 @@ impl<'a> ShardService<'a> {
         let bytes = STANDARD.decode(&input.step).map_err(|_| invalid("/step", "expected Base64"))?;
         let step = decode_step(&bytes).map_err(|error| invalid("/step", error.to_string()))?;
         self.require(Capability::Shards, "imports of tenants").await?;
+        let is_again = input.again == Some(true);
+        if !is_again {
+            self.require(Capability::RunRoles, "imports without `--again`").await?;
+        }
         self.barrier().await?;
         let epoch = match (&step, input.epoch) {
             (ShardStep::Prepare { from: None, .. }, None) => self.next_import_epoch(tenant).await?,
@@ -148,6 +159,7 @@ impl<'a> ShardService<'a> {
         if is_complete {
             self.cancel_unlisted(caller, tenant).await?;
         }
+        let left_out = if is_complete && !is_again { self.forgo(caller, tenant).await? } else { Vec::new() };
         let undecryptable = if is_complete { self.undecryptable_values(tenant) } else { Vec::new() };
         if !undecryptable.is_empty() {
             let values = undecryptable.len();
@@ -157,7 +169,38 @@ impl<'a> ShardService<'a> {
                 "an imported tenant has secrets, channels or hooks that cannot be decrypted"
             );
         }
-        Ok(ImportView { epoch, is_complete, undecryptable })
+        Ok(ImportView { epoch, is_complete, undecryptable, left_out })
+    }
+
+    /// Gives up the work that the original may have done since the export, and returns it.
+    async fn forgo(self, caller: &Caller, name: &str) -> Result<Vec<(String, ImportedWork)>, ServiceError> {
+        let Some(tenant) = self.tenant_number(name).filter(|_| self.is_paused(name)) else {
+            return Ok(Vec::new());
+        };
+        let until = self.now();
+        let machine = &self.deps.machine;
+        let left_out = machine.read(|replica| replica.imported_work(tenant, until));
+
+        let position =
+            |replica: &Replica| replica.tenants().get(tenant.0 as usize).map(|it| it.head.sequence);
+        loop {
+            let (step, before) =
+                machine.read(|replica| (replica.plan_forgoing(tenant, until), position(replica)));
+            self.commit_import_step(caller, &ShardRequest { tenant: name.into(), epoch: 0, step }).await?;
+
+            // A step of a workflow that ends may open others. A schedule that this node cannot read stays as it is.
+            let is_done = |replica: &Replica| {
+                position(replica) == before || replica.imported_work(tenant, until).is_empty()
+            };
+            if machine.read(is_done) || !self.is_paused(name) {
+                break;
+            }
+        }
+
+        let named = left_out.into_iter().take(LEFT_OUT_TASKS_MAX).map(|(task, work)| {
+            (self.workflow_service().task_name(name, task).unwrap_or_else(|| task.to_string()), work)
+        });
+        Ok(named.collect())
     }
 
     /// Ends the pause of an imported tenant, and returns whether it was paused. With `with_tasks`, the tasks that the

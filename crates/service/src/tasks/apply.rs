@@ -12,6 +12,7 @@ use escapement_actors::task::parts;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
     RequestedState, TaskDefinition, TaskNames, predecessor_names, relative_time_error, written_name,
+    written_predecessors,
 };
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
@@ -26,8 +27,10 @@ use utoipa::ToSchema;
 
 use super::Occasion;
 use super::TaskService;
+use super::apply_order::predecessors_first;
 use super::batch::{TaskChangeError, change_result};
 use super::by_name::already_matches;
+use super::successors::{EarlierTasks, OtherTasks};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -122,9 +125,8 @@ impl<'a> TaskService<'a> {
             Err(refused) => return Err(refused),
         };
         let mut warnings = Vec::new();
-        let planned = crate::dates::planned_tasks(&changes.items);
         for definition in changes.items.iter().filter_map(|(_, change)| change.definition()) {
-            let found = self.warnings_among(caller, definition, &planned).into_iter();
+            let found = self.warnings(caller, definition).into_iter();
             warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
         }
         for (_, change) in &changes.items {
@@ -153,13 +155,38 @@ impl<'a> TaskService<'a> {
         self.barrier().await?;
         let seen = self.deps.machine.read(Replica::revisions);
         let (names, fresh) = self.identify(caller, &request.tasks).await;
-        let mut items = Vec::new();
+        let named = |name: &str| names.get(name)?.first().copied();
+        let ids = request.tasks.iter().zip(&fresh);
+        let ids = Vec::from_iter(
+            ids.map(|(it, fresh)| written_name(it.node).and_then(|it| named(&it)).unwrap_or(*fresh)),
+        );
+        let after = Vec::from_iter(request.tasks.iter().map(|task| {
+            let written = written_predecessors(task.node);
+            Vec::from_iter(written.iter().filter_map(|it| it.parse().ok().or_else(|| named(it))))
+        }));
+        let has_successors = after.iter().any(|tasks| !tasks.is_empty());
+
+        let mut earlier: EarlierTasks = ids.iter().map(|id| (*id, None)).collect();
+        let mut changes = BTreeMap::new();
         let mut errors = Vec::new();
-        for (task, fresh) in request.tasks.iter().zip(fresh) {
+        let order =
+            if has_successors { self.planning_order(caller, &ids, &after) } else { (0..ids.len()).collect() };
+        for position in order {
             tokio::task::yield_now().await;
+            let task = &request.tasks[position];
             let pointer: Arc<str> = task.pointer.as_str().into();
-            match self.plan_change(caller, task, fresh, &names, &request.delete).await {
-                Ok(change) => items.extend(change.map(|change| (pointer, change))),
+            let others = OtherTasks { names: &names, earlier: &earlier };
+            match self.plan_change(caller, task, fresh[position], others, &request.delete).await {
+                Ok(Some(change)) => {
+                    if has_successors {
+                        earlier.insert(ids[position], change.definition().cloned());
+                    }
+                    changes.insert(position, (pointer, change));
+                }
+                // The stored definition stays.
+                Ok(None) => {
+                    earlier.remove(&ids[position]);
+                }
                 Err(ServiceError::Invalid { faults: found }) => {
                     errors.extend(found.into_iter().take(ERRORS_MAX - errors.len()))
                 }
@@ -171,12 +198,17 @@ impl<'a> TaskService<'a> {
             // Other requests share this thread.
             tokio::task::coop::consume_budget().await;
         }
+        let mut items = Vec::from_iter(changes.into_values());
         // An invalid task is not among the planned ones, so the others would be compared with its stored version.
         if errors.is_empty() {
             let planned = crate::dates::planned_tasks(&items);
             let written = items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
             let found = written.flat_map(|(pointer, it)| self.relation_errors(caller, it, &planned, pointer));
-            errors.extend(found.take(ERRORS_MAX));
+            let saved = BTreeSet::from_iter(ids.iter().chain(request.delete.keys()));
+            let stale = items.iter().filter_map(|(pointer, change)| {
+                self.stale_zone_error(caller, change.task(), &planned, &|id| saved.contains(&id), pointer)
+            });
+            errors.extend(found.chain(stale).take(ERRORS_MAX));
         }
         if !errors.is_empty() {
             return Err(ServiceError::Invalid { faults: errors }.into());
@@ -198,6 +230,23 @@ impl<'a> TaskService<'a> {
         let ordered = self.deps.machine.read(|replica| super::apply_order::ordered(items, replica, caller));
         let items = ordered.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?;
         Ok((TaskChangeRequests { items, seen, since: Since }, breakage))
+    }
+
+    /// The positions of the tasks `ids`, each after those that it can inherit from. `after` has their predecessors.
+    fn planning_order(self, caller: &Caller, ids: &[TaskId], after: &[Vec<TaskId>]) -> Vec<usize> {
+        let positions: BTreeMap<TaskId, usize> = ids.iter().copied().zip(0..).collect();
+        let predecessors = |id| match positions.get(&id) {
+            Some(position) => after[*position].clone(),
+            None => {
+                let stored = self.find_task(caller.tenant(), id).and_then(|task| task.rules.after.clone());
+                stored.map_or_else(Vec::new, |after| after.tasks.to_vec())
+            }
+        };
+        match predecessors_first(ids, predecessors) {
+            Ok(order) => order.iter().filter_map(|id| positions.get(id).copied()).collect(),
+            // The cycle is reported once the tasks are valid.
+            Err(_) => (0..ids.len()).collect(),
+        }
     }
 
     /// Resolves the names of these tasks and of their predecessors, and generates an id for each task in case
@@ -225,10 +274,11 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         written: &Field<'_>,
         fresh: TaskId,
-        names: &TaskNames,
+        others: OtherTasks<'_>,
         deleted: &BTreeMap<TaskId, Arc<str>>,
     ) -> Result<Option<TaskChangeRequest>, ServiceError> {
         let Field { node, pointer } = written;
+        let OtherTasks { names, earlier } = others;
         if let Some(error) = relative_time_error(*node, pointer) {
             return Err(ServiceError::Invalid { faults: vec![error] });
         }
@@ -249,7 +299,7 @@ impl<'a> TaskService<'a> {
             }
         };
         if id == fresh {
-            let checked = self.validate_new_among_changes(caller, *node, pointer, names).await;
+            let checked = self.validate_new_among_changes(caller, *node, pointer, names, earlier).await;
             let checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
             let paused = checked.state == Some(RequestedState::Paused);
             return Ok(Some(TaskChangeRequest::Create(Box::new(Draft {
@@ -266,7 +316,7 @@ impl<'a> TaskService<'a> {
             return Err(overtaken());
         }
         let checked =
-            self.check_replacement_among(caller, &task, *node, pointer, names, Occasion::Save).await?;
+            self.check_replacement_among(caller, &task, *node, pointer, others, Occasion::Save).await?;
         if already_matches(&checked, &present) {
             return Ok(None);
         }

@@ -75,10 +75,12 @@ impl PlannedState<'_> {
     }
 
     fn waits(&self, task: TaskId) -> Vec<TaskId> {
-        match self.changes.get(&task).and_then(|(_, change)| change.definition()) {
+        let mut awaited: Vec<_> = match self.changes.get(&task).and_then(|(_, change)| change.definition()) {
             Some(definition) => definition.awaited_tasks().collect(),
             None => self.present(task).iter().flat_map(|task| self.replica.awaited_by_date(task)).collect(),
-        }
+        };
+        awaited.retain(|other| *other != task);
+        awaited
     }
 
     fn call_cycle_error(&self, cycle: &[TaskId]) -> ValidationError {
@@ -124,7 +126,7 @@ impl PlannedState<'_> {
 
 /// Sorts `tasks` and their transitive predecessors topologically, or returns a cycle in which each task runs
 /// after the next.
-fn predecessors_first(
+pub(super) fn predecessors_first(
     tasks: &[TaskId],
     after: impl Fn(TaskId) -> Vec<TaskId>,
 ) -> Result<Vec<TaskId>, Vec<TaskId>> {

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{RequestedState, TaskNames, ValidatedTask, predecessor_names};
+use escapement_documents::tasks::{
+    RequestedState, TaskNames, ValidatedTask, predecessor_names, written_predecessors,
+};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Idempotency;
@@ -20,6 +22,7 @@ use escapement_security::Permission;
 use super::Occasion;
 use super::TaskService;
 use super::listing::TaskFilter;
+use super::successors::EarlierTasks;
 use super::view::{TaskState, TaskView};
 use crate::caller::{Caller, Consistency, fingerprint};
 use crate::error::ServiceError;
@@ -75,12 +78,15 @@ impl<'a> TaskService<'a> {
     /// Resolves the predecessor names in these task documents.
     ///
     /// # Errors
-    /// [`ServiceError`], only if there are such names.
+    /// [`ServiceError`], only if they refer to other tasks.
     #[boxed('a)]
     pub async fn names_in(self, caller: &Caller, tasks: &[Node<'_>]) -> Result<TaskNames, ServiceError> {
         let names: BTreeSet<String> = tasks.iter().copied().flat_map(predecessor_names).collect();
         if !names.is_empty() {
             caller.may_on_some_tasks(Permission::Read)?;
+        }
+        // A successor inherits from its predecessors, so this node must know them even if they are given by id.
+        if !names.is_empty() || tasks.iter().any(|task| !written_predecessors(*task).is_empty()) {
             self.await_readable(caller.consistency).await?;
         }
         Ok(self.tasks_named(caller, names).await)
@@ -241,7 +247,7 @@ impl<'a> TaskService<'a> {
         occasion: Occasion,
     ) -> Result<ValidatedTask, ServiceError> {
         let names = self.names_in(caller, &[node]).await?;
-        let checked = self.validate_new_among_changes(caller, node, "", &names).await;
+        let checked = self.validate_new_among_changes(caller, node, "", &names, &EarlierTasks::new()).await;
         let checked = checked.and_then(|it| self.check_among_others(caller, None, it, node, "", occasion));
         let checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
         same_name(&checked.definition.name, name)?;

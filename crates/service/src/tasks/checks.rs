@@ -4,8 +4,8 @@ use std::borrow::{Borrow, Cow};
 
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
-    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, predecessor_names,
-    unfit_calendars,
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, keep_stored_utc,
+    predecessor_names, unfit_calendars,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -17,6 +17,7 @@ use escapement_security::Permission;
 use super::TaskService;
 use super::redaction::restore;
 use super::short_form::point_into;
+use super::successors::{EarlierTasks, OtherTasks};
 use crate::access::steps::StepUse;
 use crate::access::task_rights::OwnedTask;
 use crate::caller::Caller;
@@ -62,7 +63,7 @@ impl<'a> TaskService<'a> {
         names: &TaskNames,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let checked = self.validator(caller, creation(caller), pointer, names)(node)?;
-        let checked = self.authorize_creation(caller, checked, node, pointer, names)?;
+        let checked = self.authorize_creation(caller, checked, node, pointer, names, &EarlierTasks::new())?;
         self.check_among_others(caller, None, checked, node, pointer, Occasion::Save)
     }
 
@@ -78,7 +79,8 @@ impl<'a> TaskService<'a> {
         pointer: &str,
         names: &TaskNames,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
-        let checked = self.validate_new_among_changes(caller, node, pointer, names).await?;
+        let checked =
+            self.validate_new_among_changes(caller, node, pointer, names, &EarlierTasks::new()).await?;
         self.check_among_others(caller, None, checked, node, pointer, Occasion::Save)
     }
 
@@ -89,9 +91,10 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
         pointer: &str,
         names: &TaskNames,
+        earlier: &EarlierTasks,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let checked = self.read_definition(caller, node, pointer, creation(caller), names).await?;
-        self.authorize_creation(caller, checked, node, pointer, names)
+        self.authorize_creation(caller, checked, node, pointer, names, earlier)
     }
 
     /// Checks a task that is saved by itself against the stored tasks and settings.
@@ -105,7 +108,11 @@ impl<'a> TaskService<'a> {
         occasion: Occasion,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect();
-        let mut errors = self.date_service().errors(caller, id, &checked.definition, &planned, pointer);
+        let mut errors = Vec::new();
+        if occasion != Occasion::Plan {
+            errors.extend(self.date_service().errors(caller, id, &checked.definition, &planned, pointer));
+            errors.extend(id.and_then(|id| self.stale_zone_error(caller, id, &planned, &|_| false, pointer)));
+        }
         if occasion == Occasion::Save {
             errors.extend(self.relation_errors(caller, &checked.definition, &planned, pointer));
         }
@@ -120,6 +127,7 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
         pointer: &str,
         names: &TaskNames,
+        earlier: &EarlierTasks,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let task = OwnedTask::written(&caller.principal.subject, &checked.definition);
         let original = caller;
@@ -132,6 +140,7 @@ impl<'a> TaskService<'a> {
             Err(_) => Cow::Borrowed(caller),
         };
         self.check_references((&caller, original), None, &checked.definition, node, pointer, names)?;
+        self.complete_trigger(&caller, None, &mut checked.definition, node, pointer, earlier)?;
         self.check_offline(&caller, &checked.definition, pointer)?;
         self.start_service().record_authors(original, &mut checked.definition);
         if let Err(mut errors) = self.authorize_new(&caller, &mut checked.definition, pointer) {
@@ -174,6 +183,7 @@ impl<'a> TaskService<'a> {
         let audits = caller.may(Permission::Audit).is_ok();
         move |node| {
             let context = ValidationContext {
+                own_name: None,
                 now,
                 purpose,
                 programs: &programs,
@@ -230,7 +240,8 @@ impl<'a> TaskService<'a> {
         let task = self.require_task(caller, id).await?;
         caller.may_change_task(&task)?;
         let names = self.names_in(caller, &[node]).await?;
-        let checked = self.check_replacement_among(caller, &task, node, "", &names, occasion).await?;
+        let others = OtherTasks { names: &names, earlier: &EarlierTasks::new() };
+        let checked = self.check_replacement_among(caller, &task, node, "", others, occasion).await?;
         self.check_among_others(caller, Some(id), checked, node, "", occasion)
             .map_err(|faults| ServiceError::Invalid { faults })
     }
@@ -242,9 +253,10 @@ impl<'a> TaskService<'a> {
         task: &Task,
         node: Node<'_>,
         pointer: &str,
-        names: &TaskNames,
+        others: OtherTasks<'_>,
         occasion: Occasion,
     ) -> Result<ValidatedTask, ServiceError> {
+        let OtherTasks { names, earlier } = others;
         let once_at = match task.rules.timing {
             Timing::Once { at, .. } => Some(at),
             Timing::Recurring | Timing::Unscheduled => None,
@@ -260,9 +272,12 @@ impl<'a> TaskService<'a> {
         let caller = &*acting.map_err(|_| invalid(ungranted_labels(caller, pointer)))?;
         self.check_references((caller, original), Some(task.id), &checked.definition, node, pointer, names)
             .map_err(invalid)?;
+        self.complete_trigger(caller, Some(task.id), &mut checked.definition, node, pointer, earlier)
+            .map_err(invalid)?;
         self.keep_holds(original, task, &mut checked, pointer).map_err(invalid)?;
         let present = task.definition.open_definition()?;
         restore(&mut checked.definition, &present);
+        keep_stored_utc(&mut checked.definition, &present);
         self.start_service().update_authors(original, &task.owner, &present, &mut checked.definition);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
             |mut errors| {

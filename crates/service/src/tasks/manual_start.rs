@@ -10,6 +10,7 @@ use escapement_documents::tasks::ManualStart;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
+use escapement_domain::counting::RunKind;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::extension::AcceptedExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -26,6 +27,7 @@ use escapement_formats::json::{Node, ValidationError};
 use super::TaskService;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::ledger::closures::until_unclaimed;
 use crate::offloading::are_slow_values;
 use crate::read_models::ExecutionRow;
 
@@ -41,14 +43,13 @@ pub struct StartedJobs {
     pub joined: Vec<bool>,
 }
 
-impl StartedJobs {
-    /// What the requester of a single start may not expect.
-    #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        let text = "if this run succeeds, it moves the task's watermark, and later runs continue from its result; `task backfill` \
-                    loads without moving it";
-        self.first.options().moves_watermarks.then(|| text.to_owned())
-    }
+/// A single start that is valid.
+struct CheckedStart<'c> {
+    start: ManualStart,
+    /// The caller as the log may record it.
+    caller: Cow<'c, Caller>,
+    /// Why it must not run, because it would repeat the work of its date.
+    repetition: Option<ValidationError>,
 }
 
 impl<'a> TaskService<'a> {
@@ -92,6 +93,15 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         body: Option<Node<'_>>,
     ) -> Result<StartedJobs, ServiceError> {
+        until_unclaimed(|| self.try_start_job(caller, id, body)).await
+    }
+
+    async fn try_start_job(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        body: Option<Node<'_>>,
+    ) -> Result<StartedJobs, ServiceError> {
         let mut checked = self.check_run(caller, id, body).await;
         // This node may not have applied the change that declared a parameter yet.
         if matches!(checked, Err(ServiceError::Invalid { .. }))
@@ -100,8 +110,8 @@ impl<'a> TaskService<'a> {
             self.barrier().await?;
             checked = self.check_run(caller, id, body).await;
         }
-        let (start, caller) = checked?;
-        self.submit_start(&caller, id, start, Way::Manual).await
+        let CheckedStart { start, caller, repetition } = checked?;
+        self.submit_start(&caller, id, start, Way::Manual, repetition).await
     }
 
     /// Starts all jobs of a request or none. `body` is such as `{"runs": [{"parameters": {"to": "ann"}}]}`.
@@ -134,7 +144,8 @@ impl<'a> TaskService<'a> {
         let start = start.map_err(|faults| ServiceError::Invalid { faults })?;
         let mut start = self.narrow(caller, &task, authorized(caller, &task, start)?, Way::Bulk).await?;
         let caller = self.prepare_values(caller, &task, special, &mut start).await?;
-        self.submit_start(&caller, id, start, Way::Bulk).await
+        self.date_jobs(&task, &mut start.jobs)?;
+        self.submit_start(&caller, id, start, Way::Bulk, None).await
     }
 
     /// Checks the files of a start, and encrypts its secret values. `declared` is what they were validated against, so
@@ -156,7 +167,7 @@ impl<'a> TaskService<'a> {
         caller: &'c Caller,
         id: TaskId,
         body: Option<Node<'_>>,
-    ) -> Result<(ManualStart, Cow<'c, Caller>), ServiceError> {
+    ) -> Result<CheckedStart<'c>, ServiceError> {
         let task = self.require_task(caller, id).await?;
         caller.may_start(Way::Manual, &task)?;
 
@@ -173,18 +184,16 @@ impl<'a> TaskService<'a> {
         };
         let start = authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)?;
         let mut start = self.narrow(caller, &task, start, Way::Manual).await?;
-        if let Some((date, job)) = start.date.zip(start.jobs.first_mut()) {
-            if task.definition.open_definition()?.joins_by_date() {
-                let detail = "a join by date runs when its tasks have succeeded for the date; `task rerun` repeats it, and \
-                              `resolve --continue` lets it run without one of them";
-                return Err(ServiceError::Invalid {
-                    faults: vec![ValidationError { pointer: "/date".into(), detail: detail.into() }],
-                });
-            }
-            job.scheduled_at = Some(self.time_for_date(caller, &task, job, date).await?);
+        if start.jobs.iter().any(|job| job.role.kind == RunKind::Declared) {
+            self.require(Capability::RunRoles, "starts with `regular`").await?;
+        }
+        self.date_jobs(&task, &mut start.jobs)?;
+        let mut repetition = None;
+        if start.date.is_some() {
+            repetition = Box::pin(self.prepare_date(caller, &task, &mut start)).await?;
         }
         let caller = self.prepare_values(caller, &task, special, &mut start).await?;
-        Ok((start, caller))
+        Ok(CheckedStart { start, caller, repetition })
     }
 
     async fn submit_start(
@@ -193,9 +202,9 @@ impl<'a> TaskService<'a> {
         task: TaskId,
         start: ManualStart,
         way: Way,
+        repetition: Option<ValidationError>,
     ) -> Result<StartedJobs, ServiceError> {
         let count = start.jobs.len();
-        let repetition = self.repetition_of_date(caller, task, &start)?;
         let request = if start.has_options() {
             self.require(
                 Capability::StartRules,
@@ -228,12 +237,10 @@ impl<'a> TaskService<'a> {
         }
 
         // Without options, the response names only the first job. Its command may be an earlier one with the same idempotency key.
-        let (Occurrence::Manual(command) | Occurrence::Backfill { backfill: command, .. }) = first.occurrence
-        else {
-            return Err(unexpected());
-        };
-        let rest = ids.len()..count;
-        ids.extend(rest.map(|it| ExecutionId::of(task, job_occurrence(command, it), first.scheduled_at)));
+        if let Occurrence::Manual(command) = first.occurrence {
+            let rest = ids.len()..count;
+            ids.extend(rest.map(|it| ExecutionId::of(task, job_occurrence(command, it), first.scheduled_at)));
+        }
         Ok(StartedJobs { first, ids, joined })
     }
 }
@@ -249,6 +256,10 @@ fn authorized(caller: &Caller, task: &Task, mut start: ManualStart) -> Result<Ma
         caller.may_override_calendars()?;
     }
     let is_runner = caller.may_operate_task(task).is_err();
+    if is_runner && start.jobs.iter().any(|job| job.role.kind == RunKind::Declared) {
+        let reason = "a runner cannot declare a run regular: ask an operator".into();
+        return Err(ServiceError::Forbidden { reason });
+    }
     let priority = task.rules.priority;
     if is_runner && start.jobs.iter().any(|job| job.priority > Some(priority)) {
         let reason = format!("a runner cannot start a job above its task's priority, which is {priority}");

@@ -137,7 +137,7 @@ impl TaskService<'_> {
         }
     }
 
-    fn stored_definition(self, caller: &Caller, id: TaskId) -> Option<Definition> {
+    pub(super) fn stored_definition(self, caller: &Caller, id: TaskId) -> Option<Definition> {
         self.find_task(caller.tenant(), id)?.definition.open_definition().ok()
     }
 

@@ -9,12 +9,13 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::{Execution, Status};
 use escapement_domain::extension::RequestExtension;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::REDEFINED_BYTES_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::start::Way;
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::state::Task;
+use escapement_formats::json::ValidationError;
 
 use super::TaskService;
 use super::view::TaskView;
@@ -39,9 +40,9 @@ impl<'a> TaskService<'a> {
         })
     }
 
-    /// Refuses to release the retry of a workflow with an older version. Its kept steps belong to that version.
-    fn check_no_older_retry(self, task: &Task) -> Result<(), ServiceError> {
-        let found = self.deps.machine.read(|replica| {
+    /// The waiting retry of a workflow with an older version, and that version.
+    fn older_retry(self, task: &Task) -> Option<(ExecutionId, u32)> {
+        self.deps.machine.read(|replica| {
             let mut open = replica.open_executions_of(task).filter_map(|id| replica.executions().get(id));
             let is_older_retry = |open: &&Arc<Execution>| {
                 open.task_version != task.version
@@ -49,10 +50,53 @@ impl<'a> TaskService<'a> {
                     && replica.workflow_run(open.id).is_some()
             };
             open.find(is_older_retry).map(|open| (open.id, open.task_version))
-        });
-        let Some((run, version)) = found else { return Ok(()) };
+        })
+    }
+
+    /// Whether resuming a task needs a choice, because its hold keeps back runs with an older version.
+    #[must_use]
+    pub fn holds_older_runs(self, caller: &Caller, id: TaskId) -> bool {
+        self.find_task(caller.tenant(), id).is_some_and(|task| {
+            self.deps.machine.read(|replica| replica.is_held(&task))
+                && (self.older_jobs(&task).iter().any(|job| job.definition != task.definition)
+                    || self.older_retry(&task).is_some())
+        })
+    }
+
+    /// Resumes a task for a user. `latest` says whether its waiting jobs get its current definition.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] at `?latest` if that choice is needed and missing, or another [`ServiceError`].
+    #[boxed('a)]
+    pub async fn resume_as_chosen(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        latest: Option<bool>,
+    ) -> Result<TaskView, ServiceError> {
+        if latest == Some(true) {
+            return self.resume_with_latest(caller, id).await;
+        }
+        if latest.is_none() {
+            // The correction may have been saved through another node just now.
+            self.barrier().await?;
+            let task = self.require_task(caller, id).await?;
+            caller.may_operate_task(&task)?;
+            if self.holds_older_runs(caller, id) {
+                let detail = "the task has changed since its held runs were started: set `latest` to true to give them \
+                              the current definition, or to false to keep the one that they have";
+                let fault = ValidationError { pointer: "?latest".into(), detail: detail.into() };
+                return Err(ServiceError::Invalid { faults: vec![fault] });
+            }
+        }
+        self.resume_task(caller, id).await
+    }
+
+    /// Refuses to release the retry of a workflow with an older version. Its kept steps belong to that version.
+    fn check_no_older_retry(self, task: &Task) -> Result<(), ServiceError> {
+        let Some((run, version)) = self.older_retry(task) else { return Ok(()) };
         let reason = format!(
-            "the task was not resumed, because the retry of run {run} would still use version {version}. Cancel that run and use `run retry {run} --latest`, or resume without `--latest`"
+            "the task was not resumed, because the retry of run {run} would still use version {version}. Cancel that run and use `run retry {run} --latest`, or resume with `--keep-version`"
         );
         Err(ServiceError::Unprepared { reason })
     }
@@ -82,7 +126,7 @@ impl<'a> TaskService<'a> {
         });
         let jobs = checked.await.map_err(|(job, problem)| ServiceError::Unprepared {
             reason: format!(
-                "the task was not resumed, because job {job} cannot use version {}: {problem}. Cancel that job, or resume without `--latest`",
+                "the task was not resumed, because job {job} cannot use version {}: {problem}. Cancel that job, or resume with `--keep-version`",
                 task.version
             ),
         })?;

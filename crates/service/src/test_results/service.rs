@@ -333,8 +333,10 @@ impl<'a> TestResultService<'a> {
                     .extend(run.problems.iter().map(|problem| format!("execution {}: {problem}", run.id)));
             }
             let is_cut = is_cut || is_exhausted;
-            let overriding = service.task_service().overriding_runs(&task, &rows);
-            Ok(Window { history, runs, problems: bounded(problems), is_cut, exemptions, overriding, now })
+            let extra = rows.iter().filter(|row| !row.role().is_regular()).map(|row| row.id).collect();
+            let is_on_demand = task.rules.is_on_demand();
+            let problems = bounded(problems);
+            Ok(Window { history, runs, problems, is_cut, exemptions, extra, is_on_demand, now })
         };
         self.offload(caller.tenant(), fold).await
     }

@@ -133,14 +133,16 @@ pub(super) struct Window {
     /// Whether older runs are left out for their size.
     pub(super) is_cut: bool,
     pub(super) exemptions: Exemptions,
-    /// The manual runs that override a default or a schedule's value.
-    pub(super) overriding: BTreeSet<ExecutionId>,
+    /// The runs that are not regular.
+    pub(super) extra: BTreeSet<ExecutionId>,
+    /// Whether the task has neither a schedule nor predecessors.
+    pub(super) is_on_demand: bool,
     pub(super) now: Timestamp,
 }
 
 impl Window {
-    /// A case's status in each run; `None` in one that is excluded from flakiness. An overriding run cannot end a failure
-    /// of the regular runs.
+    /// A case's status in each run; `None` in one that is excluded from flakiness. An extra run counts only if its
+    /// task runs on demand, and even then cannot end a failure of the regular runs.
     pub(super) fn statuses(&self, case: &Case) -> Vec<Option<CaseStatus>> {
         let counted = |(run, record): &(TestRun, Option<usize>)| record.filter(|_| run.exclusion.is_none());
         let mut statuses = Vec::new();
@@ -148,11 +150,12 @@ impl Window {
         for run in &self.runs {
             let status = counted(run).and_then(|record| case.outcome(record)).map(|it| it.status);
             let has_failed = status == Some(CaseStatus::Failed);
-            let is_overriding = self.overriding.contains(&run.0.id);
-            if !is_overriding && status.is_some() {
+            let is_extra = self.extra.contains(&run.0.id);
+            if !is_extra && status.is_some() {
                 fails_regularly = has_failed;
             }
-            statuses.push(status.filter(|_| has_failed || !(is_overriding && fails_regularly)));
+            let counts = !is_extra || self.is_on_demand && (has_failed || !fails_regularly);
+            statuses.push(if counts { status } else { None });
         }
         statuses
     }
@@ -185,9 +188,8 @@ impl Window {
 
         // A case that its step no longer reports has been removed or renamed, unless its shard is running or has crashed.
         let is_whole = |run: &TestRun| run.counts.is_some() && run.status.is_final() && !run.is_incomplete;
-        // An overriding run may be of a commit that does not have the case.
-        let regular =
-            self.runs.iter().rposition(|(run, _)| is_whole(run) && !self.overriding.contains(&run.id));
+        // An extra run may be of a commit that does not have the case.
+        let regular = self.runs.iter().rposition(|(run, _)| is_whole(run) && !self.extra.contains(&run.id));
         let last_whole = regular.or_else(|| self.runs.iter().rposition(|(run, _)| is_whole(run)));
         let recent = &self.runs[last_whole.unwrap_or(0)..];
         let exists = |case: &&Case| {

@@ -53,8 +53,13 @@ impl<'a> WorkflowService<'a> {
         let run = self.row_of_run(caller, id)?;
         self.execution_service().may_control(caller, &run)?;
         let prepared = self.narrowed_reopening(caller, &run, from, as_of).await;
-        self.reopen(caller, &run, self.execution_service().refuse_made_up(caller, &run).and(prepared), as_of)
-            .await?;
+        self.reopen(
+            caller,
+            &run,
+            prepared.and_then(|it| self.execution_service().refuse_repetition(caller, &run).map(|()| it)),
+            as_of,
+        )
+        .await?;
         self.changed_run(caller, id).await
     }
 

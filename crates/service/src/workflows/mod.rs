@@ -14,6 +14,7 @@ mod redefined_runs;
 mod rollout_retries;
 pub mod runs;
 pub mod step_retries;
+pub mod step_skips;
 pub mod step_summary;
 pub mod steps;
 mod workspace_retries;

@@ -60,7 +60,7 @@ impl Redefinition<'_> {
             let mut earlier = steps.iter().find(|step| step.name == planned.name);
             if let Some(kept) = earlier.filter(|_| !self.starts_over(position, planned)) {
                 self.check_kept(kept, position, planned)?;
-                if self.is_skip_outdated(kept, planned, &aligned) {
+                if self.is_skip_outdated(kept, planned, steps, &aligned) {
                     self.check_followers(position, steps)?;
                     earlier = None;
                 }
@@ -99,6 +99,7 @@ impl Redefinition<'_> {
         &self,
         earlier: &WorkflowStep,
         planned: &PlannedStep,
+        steps: &[WorkflowStep],
         aligned: &[WorkflowStep],
     ) -> bool {
         let Some(former) = self.before.steps.get(usize::from(earlier.position)) else { return false };
@@ -114,9 +115,14 @@ impl Redefinition<'_> {
             let status = aligned[*ancestor].status;
             status.is_some_and(|status| self.after.steps[*ancestor].step.is_settled_by(status))
         });
+        // An approval that is merely asked for again would leave the steps skipped that it has held back.
+        let has_held_back = steps
+            .iter()
+            .filter_map(|step| step.row.as_ref()?.skip_reason())
+            .any(|reason| matches!(reason, SkipReason::NotApproved { step, .. } if *step == planned.name));
         has_other_condition
             && follows_kept_steps
-            && new.approval().is_none()
+            && (new.approval().is_none() || has_held_back)
             && !planned.is_by_host()
             && earlier.rows().any(|row| row.skip_reason().is_some_and(SkipReason::is_condition))
     }

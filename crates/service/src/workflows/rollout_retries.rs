@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::workflow::{KeptRollout, KeptStep, Matrix, Plan};
+use escapement_domain::workflow::{KeptRollout, KeptStep, Matrix, Plan, SkipCause, StepEnd};
 
 use super::WorkflowService;
 use super::step_retries::{history_is_gone, results};
@@ -67,6 +67,7 @@ impl WorkflowService<'_> {
                 }
             }
         }
+        forget_outdated_skips(plan, steps, &mut outcomes);
         let rollout = KeptRollout::decide(plan, hosts, outcomes, &begun, from);
 
         let is_kept = |item: u32, step: u16| rollout.outcomes.contains_key(&(item, step));
@@ -82,5 +83,26 @@ impl WorkflowService<'_> {
             }));
         }
         Ok(kept)
+    }
+}
+
+/// Forgets the skips whose cause a correction has removed, so that their hosts are unfinished.
+fn forget_outdated_skips(plan: &Plan, steps: &[WorkflowStep], outcomes: &mut BTreeMap<(u32, u16), Status>) {
+    let mut outdated = Vec::new();
+    for &(item, position) in outcomes.keys() {
+        let end_of = |step: usize| {
+            if !plan.steps[step].is_by_host() {
+                return Some(StepEnd { status: steps[step].status?, skip_cause: None });
+            }
+            let status = *outcomes.get(&(item, steps[step].position))?;
+            let skip_cause = steps[step].items.get(&item)?.skip_reason().and_then(SkipCause::of);
+            Some(StepEnd { status, skip_cause })
+        };
+        if plan.is_skip_outdated(position.into(), &end_of) {
+            outdated.push((item, position));
+        }
+    }
+    for key in &outdated {
+        outcomes.remove(key);
     }
 }

@@ -148,7 +148,10 @@ impl<'a> WorkflowService<'a> {
         }
         self.execution_service().refuse_other_date(caller, &rows.first).await?;
         self.refuse_unfiltered(caller, &rows.first)?;
-        rows.last.values().try_for_each(|row| self.execution_service().refuse_made_up(caller, row))?;
+        // The state leaves out a later step that was resolved.
+        let mut repeated =
+            rows.last.values().filter(|row| !matches!(row.status, Status::Succeeded | Status::Skipped));
+        repeated.try_for_each(|row| self.execution_service().refuse_repetition(caller, row))?;
         let mut recalled = self.recalled(&rows, as_of)?;
         // A retried first step takes its inputs from its original trigger. The other steps take theirs from
         // the run.

@@ -18,12 +18,13 @@ use escapement_domain::response::Rejection;
 use escapement_domain::start::{REASON_BYTES_MAX, Way};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::split::{SplitState, receipt};
-use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RecalledWorkflow, RetryFrom};
+use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RecalledWorkflow, RetryFrom, StepEnd};
 use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
 
 use super::WorkflowService;
 use super::redefined_runs::Redefinition;
+use super::step_skips::recalled_end;
 use super::steps::{HostsByStep, WholeRun, WorkflowStep};
 use super::workspace_retries::check_workspace;
 use crate::access::steps::StepUse;
@@ -32,6 +33,7 @@ use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::executions::causes::{lacked_host, lacked_inputs};
 use crate::executions::corrections::CORRECTION_FIELDS;
+use crate::executions::retry_dates::refuse_foreign_secret;
 use crate::executions::service::reopening;
 use crate::read_models::ExecutionRow;
 
@@ -81,7 +83,8 @@ impl<'a> WorkflowService<'a> {
             }
             None => Ok(None),
         };
-        let from = self.execution_service().refuse_made_up(caller, &row).and(from);
+        let from =
+            from.and_then(|from| self.execution_service().refuse_repetition(caller, &row).map(|()| from));
         let from = self.refuse_unfiltered(caller, &row).and(from);
         self.reopen_workflow(caller, &row, from, as_of).await?;
         self.changed_run(caller, id).await
@@ -98,7 +101,8 @@ impl<'a> WorkflowService<'a> {
         let run = self.row_of_run(caller, step.run())?;
         let mut from = self.start_of_retry(caller, &run, step, is_forced).await;
         if !is_forced {
-            from = self.execution_service().refuse_made_up(caller, &run).and(from);
+            from =
+                from.and_then(|from| self.execution_service().refuse_repetition(caller, &run).map(|()| from));
         }
         self.reopen_workflow(caller, &run, from, as_of).await
     }
@@ -264,6 +268,7 @@ impl<'a> WorkflowService<'a> {
         if !row.status.is_final() {
             return Ok(plain);
         }
+        refuse_foreign_secret(caller, row)?;
         let Some(used) = self.definition_of_retry(row).await? else {
             return match row.workflow {
                 Some(_) if self.wants_latest() => Err(ServiceError::NoSuchTask),
@@ -273,7 +278,11 @@ impl<'a> WorkflowService<'a> {
         };
         let corrected = self.execution_service().corrected_binding(caller, row, (used.0, &used.1)).await?;
         let workflow = self.recalled_workflow(caller, row, from, used, &corrected.changed).await?;
-        Ok(Reopening { workflow, binding: corrected.binding, ..plain })
+        let mut retry = Reopening { workflow, binding: corrected.binding, ..plain };
+        if self.wants_again() {
+            self.execution_service().mark_again(&mut retry);
+        }
+        Ok(retry)
     }
 
     /// The steps of an ended run, and the hosts of those that ran on each host.
@@ -343,7 +352,11 @@ impl<'a> WorkflowService<'a> {
         hosts.retain(|position, _| change.keeps_hosts(usize::from(*position)));
 
         let is_rollout = plan.rollout().is_some();
-        let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from, plan.read_by_next_run());
+        let mut read = plan.read_by_next_run();
+        if self.deps.machine.read(|replica| replica.is_result_awaited(run.tenant, run.task)) {
+            read.extend(0..plan.steps.len());
+        }
+        let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from, read.clone());
         if self.deps.machine.supports(Capability::RetryRules) {
             // The workflows that it calls get their current definitions too.
             let renews_call =
@@ -354,7 +367,6 @@ impl<'a> WorkflowService<'a> {
             if !renewed.is_empty() {
                 // Without the results that its condition reads, an approval would be waived.
                 let approvals = renewed.iter().map(|step| &plan.steps[usize::from(*step)]);
-                let mut read = plan.read_by_next_run();
                 read.extend(approvals.flat_map(|it| it.action_reads.iter().chain(&it.decision_reads)));
                 ended = ended_steps(run, &plan, &steps, &hosts, from, read).0;
                 ended.iter_mut().filter(|kept| renewed.contains(&kept.step)).for_each(KeptStep::ask_again);
@@ -374,6 +386,9 @@ impl<'a> WorkflowService<'a> {
         for kept in ended.iter_mut().filter(is_repeated).filter(|kept| change.keeps_call(kept.step.into())) {
             kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
         }
+        if !self.deps.machine.supports(Capability::StepSkips) {
+            ended.iter_mut().for_each(|kept| kept.skip_cause = None);
+        }
         self.check_members(caller, run, &ended)?;
         if plan.has_workspace() {
             check_workspace(run, &plan, &ended)?;
@@ -386,6 +401,7 @@ impl<'a> WorkflowService<'a> {
             steps: ended,
             from,
             requesters: workflow.requesters.clone(),
+            skip: None,
         };
         check_size(codec::encode(&recalled).len())?;
         Ok(Some(Box::new(recalled)))
@@ -462,6 +478,10 @@ fn ended_steps(
 
     let mut repeated = BTreeSet::new();
     let mut ended = Vec::new();
+    // A set-up that has not succeeded is repeated.
+    let set_up =
+        plan.has_workspace().then_some(Some(StepEnd { status: Status::Succeeded, skip_cause: None }));
+    let mut ends = Vec::from_iter(set_up);
     for (position, (planned, step)) in
         plan.steps.iter().zip(steps).enumerate().skip(plan.has_workspace().into())
     {
@@ -473,7 +493,10 @@ fn ended_steps(
         } else {
             recalled_status(planned, step, hosts.contains_key(&step.position))
         };
-        let status = status.filter(|_| !starts_over);
+        ends.push(status.map(|status| recalled_end(run, step, status)));
+        // Keeping a skip whose cause is gone would let the run succeed without the step.
+        let is_outdated = !planned.is_by_host() && plan.is_skip_outdated(position, &|step| ends[step]);
+        let status = status.filter(|_| !starts_over && !is_outdated);
         let is_kept = status.is_some_and(|status| from.is_some() || planned.step.is_settled_by(status));
         if !is_kept {
             repeated.insert(position);
@@ -499,6 +522,7 @@ fn ended_steps(
             calls: Vec::new(),
             retry_items: Vec::new(),
             matrix: None,
+            skip_cause: recalled_end(run, step, status).skip_cause,
         }
     };
     (ended.into_iter().map(recalled).collect(), repeated)

@@ -67,7 +67,7 @@ impl StepSummary {
         (!parts.is_empty()).then(|| parts.join("; "))
     }
 
-    fn add(&mut self, row: &ExecutionRow) {
+    fn add(&mut self, run: &ExecutionRow, row: &ExecutionRow) {
         if let Some(host) = &row.options().rollout_host
             && row.skip_reason().is_some_and(SkipReason::excludes_host)
         {
@@ -79,6 +79,7 @@ impl StepSummary {
         }
 
         let names = match row.occurrence {
+            _ if run.workflow.as_ref().is_some_and(|workflow| workflow.has_skipped(row)) => &mut self.skipped,
             _ if row.status.is_failure() => &mut self.failed,
             Occurrence::Step { item: None, .. } if row.status == Status::Skipped => &mut self.skipped,
             _ if row.options().rollout_host.is_some() && row.status == Status::Skipped => &mut self.skipped,
@@ -128,12 +129,15 @@ impl<'a> WorkflowService<'a> {
                 }
             };
 
-            let run = run.clone();
+            // A skipped matrix has no row of its own.
+            let is_skipped = |step| run.workflow.as_ref().is_some_and(|it| it.skip_of(step).is_some());
+            let steps = steps.filter(|steps| !(0..*steps).any(is_skipped));
+            let own = run.clone();
             let read =
-                self.offload(caller.tenant(), move |it| it.workflow_service().decided_rows(&run, steps));
+                self.offload(caller.tenant(), move |it| it.workflow_service().decided_rows(&own, steps));
             let decided = read.await?;
             rows_read += decided.len();
-            decided.iter().for_each(|row| summary.add(row));
+            decided.iter().for_each(|row| summary.add(run, row));
         }
         Ok(summaries)
     }

@@ -15,8 +15,9 @@ use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::json::{Alteration, Json};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{Plan, PlannedStep, WorkflowEvent};
+use escapement_domain::workflow::{Plan, PlannedStep, WorkflowEvent, result_of_steps};
 use escapement_security::Permission;
 
 use super::WorkflowService;
@@ -371,6 +372,42 @@ impl<'a> WorkflowService<'a> {
         Ok(steps.into_values().collect())
     }
 
+    /// The result of a run. A workflow on which nothing depended when it ran has none of its own, so its steps supply it.
+    pub(crate) fn result_for_dependents(self, run: &ExecutionRow) -> Result<Option<Sealed>, ServiceError> {
+        if run.result.is_some() {
+            return Ok(run.result.clone());
+        }
+
+        let rows = self.counted_rows(run)?;
+        let skipped = Alteration::Skipped.of(Json::null()).to_string();
+        let mut steps = BTreeMap::new();
+        for ((position, item), row) in &rows {
+            let Some(name) = row.binding.as_ref().and_then(|binding| binding.step.as_deref()) else {
+                continue;
+            };
+            if run.workflow.as_ref().is_some_and(|workflow| workflow.has_skipped(row)) {
+                steps.insert(*position, (name, (false, vec![skipped.as_str()])));
+                continue;
+            }
+
+            let options = row.options();
+            let result = row.result.as_ref().and_then(Sealed::text);
+            if (result.is_some() || item.is_some())
+                && options.rollout_host.is_none()
+                && !options.is_whole_task
+            {
+                let (_, (_, results)) =
+                    steps.entry(*position).or_insert((name, (item.is_some(), Vec::new())));
+                results.push(result.unwrap_or("null"));
+            }
+        }
+
+        Ok(result_of_steps(&Vec::from_iter(steps.into_values()), |(is_matrix, results), room| {
+            let text = results.join(",");
+            Some(if *is_matrix { format!("[{text}]") } else { text }).filter(|text| text.len() <= room)
+        }))
+    }
+
     fn counted_rows(self, run: &ExecutionRow) -> Result<RowsByItem, ServiceError> {
         let mut rows = BTreeMap::new();
         let Some(workflow) = &run.workflow else { return Ok(rows) };
@@ -430,6 +467,8 @@ fn settle(step: &mut WorkflowStep, run: &ExecutionRow, planned: Option<&PlannedS
     step.total = rounds.items;
     let cleans_up = planned.is_some_and(|planned| planned.step.cleans_up());
     let is_stopped = run.status.is_final() || matches!(run.reason, Some(Reason::Cancelled(_))) && !cleans_up;
+    let is_skipped = run.workflow.as_ref().is_some_and(|workflow| workflow.skip_of(step.position).is_some());
     let own = step.row.as_ref().map(|row| row.status);
+    let own = own.map(|status| if is_skipped && status.is_final() { Status::Skipped } else { status });
     step.status = rounds.kept.or(own).or_else(|| step.total.map(|_| step.matrix_status(is_stopped)));
 }

@@ -30,6 +30,7 @@ impl WorkflowService<'_> {
             calls: Vec::new(),
             retry_items: Vec::new(),
             matrix: None,
+            skip_cause: None,
         })
     }
 

@@ -901,6 +901,13 @@ class Operations:
         return Call("POST", "/api/runs/{id}/retry", {"id": id}, body=body)
 
     @Operation
+    def skip_step(self, id: str, body: m.StepSkip) -> Call[m.Run]:
+        """Lets a run of a workflow go on without a step. In an open run, the step must wait, poll or retry. In a run
+        that has ended, it must have failed, and the rest of the run is retried. Later steps treat it as a success
+        without a result."""
+        return Call("POST", "/api/runs/{id}/skip", {"id": id}, body=body)
+
+    @Operation
     def list_matrix_items(self, id: str, step: str, *, status: m.Status | None = None, limit: int | None = None,
         cursor: str | None = None, consistency: str | None = None) -> Call[m.ListMatrixItem]:
         """Lists the started items of a step's matrix, in the order of the matrix."""
@@ -1040,8 +1047,8 @@ class Operations:
 
     @Operation
     def backfill_task(self, id: str, body: m.BackfillRange, *, idempotency_key: str | None = None) -> Call[m.Backfill]:
-        """Runs every occurrence in a past time range once, with limited concurrency. Occurrences that a calendar blocks
-        are omitted."""
+        """Runs the occurrences of a past range that are not done, resolved or under way, with limited concurrency.
+        Occurrences that a calendar blocks are omitted."""
         return Call("POST", "/api/scheduled-tasks/{id}/backfill", {"id": id},
             headers={"Idempotency-Key": idempotency_key}, body=body)
 

@@ -66,10 +66,11 @@ AuditedHost = TypedDict("AuditedHost", {"execution_id": str | None, "explanation
     "is_discrepancy": bool, "ran": bool, "status": str})
 AuditedHosts = TypedDict("AuditedHosts", {"exceptions": "list[AuditedHost]", "ran": int, "step": str, "succeeded": int,
     "total": int})
-Backfill = TypedDict("Backfill", {"concurrency": int, "from": str, "id": str, "left": int, "open": int,
-    "started_at": str, "task_id": str, "to": str, "total": int})
-BackfillRange = TypedDict("BackfillRange", {"concurrency": NotRequired[int], "from": str,
-    "parameters": NotRequired[dict[str, Any] | None], "to": str})
+Backfill = TypedDict("Backfill", {"concurrency": int, "extra": NotRequired[bool], "from": str, "id": str, "left": int,
+    "left_out": NotRequired["list[LeftOutOccurrence]"], "open": int, "started_at": str, "task_id": str, "to": str,
+    "total": int})
+BackfillRange = TypedDict("BackfillRange", {"again": NotRequired[bool], "concurrency": NotRequired[int], "from": str,
+    "parameters": NotRequired[dict[str, Any] | None], "regular": NotRequired[bool], "to": str})
 Breaker = TypedDict("Breaker", {"changed_at": str | None, "failures": int, "key": str, "open_until": str | None,
     "probe": str | None, "state": "BreakerState", "waiting": int})
 BreakerChange = TypedDict("BreakerChange", {"state": "WantedBreakerState"})
@@ -87,6 +88,7 @@ BulkResult = TypedDict("BulkResult", {"created": int, "failed": int, "items": "l
 BulkRunRequest = TypedDict("BulkRunRequest", {"override_calendar": NotRequired[str | None], "runs": "list[RunRequest]"})
 BulkTimer = TypedDict("BulkTimer", {"at": NotRequired[str | None], "in": NotRequired[str | None], "key": str,
     "max_delay": NotRequired[str | None], "parameters": NotRequired[Any]})
+BusinessDay = TypedDict("BusinessDay", {"starts_at_second": int, "timezone": str})
 BusinessDays = TypedDict("BusinessDays", {"calendar": str, "offset": NotRequired[int], "roll": NotRequired["Roll"]})
 Calendar = TypedDict("Calendar", {"days": NotRequired[list[str]], "description": NotRequired[str],
     "enforce": NotRequired[bool], "mode": NotRequired["CalendarMode"], "timezone": NotRequired[str | None],
@@ -157,9 +159,10 @@ ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None]
     "with_execution": NotRequired[bool | None], "worker": str})
 ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[LeasedJob]", "reports": "list[ReportResult]"})
 Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
-    "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
-    "clock_ahead_ms": int | None, "correlation_id": str, "delayed_until": NotRequired[str | None],
-    "deleted_task_name": NotRequired[str | None], "duration_ms": NotRequired[int | None], "error": str | None,
+    "business_date": NotRequired[str | None], "called_execution_id": NotRequired[str | None],
+    "calling_run_id": NotRequired[str | None], "clock_ahead_ms": int | None, "correlation_id": str,
+    "delayed_until": NotRequired[str | None], "deleted_task_name": NotRequired[str | None],
+    "duration_ms": NotRequired[int | None], "error": str | None, "extra": NotRequired[bool],
     "failed_steps": NotRequired[list[str]], "finished_at": str | None, "fired_at": str | None,
     "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
     "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
@@ -175,11 +178,12 @@ Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "trigger": "TriggeredBy", "waiting_for": str | None, "warnings": NotRequired[list[str]]})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 ExecutionCount = TypedDict("ExecutionCount", {"count": int})
-ExecutionRetry = TypedDict("ExecutionRetry", {"latest": NotRequired[bool | None],
+ExecutionRetry = TypedDict("ExecutionRetry", {"again": NotRequired[bool | None], "latest": NotRequired[bool | None],
     "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
     "unset": NotRequired[list[str] | None]})
-Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
-    "state": str, "task_id": str, "timezone": str, "waits_for": "list[Wait]"})
+Explanation = TypedDict("Explanation", {"business_day": NotRequired["BusinessDay | None"], "instant": "Instant | None",
+    "next": "list[Occurrence]", "schedule": str, "state": str, "task_id": str, "timezone": str,
+    "waits_for": "list[Wait]"})
 FailingTask = TypedDict("FailingTask", {"acknowledged_by": str | None, "acknowledged_until": str | None,
     "failures": int, "since": str, "task_id": str, "task_name": str | None})
 Failure = TypedDict("Failure", {"class": str, "code": int | None})
@@ -225,7 +229,7 @@ HttpAction = TypedDict("HttpAction", {"base_url": NotRequired[str | None], "body
     "completion": NotRequired["Completion | FormerCompletion"], "headers": NotRequired[dict[str, str]],
     "heartbeat_timeout": NotRequired[str | None], "junit": NotRequired[bool], "method": NotRequired[str],
     "type": Literal['http'], "url": str})
-ImportStep = TypedDict("ImportStep", {"epoch": NotRequired[int | None], "step": str})
+ImportStep = TypedDict("ImportStep", {"again": NotRequired[bool | None], "epoch": NotRequired[int | None], "step": str})
 Incident = TypedDict("Incident", {"acknowledged_by": str | None, "acknowledged_until": str | None, "count": int,
     "escalation_step": int, "event": str, "execution_id": str | None, "kind": str, "number": int, "reason": str,
     "reported_at": str | None, "since": str, "state": str, "subject": str, "task_id": str | None})
@@ -243,18 +247,19 @@ LastExecution = TypedDict("LastExecution", {"finished_at": str, "id": str, "sche
 LeaseExtension = TypedDict("LeaseExtension", {"cancel": bool, "lease_ms": int, "lease_until": str})
 LeaseRequest = TypedDict("LeaseRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],
     "wait": NotRequired[str | None], "worker": str})
-Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
+Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]", "business_date": NotRequired[str | None],
     "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
     "clock_ahead_ms": int | None, "correlation_id": str, "delayed_until": NotRequired[str | None],
     "deleted_task_name": NotRequired[str | None], "duration_ms": NotRequired[int | None], "error": str | None,
-    "failed_steps": NotRequired[list[str]], "finished_at": str | None, "fired_at": str | None,
-    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "joined": NotRequired[bool | None],
-    "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None,
-    "members": NotRequired[dict[str, str]], "missing_watermarks": NotRequired[list[str]],
-    "narrowed_to": NotRequired[list[str]], "number": NotRequired[int | None],
-    "override_calendar": NotRequired[str | None], "parameters": dict[str, Any] | None, "priority": int | None,
-    "progress": "Progress | None", "reason": str | None, "requesters": NotRequired[list[str]], "result": Any,
-    "retry_items": list[Any] | None, "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str,
+    "extra": NotRequired[bool], "failed_steps": NotRequired[list[str]], "finished_at": str | None,
+    "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
+    "joined": NotRequired[bool | None], "key": NotRequired[str | None], "lateness_ms": int | None, "log_index": int,
+    "matrix": dict[str, Any] | None, "members": NotRequired[dict[str, str]],
+    "missing_watermarks": NotRequired[list[str]], "narrowed_to": NotRequired[list[str]],
+    "number": NotRequired[int | None], "override_calendar": NotRequired[str | None],
+    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
+    "requesters": NotRequired[list[str]], "result": Any, "retry_items": list[Any] | None,
+    "rollout_host": NotRequired[str | None], "round": int | None, "run_id": str,
     "running_cpu_seconds": NotRequired[float | None], "running_memory_bytes": NotRequired[int | None],
     "scheduled_at": str, "skipped_steps": NotRequired[list[str]], "start_delay_ms": NotRequired[int | None],
     "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
@@ -279,6 +284,9 @@ LedgerTask = TypedDict("LedgerTask", {"days": "list[LedgerDay]", "is_deleted": b
     "totals": "LedgerTotals"})
 LedgerTotals = TypedDict("LedgerTotals", {"done": int, "due": int, "excused": int, "failed": int, "late": int,
     "missing": int, "pending": int, "problems": int, "resolved": int})
+LeftOutOccurrence = TypedDict("LeftOutOccurrence", {"date": str, "reason": str, "scheduled_at": str})
+LeftOutWork = TypedDict("LeftOutWork", {"executions": int, "missed_since": NotRequired[str | None], "task": str,
+    "timers": int})
 LegalHold = TypedDict("LegalHold", {"name": str, "placed_at": str, "placed_by": str, "reason": str,
     "task_id": str | None, "task_name": str | None})
 Limit = TypedDict("Limit", {"kind": "LimitKind", "max_concurrent": int, "name": str, "rate": NotRequired[str | None],
@@ -478,7 +486,7 @@ ResumedTenant = TypedDict("ResumedTenant", {"name": str, "was_paused": bool})
 Retry = TypedDict("Retry", {"initial_delay": NotRequired[str], "jitter": NotRequired[float],
     "max_attempts": NotRequired[int], "max_delay": NotRequired[str], "max_losses": NotRequired[int],
     "multiplier": NotRequired[float], "retry_on": NotRequired["RetryOn | None"]})
-RetryCorrection = TypedDict("RetryCorrection", {"latest": NotRequired[bool | None],
+RetryCorrection = TypedDict("RetryCorrection", {"again": NotRequired[bool | None], "latest": NotRequired[bool | None],
     "parameters": NotRequired[dict[str, Any] | None], "unset": NotRequired[list[str] | None]})
 RetryOn = TypedDict("RetryOn", {"connection": NotRequired[bool], "exit_codes": NotRequired[list[str]],
     "http_status": NotRequired[list[str]], "other": NotRequired[bool], "signal": NotRequired[bool],
@@ -495,12 +503,13 @@ Run = TypedDict("Run", {"cleaned_up_by": NotRequired[str | None], "finished_at":
     "retry_from": NotRequired[str | None], "started_at": str | None, "status": "RunStanding", "steps": "list[Step]",
     "task_id": str})
 RunHostGrid = TypedDict("RunHostGrid", {"hosts": list[str], "reason": NotRequired[str | None], "statuses": list[str]})
-RunRequest = TypedDict("RunRequest", {"date": NotRequired[str | None], "delay": NotRequired[str | None],
-    "headers": NotRequired[dict[str, str] | None], "key": NotRequired[str | None], "on": NotRequired[list[str] | None],
-    "override_calendar": NotRequired[str | None], "parameters": NotRequired[dict[str, Any] | None],
-    "priority": NotRequired[int | None]})
-RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None],
-    "latest": NotRequired[bool | None], "override_calendar": NotRequired[str | None],
+RunRequest = TypedDict("RunRequest", {"again": NotRequired[bool | None], "date": NotRequired[str | None],
+    "delay": NotRequired[str | None], "headers": NotRequired[dict[str, str] | None], "key": NotRequired[str | None],
+    "on": NotRequired[list[str] | None], "override_calendar": NotRequired[str | None],
+    "parameters": NotRequired[dict[str, Any] | None], "priority": NotRequired[int | None],
+    "regular": NotRequired[bool | None], "replace": NotRequired[bool | None]})
+RunRetry = TypedDict("RunRetry", {"again": NotRequired[bool | None], "failed_cases": NotRequired[bool | None],
+    "from": NotRequired[str | None], "latest": NotRequired[bool | None], "override_calendar": NotRequired[str | None],
     "parameters": NotRequired[dict[str, Any] | None], "unset": NotRequired[list[str] | None]})
 SampleReceipt = TypedDict("SampleReceipt", {"interval_ms": int})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
@@ -525,9 +534,10 @@ StepApproval = TypedDict("StepApproval", {"expires": NotRequired[str | None], "n
 StepCall = TypedDict("StepCall", {"parameters": NotRequired[dict[str, Any]], "task": str})
 StepPoll = TypedDict("StepPoll", {"every": str, "fail_if": NotRequired[str | None], "until": NotRequired[str | None],
     "within": str})
-StepWait = TypedDict("StepWait", {"duration": NotRequired[str | None], "event": NotRequired[str | None],
-    "expression": NotRequired[str | None], "filter": NotRequired[dict[str, Any]], "task": NotRequired[str | None],
-    "until": NotRequired[str | None], "within": NotRequired[str | None]})
+StepSkip = TypedDict("StepSkip", {"again": NotRequired[bool | None], "reason": str, "step": str})
+StepWait = TypedDict("StepWait", {"date": NotRequired[str | None], "duration": NotRequired[str | None],
+    "event": NotRequired[str | None], "expression": NotRequired[str | None], "filter": NotRequired[dict[str, Any]],
+    "task": NotRequired[str | None], "until": NotRequired[str | None], "within": NotRequired[str | None]})
 StoredOutput = TypedDict("StoredOutput", {"stored": int})
 Successor = TypedDict("Successor", {"to": NotRequired[int | None]})
 SuppressedOccurrences = TypedDict("SuppressedOccurrences", {"has_more": bool, "is_backfilled": bool, "task_id": str,
@@ -590,7 +600,8 @@ TeamsChannel = TypedDict("TeamsChannel", {"type": Literal['teams'], "url": str})
 Tenant = TypedDict("Tenant", {"copies_on": list[str], "load": "TenantLoad | None", "name": str, "paused": bool,
     "phase": "TenantPhase", "shard": str, "target": str | None})
 TenantForecast = TypedDict("TenantForecast", {"peak": "LoadPeak | None", "tenant": str, "total": int})
-TenantImport = TypedDict("TenantImport", {"complete": bool, "epoch": int, "undecryptable": "list[Undecryptable]"})
+TenantImport = TypedDict("TenantImport", {"complete": bool, "epoch": int, "left_out": NotRequired["list[LeftOutWork]"],
+    "undecryptable": "list[Undecryptable]"})
 TenantList = TypedDict("TenantList", {"items": "list[Tenant]", "next_cursor": NotRequired[str | None],
     "shards": "list[Shard]"})
 TenantLoad = TypedDict("TenantLoad", {"fires_per_hour": int | None, "open_executions": int, "stored_bytes": int,
@@ -683,7 +694,7 @@ StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always', 'none_failed']
 StepWorkspace: TypeAlias = Literal['shared', 'own', 'none']
 Action: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | WorkflowAction | ContainerAction)
 AfterCondition: TypeAlias = Literal['all_succeeded', 'all_done', 'any_failed']
-JoinKey: TypeAlias = Literal['date']
+JoinKey: TypeAlias = Literal['date', 'order']
 AgentCondition: TypeAlias = Literal['online', 'offline', 'drained', 'revoked']
 Status: TypeAlias = Literal['queued', 'running', 'retrying', 'succeeded', 'failed', 'cancelled', 'timed_out', 'lost',
     'skipped']

@@ -2515,6 +2515,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/runs/{id}/skip": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Lets a run of a workflow go on without a step. In an open run, the step must wait, poll or retry. In a run that
+         *     has ended, it must have failed, and the rest of the run is retried. Later steps treat it as a success without a result.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["skip_step"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/runs/{id}/steps/{step}/items": {
         parameters: {
             query?: never;
@@ -2837,8 +2858,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Runs every occurrence in a past time range once, with limited concurrency. Occurrences that a calendar
-         *     blocks are omitted.
+         * Runs the occurrences of a past range that are not done, resolved or under way, with limited concurrency. Occurrences that a
+         *     calendar blocks are omitted.
          * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
          */
         post: operations["backfill_task"];
@@ -3874,8 +3895,8 @@ export interface components {
             /** @description Their ids or names, 1 to 32. Responses contain ids. */
             tasks: string[];
             /**
-             * @description The IANA time zone of the dates of its runs and of its deadline. The business date is inherited. Default: UTC, or
-             *     with `by` the zone of those tasks.
+             * @description The IANA time zone of the dates of its runs and of its deadline. It is required if those tasks have different
+             *     zones. Default: the zone of those tasks.
              * @example Europe/Berlin
              */
             timezone?: string | null;
@@ -4468,6 +4489,8 @@ export interface components {
              * @description Maximum concurrent executions.
              */
             concurrency: number;
+            /** @description Whether its runs are extra, because they override a value. They then make up for nothing. */
+            extra?: boolean;
             /** @description The first occurrence. */
             from: string;
             /** @description The backfill's id. */
@@ -4477,6 +4500,8 @@ export interface components {
              * @description The number of occurrences not yet started.
              */
             left: number;
+            /** @description The occurrences of the range that it does not run. Only the response that starts it has them. */
+            left_out?: components["schemas"]["LeftOutOccurrence"][];
             /**
              * Format: int32
              * @description The number of unfinished executions.
@@ -4496,21 +4521,25 @@ export interface components {
         };
         /** @description A past time range to run. */
         BackfillRange: {
+            /** @description Whether it also runs the occurrences that are done, resolved or under way. Default: false. */
+            again?: boolean;
             /**
              * Format: int32
              * @description Maximum concurrent executions. Default: `1`.
              */
             concurrency?: number;
             /**
-             * @description The start of the range (inclusive).
-             * @example 2026-03-01T00:00:00Z
+             * @description The start of the range (inclusive): a business date of the task, or a time.
+             * @example 2026-03-01
              */
             from: string;
             /** @description Values for the task's parameters. They take precedence over those of the schedules. */
             parameters?: Record<string, unknown> | null;
+            /** @description Whether its runs count as regular, although `parameters` overrides a value. Default: false. */
+            regular?: boolean;
             /**
-             * @description The end of the range (inclusive), which must be in the past.
-             * @example 2026-03-02T00:00:00Z
+             * @description The end of the range (inclusive): a business date up to today's, or a time in the past.
+             * @example 2026-03-07
              */
             to: string;
         };
@@ -4686,6 +4715,16 @@ export interface components {
             /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
             parameters?: unknown;
         };
+        /** @description When the business dates of a task begin. */
+        BusinessDay: {
+            /**
+             * Format: int32
+             * @description The seconds from local midnight to the beginning of a date.
+             */
+            starts_at_second: number;
+            /** @description Their IANA time zone. A task that runs after others has that of its predecessors. */
+            timezone: string;
+        };
         /** @description What happens to the occurrences of a schedule on the days that a calendar closes. */
         BusinessDays: {
             /**
@@ -4698,7 +4737,7 @@ export interface components {
              * @description The business days by which each occurrence then moves; earlier if negative. Default: `0`.
              */
             offset?: number;
-            /** @description Whether an occurrence on a closed day is dropped, or moves to the previous or the next business day. Default: `skip`. */
+            /** @description Whether an occurrence on a closed day is dropped, or moves to the previous or the next business day. Default: required if the schedule fires less than weekly, otherwise `skip`. */
             roll?: components["schemas"]["Roll"];
         };
         /** @description A named set of days and windows that restricts the schedules of the tasks that reference it. */
@@ -5412,6 +5451,8 @@ export interface components {
             attempt: number;
             /** @description Its latest attempts, oldest first. */
             attempts: components["schemas"]["Attempt"][];
+            /** @description The business date for which the run works, if its start has recorded one. Absent in steps and leases. */
+            business_date?: string | null;
             /** @description The execution that it has called, if it is such a step. */
             called_execution_id?: string | null;
             /** @description The run whose step has called it. */
@@ -5435,6 +5476,11 @@ export interface components {
             duration_ms?: number | null;
             /** @description Why its last attempt failed. */
             error: string | null;
+            /**
+             * @description Present and true if the run is extra, so that it counts for no verdict, join, wait, watermark or incident. Absent in steps
+             *     and leases.
+             */
+            extra?: boolean;
             /** @description For a successful run of a workflow: its steps that failed with `allow_failure`. */
             failed_steps?: string[];
             /** @description The end time. */
@@ -5564,7 +5610,7 @@ export interface components {
             trigger: components["schemas"]["TriggeredBy"];
             /** @description What the execution is waiting for; null while it runs and once it has ended. */
             waiting_for: string | null;
-            /** @description In the response to a start: that it was skipped, or that it moves a watermark, with the remedy. */
+            /** @description In the response to a start: what its requester should know, with the remedy. */
             warnings?: string[];
         };
         /** @description A change to a queued execution. */
@@ -5585,6 +5631,8 @@ export interface components {
         };
         /** @description The options of a retry. */
         ExecutionRetry: {
+            /** @description Whether it runs although its occurrence is done, resolved or under way. Default: false. */
+            again?: boolean | null;
             /** @description Whether a workflow continues with the current definition of its task. Other retries always use it. Default: false. */
             latest?: boolean | null;
             /** @description The reason for running despite enforced calendars. It requires the role `admin`, and is recorded. */
@@ -5596,6 +5644,7 @@ export interface components {
         };
         /** @description An explanation of a task's schedule and state. */
         Explanation: {
+            business_day?: components["schemas"]["BusinessDay"] | null;
             instant: components["schemas"]["Instant"] | null;
             /** @description The next fires, if nothing changes. A manual skip or move is mentioned in `note`. */
             next: components["schemas"]["Occurrence"][];
@@ -6093,6 +6142,11 @@ export interface components {
         /** @description One step of an import. */
         ImportStep: {
             /**
+             * @description Keeps the work that was due or under way since the export, although the original may have done it. Send the
+             *     same value with each step.
+             */
+            again?: boolean | null;
+            /**
              * Format: int64
              * @description The epoch from the response to the first step. The first step has none.
              */
@@ -6205,7 +6259,7 @@ export interface components {
          * @description What the outcomes of a join must have in common.
          * @enum {string}
          */
-        JoinKey: "date";
+        JoinKey: "date" | "order";
         /** @description A join token, without its secret. */
         JoinToken: {
             /** @description When it expires. */
@@ -6449,6 +6503,26 @@ export interface components {
             problems: number;
             /** Format: int64 */
             resolved: number;
+        };
+        /** @description An occurrence that a backfill does not run. */
+        LeftOutOccurrence: {
+            /** @description Its business date. */
+            date: string;
+            /** @description `done`, `resolved`, `under_way`, `coming` if its schedule will still run it, or `unknown` if its history is gone. */
+            reason: string;
+            /** @description Its scheduled time. */
+            scheduled_at: string;
+        };
+        /** @description The work of an imported task that the original may have done since the export. */
+        LeftOutWork: {
+            /** @description The number of its executions and steps that have ended as lost. */
+            executions: number;
+            /** @description Its occurrences from this time until the import are recorded as missed. */
+            missed_since?: string | null;
+            /** @description The task's name. */
+            task: string;
+            /** @description The number of its timers that are recorded as skipped. */
+            timers: number;
         };
         /** @description A legal hold. */
         LegalHold: {
@@ -6861,6 +6935,8 @@ export interface components {
                  * @description Maximum concurrent executions.
                  */
                 concurrency: number;
+                /** @description Whether its runs are extra, because they override a value. They then make up for nothing. */
+                extra?: boolean;
                 /** @description The first occurrence. */
                 from: string;
                 /** @description The backfill's id. */
@@ -6870,6 +6946,8 @@ export interface components {
                  * @description The number of occurrences not yet started.
                  */
                 left: number;
+                /** @description The occurrences of the range that it does not run. Only the response that starts it has them. */
+                left_out?: components["schemas"]["LeftOutOccurrence"][];
                 /**
                  * Format: int32
                  * @description The number of unfinished executions.
@@ -7081,6 +7159,8 @@ export interface components {
                 attempt: number;
                 /** @description Its latest attempts, oldest first. */
                 attempts: components["schemas"]["Attempt"][];
+                /** @description The business date for which the run works, if its start has recorded one. Absent in steps and leases. */
+                business_date?: string | null;
                 /** @description The execution that it has called, if it is such a step. */
                 called_execution_id?: string | null;
                 /** @description The run whose step has called it. */
@@ -7104,6 +7184,11 @@ export interface components {
                 duration_ms?: number | null;
                 /** @description Why its last attempt failed. */
                 error: string | null;
+                /**
+                 * @description Present and true if the run is extra, so that it counts for no verdict, join, wait, watermark or incident. Absent in steps
+                 *     and leases.
+                 */
+                extra?: boolean;
                 /** @description For a successful run of a workflow: its steps that failed with `allow_failure`. */
                 failed_steps?: string[];
                 /** @description The end time. */
@@ -7233,7 +7318,7 @@ export interface components {
                 trigger: components["schemas"]["TriggeredBy"];
                 /** @description What the execution is waiting for; null while it runs and once it has ended. */
                 waiting_for: string | null;
-                /** @description In the response to a start: that it was skipped, or that it moves a watermark, with the remedy. */
+                /** @description In the response to a start: what its requester should know, with the remedy. */
                 warnings?: string[];
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
@@ -9246,6 +9331,8 @@ export interface components {
         };
         /** @description What a retry changes. Each field needs the right to start the task, and is recorded. */
         RetryCorrection: {
+            /** @description Whether it runs although its occurrence is done, resolved or under way. Default: false. */
+            again?: boolean | null;
             /** @description Whether a workflow continues with the current definition of its task. Other retries always use it. Default: false. */
             latest?: boolean | null;
             /** @description Values that replace those of the job, by name. The others stay. */
@@ -9392,6 +9479,8 @@ export interface components {
         RunOn: "one" | "each";
         /** @description The body of a manual start. */
         RunRequest: {
+            /** @description With `date`: whether it runs although the date's occurrence is done, resolved or under way. Default: false. */
+            again?: boolean | null;
             /**
              * @description The business date for which it works: today's or an earlier one. Not with `key`, and not in a bulk start.
              * @example 2027-01-29
@@ -9425,9 +9514,18 @@ export interface components {
              * @description From 0 (lowest) to 9. Default: that of the task. A higher one needs the right to operate the task.
              */
             priority?: number | null;
+            /**
+             * @description Whether the run counts as regular, although it overrides a value or narrows its hosts. It needs the right to operate the task.
+             *     Not in a bulk start. Default: false.
+             */
+            regular?: boolean | null;
+            /** @description With `date`, and required if its occurrence is still to come: `true` runs in its place, and `false` is an extra run beside it. */
+            replace?: boolean | null;
         };
         /** @description Where a run of a workflow continues. */
         RunRetry: {
+            /** @description Whether it runs although its occurrence is done, resolved or under way. Default: false. */
+            again?: boolean | null;
             /** @description Whether each step and matrix item that failed repeats only its failed test cases. Default: false. */
             failed_cases?: boolean | null;
             /** @description The step to repeat, with all that follow it. Without it, the run continues from what failed. */
@@ -9659,8 +9757,22 @@ export interface components {
              */
             within: string;
         };
+        /** @description The step without which a run goes on. */
+        StepSkip: {
+            /** @description Whether an ended run goes on although its occurrence is done, resolved or under way. Default: false. */
+            again?: boolean | null;
+            /** @description Why it is skipped. It is recorded, and shown with the step and in the ledger. */
+            reason: string;
+            /** @description The step's name. */
+            step: string;
+        };
         /** @description What a step waits for: one of `duration`, `until`, `event` and `task`. A request may have only a duration or a time of day. */
         StepWait: {
+            /**
+             * @description With `previous`, it waits for the last earlier date on which `task` was due. Without `task`, that is the step's own task.
+             * @example previous
+             */
+            date?: string | null;
             /**
              * @description How long it waits.
              * @example 10m
@@ -9677,7 +9789,7 @@ export interface components {
             /** @description The id or name of a task that must succeed for the run's business date. Its result is the step's. Responses contain the id. */
             task?: string | null;
             /**
-             * @description The local time on the run's business date until which it waits. If that has passed, the step succeeds at once.
+             * @description A local time. It waits until the first such time from the run's scheduled time on, and succeeds at once if that has passed.
              * @example 06:00
              */
             until?: string | null;
@@ -10286,6 +10398,8 @@ export interface components {
              * @description Identifies this import. Send it with each following step.
              */
             epoch: number;
+            /** @description After the last step without `again`, the work that will not run by itself, for up to 1,000 tasks. */
+            left_out?: components["schemas"]["LeftOutWork"][];
             /** @description After the last step, the secrets, notifications and hooks that the node's master keys cannot decrypt. */
             undecryptable: components["schemas"]["Undecryptable"][];
         };
@@ -16832,6 +16946,61 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    skip_step: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The run's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["StepSkip"];
+            };
+        };
+        responses: {
+            /** @description The run continues */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Run"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The step cannot be skipped, or the run cannot be retried */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `step` is not a step of the run */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     list_matrix_items: {
         parameters: {
             query?: {
@@ -18590,7 +18759,7 @@ export interface operations {
     resume_task: {
         parameters: {
             query?: {
-                /** @description First gives its waiting jobs its current definition. It needs the right to start the task, and is recorded */
+                /** @description With `true`, first gives its waiting jobs its current definition, which needs the right to start the task and is recorded. With `false`, they keep theirs. Required if held runs have an older version */
                 latest?: boolean;
             };
             header?: never;
@@ -18613,6 +18782,15 @@ export interface operations {
             };
             /** @description The task is finished, or the values of a job do not fit its current definition */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Held runs have an older version, and `latest` is missing */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };

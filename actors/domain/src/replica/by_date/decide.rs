@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Offer;
-use crate::by_date::{DateEvent, DateRequest, PLANS_PER_COMMAND_MAX, RECALLED_MAX};
+use crate::by_date::{AwaitedDate, DateEvent, DateRequest, PLANS_PER_COMMAND_MAX, RECALLED_MAX};
+use crate::capability::Capability;
 use crate::day::Day;
 use crate::identifier::{TaskId, TenantId};
 use crate::json::{Json, quoted};
@@ -14,6 +15,8 @@ use crate::task::sealed::Sealed;
 
 /// The waits against which one record's worth of work matches an event.
 const OFFERED_PER_TURN_MAX: usize = 256;
+/// The waits that one [`DateRequest::Pass`] ends. Each of their records has the task's result.
+const PASSED_PER_COMMAND_MAX: usize = 32;
 
 impl Offer {
     /// The result of the steps that it ends.
@@ -56,13 +59,42 @@ impl ApplyContext<'_> {
             }
             DateRequest::Continue(task, date, at) => {
                 self.own_task(*task)?;
-                if self.replica.outcome_for_date(self.tenant, *task, *date).is_none() {
+                // A date with several occurrences can have the outcome of another one.
+                let day = self.replica.by_date.day((self.tenant, *task), *date);
+                let is_new = self.replica.supports(Capability::RunRoles)
+                    && day.is_none_or(|day| !day.continued.contains(at));
+                if is_new || self.replica.outcome_for_date(self.tenant, *task, *date).is_none() {
                     self.record(self.tenant, DateEvent::Continued(*task, *date, *at).into());
                 }
             }
             DateRequest::Rerun(rerun) => self.rerun(rerun)?,
+            DateRequest::Pass(awaited, _) => self.pass_waits(*awaited),
+            &DateRequest::Resolve { task, at, date, ref reason, as_of, since } => {
+                self.check_unclaimed(task, &[at], as_of)?;
+                self.resolve_occurrence(task, at, reason)?;
+
+                let key = (self.tenant, task);
+                let is_owed = self.replica.by_date.day(key, date).is_some_and(|day| day.rerun.is_some());
+                if is_owed || self.replica.chains.graph().after(self.tenant, task).is_some() {
+                    self.record(self.tenant, DateEvent::GivenUp(task, date, at, since).into());
+                }
+            }
         }
         Ok(Accepted::Done)
+    }
+
+    /// The leader repeats the request for the waits beyond the limit.
+    fn pass_waits(&mut self, awaited: AwaitedDate) {
+        if !self.replica.is_passable(self.tenant, awaited) {
+            return;
+        }
+
+        let outcome = self.replica.outcome_for_date(self.tenant, awaited.task, awaited.date);
+        let result = outcome.and_then(|outcome| outcome.result.clone());
+        let steps = self.replica.workflows.steps_awaiting(self.tenant, awaited);
+        for step in Vec::from_iter(steps.take(PASSED_PER_COMMAND_MAX)) {
+            self.as_scheduler(|context| _ = context.end_wait(step, result.clone()));
+        }
     }
 
     /// Ends the waits and starts the reruns that are due, and matches published events against waits.

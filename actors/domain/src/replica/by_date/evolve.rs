@@ -17,12 +17,21 @@ use crate::replica::chains::StepOutcome;
 use crate::replica::deadlines::moving_average;
 use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
+use crate::workflow::Wait;
 
 impl Replica {
     /// Follows the records of tasks and executions. It runs first, while an execution that ends is still open.
     pub(in crate::replica) fn follow_dates(&mut self, record: &Record) {
         let tenant = record.header.tenant;
         let sequence = record.header.sequence;
+        if let Event::TaskCompleted { task, execution, .. } = record.event
+            && self.chains.graph().after(tenant, task).is_some()
+            && let Some(open) = self.executions.get(&execution).filter(|open| open.makes_up())
+            && self.supports(Capability::RunRoles)
+        {
+            self.close_step((tenant, task), open.scheduled_at, record.header.at);
+        }
+
         match &record.event {
             Event::TaskCreated { task, definition, .. } | Event::TaskUpdated { task, definition, .. } => {
                 self.link_by_date((tenant, *task), Some(definition));
@@ -55,7 +64,10 @@ impl Replica {
         let definition = definition.filter(|it| it.may_use(Capability::DateDependencies));
         let definition = definition.and_then(|it| it.open_definition().ok());
         let is_join = definition.as_ref().is_some_and(|it| it.joins_by_date());
-        let awaited = BTreeSet::from_iter(definition.iter().flat_map(|it| it.tasks_by_date()));
+        let mut awaited = BTreeSet::from_iter(definition.iter().flat_map(|it| it.tasks_by_date()));
+        if definition.as_ref().is_some_and(|it| it.waits_for_itself()) {
+            awaited.insert(key.1);
+        }
         if awaited.is_empty() && !self.by_date.tasks.contains_key(&key) {
             return;
         }
@@ -93,7 +105,9 @@ impl Replica {
 
     fn drop_if_unused(&mut self, key: TaskKey) {
         let is_unused = self.by_date.tasks.get(&key).is_some_and(|task| {
-            task.awaited.is_empty() && task.days.values().all(|day| day.rerun.is_none() && !day.is_withdrawn)
+            task.awaited.is_empty()
+                && task.closed.is_empty()
+                && task.days.values().all(|day| day.rerun.is_none() && !day.is_withdrawn)
         });
         if is_unused && !self.is_awaited_by_date(key) {
             self.by_date.tasks.remove(&key);
@@ -110,7 +124,7 @@ impl Replica {
     }
 
     /// An open run may wait for a task that the current definition no longer names.
-    fn is_awaited_by_date(&self, key: TaskKey) -> bool {
+    pub(in crate::replica) fn is_awaited_by_date(&self, key: TaskKey) -> bool {
         self.by_date.dependents(key).next().is_some() || self.workflows.awaits_task(key.0, key.1)
     }
 
@@ -145,7 +159,7 @@ impl Replica {
             return self.note_consumer(open);
         }
         let key = (open.tenant, open.task);
-        let origin = self.origin_of_run(open).filter(|origin| origin.occurrence.counts_for_date());
+        let origin = self.origin_of_run(open).filter(|origin| origin.counts_for_date());
         let is_dated = self.by_date.tasks.contains_key(&key) || self.is_awaited_by_date(key);
         let Some(origin) = origin.filter(|_| is_dated && self.task(key.0, key.1).is_some()) else { return };
 
@@ -156,13 +170,18 @@ impl Replica {
 
         let result = result.filter(|_| self.is_awaited_by_date(key)).cloned();
         let outcome = StepOutcome { execution: open.id, status: Status::Succeeded, result };
-        let question = Question::Success(origin.occurrence, origin.scheduled_at, outcome, requesters);
+        let question =
+            Question::Success(origin.occurrence, origin.scheduled_at, outcome, requesters, origin.role.dates);
         self.by_date.questions.insert((open.tenant, (sequence, open.task)), question);
     }
 
     fn note_consumer(&mut self, step: &Execution) {
         let Some((awaited, date)) = self.awaited_outcome(step) else { return };
-        let Some((whole, ..)) = self.step_of(step) else { return };
+        let Some((whole, _, planned)) = self.step_of(step) else { return };
+        // A rerun repeats only the work of its own date.
+        if planned.step.wait().is_some_and(Wait::is_for_previous_date) {
+            return;
+        }
         let consumer = self.callers_from(whole.caller()).last().unwrap_or(whole).task;
         self.by_date.day_mut((step.tenant, awaited), date).consumers.insert(consumer);
     }
@@ -224,6 +243,12 @@ impl Replica {
                 }
             }
             DateEvent::Continued(task, date, at) => {
+                if self.supports(Capability::RunRoles) {
+                    self.by_date.day_mut((tenant, *task), *date).continued.insert(*at);
+                }
+                if self.outcome_for_date(tenant, *task, *date).is_some() {
+                    return;
+                }
                 let execution = ExecutionId::of(*task, Occurrence::Scheduled(*at), *at);
                 let outcome = StepOutcome { execution, status: Status::Skipped, result: None };
                 self.put_outcome(
@@ -247,6 +272,8 @@ impl Replica {
                             by: header.actor.clone(),
                             scheduled_at: start.scheduled_at,
                             parameters: start.parameters.clone(),
+                            hosts: start.hosts.clone(),
+                            role: start.role,
                         })
                     });
                 }
@@ -255,6 +282,7 @@ impl Replica {
                     self.drop_if_unused((tenant, start.task));
                 }
             }
+            DateEvent::GivenUp(task, date, at, _) => self.give_up((tenant, *task), *date, *at, header.at),
             DateEvent::Received(_, sequence, (run, step)) => {
                 let Some(offer) = self.by_date.offers.get(&(tenant, *sequence)) else { return };
                 self.workflows.receive(*run, *step, offer.document());
@@ -267,10 +295,34 @@ impl Replica {
         }
     }
 
+    fn close_step(&mut self, key: TaskKey, at: Timestamp, now: Timestamp) {
+        let closed = &mut self.by_date.task_mut(key).closed;
+        while closed.first().is_some_and(|oldest| is_forgotten(Day::in_utc(*oldest), now)) {
+            closed.pop_first();
+        }
+        closed.insert(at);
+    }
+
+    fn give_up(&mut self, key: TaskKey, date: Day, at: Timestamp, now: Timestamp) {
+        if self.by_date.is_join(key) {
+            self.by_date.day_mut(key, date).join.get_or_insert_default().has_run = true;
+        } else if self.chains.graph().after(key.0, key.1).is_some() {
+            self.close_step(key, at, now);
+        }
+
+        if let Some(day) = self.by_date.task_mut(key).days.get_mut(&date) {
+            day.rerun = None;
+        }
+        self.update_due(key, date);
+        self.drop_if_unused(key);
+    }
+
     fn evolve_answer(&mut self, record: &Record, key: TaskKey, question: Question, answer: &Answer) {
         let exists = self.task(key.0, key.1).is_some();
         match (question, answer) {
-            (Question::Success(_, _, outcome, requesters), Answer::Success(date)) if exists => {
+            (Question::Success(_, _, outcome, requesters, dates), Answer::Success(date)) if exists => {
+                self.by_date.day_mut(key, *date).moved_from =
+                    dates.map(|it| it.unmoved).filter(|it| it != date);
                 self.put_outcome(record, key, *date, outcome, Some(&requesters));
                 self.drop_if_unused(key);
             }
@@ -284,7 +336,9 @@ impl Replica {
                     deadline.into_iter().for_each(|due| self.deadlines.expect(key, scheduled_at, due));
                 }
             }
-            (Question::Run(run), Answer::Run(date, times)) => self.workflows.set_date(run, *date, times),
+            (Question::Run(run), Answer::Run(date, times, awaited)) => {
+                self.workflows.set_date(run, *date, times, awaited);
+            }
             _ => {}
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::by_date::{PLANS_PER_COMMAND_MAX, Risk, unstarted_join};
+use crate::by_date::{DateNeed, PLANS_PER_COMMAND_MAX, Risk, unstarted_join};
 use crate::day::Day;
 use crate::deadline::Deadline;
 use crate::execution::state::{Execution, Occurrence, Stage, Status};
@@ -77,7 +77,7 @@ impl<'a> Forecast<'a> {
     }
 
     fn is_for(&self, target: Target, origin: Occurrence, at: Timestamp) -> bool {
-        origin.counts_for_date()
+        crate::counting::RunRole::default().counts_for_date(origin)
             && (origin.date().is_some() || target.at.is_none_or(|own| own == at))
             && self.replica.date_of(self.tenant, target.task, origin, at) == Some(target.date)
     }
@@ -175,6 +175,14 @@ impl<'a> Forecast<'a> {
         date: Day,
     ) -> Estimate {
         let replica = self.replica;
+        let tenant = self.tenant;
+        let whole = run.and_then(|run| replica.execution(run));
+        let scheduled_at = || {
+            let due = |root| replica.instant_on(root, date);
+            whole
+                .map(|it| it.scheduled_at)
+                .or_else(|| replica.roots_of(tenant, task).into_iter().filter_map(due).max())
+        };
         let run = run.and_then(|run| replica.workflow_run(run));
         let mut ends: Vec<Estimate> = Vec::with_capacity(plan.steps.len());
         for (position, planned) in plan.steps.iter().enumerate() {
@@ -197,15 +205,20 @@ impl<'a> Forecast<'a> {
                 (None, Some(Wait::TimeOfDay(second))) => {
                     let clock =
                         replica.task(self.tenant, task).and_then(|task| replica.business_clock_of(task));
-                    let at = clock.map_or(Timestamp::MIN, |clock| clock.time_on(date, *second));
+                    let at = clock.zip(scheduled_at()).map(|(clock, at)| clock.time_from(at, *second));
+                    let at = at.unwrap_or(Timestamp::MIN);
                     ready.then(Estimate::new(at, task, Some(&planned.name), "waits too long"))
                 }
                 (None, _) => ready.plus(self.usual(task, &planned.name)),
             };
-            let awaited = step.wait().and_then(Wait::task).filter(|_| is_certain || open.is_some());
-            ends.push(
-                awaited.map_or(Estimate::DONE, |task| self.of(Target { task, date, at: None })).then(own),
-            );
+            let awaited = match (run.and_then(|run| run.awaited_date(position)), step.wait()) {
+                _ if !is_certain && open.is_none() => None,
+                (Some(awaited), _) if awaited.need == DateNeed::NoneDue => None,
+                (Some(awaited), _) => Some(Target { task: awaited.task, date: awaited.date, at: None }),
+                (None, Some(Wait::Task(task, _))) => Some(Target { task: *task, date, at: None }),
+                (None, _) => None,
+            };
+            ends.push(awaited.map_or(Estimate::DONE, |target| self.of(target)).then(own));
         }
         ends.into_iter().fold(Estimate::DONE, Estimate::then)
     }

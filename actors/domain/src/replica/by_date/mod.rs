@@ -7,8 +7,9 @@
 //! | `evolve` | applies records |
 //! | `decide` | the commands, and the work that follows a success |
 //! | `reruns` | what has consumed a date, and running it again |
-//! | `planning`, `forecast` | the leader's answers and warnings. They read time zone data, so no command may call them |
+//! | `planning`, `awaiting`, `forecast` | the leader's answers and warnings. They read time zone data, so no command may call them |
 
+mod awaiting;
 mod decide;
 mod evolve;
 mod forecast;
@@ -23,6 +24,8 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::chains::StepOutcome;
 use super::shards::Transfer;
+use crate::codec::Since;
+use crate::counting::{RunDates, RunRole};
 use crate::day::Day;
 use crate::execution::state::Occurrence;
 use crate::footprint::{Counted, account, footprint};
@@ -66,6 +69,9 @@ struct DatedTask {
     /// The tasks that join it or wait for it.
     dependents: BTreeSet<TaskId>,
     days: BTreeMap<Day, TaskDay>,
+    /// If it is a step of a chain: the times of the occurrences that were resolved, or done outside their chain.
+    #[serde(with = "Since::<26>")]
+    closed: BTreeSet<Timestamp>,
 }
 
 /// One date of a task.
@@ -80,6 +86,12 @@ struct TaskDay {
     /// Present once a predecessor has succeeded or fired since the task became a join.
     join: Option<Box<JoinDay>>,
     rerun: Option<Box<PendingRerun>>,
+    /// The date from which business days moved the occurrence that has given its outcome.
+    #[serde(with = "Since::<26>")]
+    moved_from: Option<Day>,
+    /// The times of the occurrences that an operator has continued without.
+    #[serde(with = "Since::<26>")]
+    continued: BTreeSet<Timestamp>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,19 +111,29 @@ struct JoinDay {
 
 /// A task of a rerun that has not started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct PendingRerun {
+pub(super) struct PendingRerun {
     needs: BTreeSet<TaskId>,
-    command: CommandId,
-    by: Arc<str>,
-    scheduled_at: Timestamp,
-    parameters: Option<Sealed>,
+    pub(super) command: CommandId,
+    pub(super) by: Arc<str>,
+    pub(super) scheduled_at: Timestamp,
+    pub(super) parameters: Option<Sealed>,
+    #[serde(with = "Since::<26>")]
+    pub(super) hosts: Option<Arc<BTreeSet<Arc<str>>>>,
+    #[serde(with = "Since::<26>")]
+    pub(super) role: RunRole,
 }
 
 /// What the state cannot date by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Question {
-    /// The task has succeeded in a run that began with this occurrence, at this scheduled time.
-    Success(Occurrence, Timestamp, StepOutcome, BTreeSet<Arc<str>>),
+    /// The task has succeeded in a run that began with this occurrence, at this scheduled time and with these dates.
+    Success(
+        Occurrence,
+        Timestamp,
+        StepOutcome,
+        BTreeSet<Arc<str>>,
+        #[serde(with = "Since::<26>")] Option<RunDates>,
+    ),
     /// The task is a join, and this one of its ancestors was due at this time.
     Fire(TaskId, Timestamp),
     /// This run of the task has waits that need its date.
@@ -129,20 +151,20 @@ struct Offer {
 
 footprint! {
     DatedTask, 80 {
-        heap: awaited, dependents, days;
+        heap: awaited, dependents, days, closed;
         flat: is_join;
     }
     TaskDay, 96 {
-        heap: outcome, consumers, join, rerun;
-        flat: is_withdrawn;
+        heap: outcome, consumers, join, rerun, continued;
+        flat: is_withdrawn, moved_from;
     }
     JoinDay, 64 {
         heap: requesters;
         flat: has_run, is_rerun, rounds, scheduled_at, expected_at;
     }
     PendingRerun, 80 {
-        heap: needs, by, parameters;
-        flat: command, scheduled_at;
+        heap: needs, by, parameters, hosts;
+        flat: command, scheduled_at, role;
     }
     Offer, 96 {
         heap: name, payload;
@@ -152,7 +174,7 @@ footprint! {
 
 footprint! {
     match Question, 128 {
-        Self::Success(_, _, outcome, requesters) => [outcome, requesters],
+        Self::Success(_, _, outcome, requesters, _) => [outcome, requesters],
         Self::Fire(..) | Self::Run(_) => [],
     }
 }
@@ -191,6 +213,11 @@ impl ByDate {
     /// Whether an occurrence is the run of a join that a rerun has asked for.
     pub(super) fn is_rerun(&self, key: TaskKey, occurrence: Occurrence) -> bool {
         occurrence.date().and_then(|date| self.join(key, date)).is_some_and(|join| join.is_rerun)
+    }
+
+    /// Whether the occurrence of a step of a chain was resolved, or done outside its chain.
+    pub(super) fn is_closed(&self, key: TaskKey, at: Timestamp) -> bool {
+        self.tasks.get(&key).is_some_and(|task| task.closed.contains(&at))
     }
 
     /// The date that a join is waiting for: its newest, or else the latest one that was due.
@@ -289,6 +316,17 @@ impl Replica {
     pub fn incomplete_date(&self, tenant: TenantId, task: TaskId) -> Option<(Day, Vec<TaskId>)> {
         let date = self.by_date.open_date((tenant, task))?;
         Some((date, self.lacking_predecessors((tenant, task), date).collect()))
+    }
+
+    /// The role of a join's run for a date. It works for the month of its earliest predecessor.
+    pub(super) fn role_of_join(&self, key: TaskKey, date: Day) -> RunRole {
+        let all = self.chains.graph().after(key.0, key.1).into_iter().flat_map(|after| &after.tasks);
+        let sources = all.filter_map(|task| self.by_date.day((key.0, *task), date)?.moved_from);
+        RunRole {
+            dates: Some(RunDates { business: date, unmoved: sources.min().unwrap_or(date) }),
+            is_again: self.by_date.join(key, date).is_some_and(|join| join.is_rerun),
+            ..RunRole::default()
+        }
     }
 
     fn lacking_predecessors(&self, (tenant, task): TaskKey, date: Day) -> impl Iterator<Item = TaskId> {

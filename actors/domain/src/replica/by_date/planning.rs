@@ -24,6 +24,7 @@ impl Replica {
     pub fn date_plans(&self) -> Vec<DatePlan> {
         let plan = |(&(tenant, (sequence, task)), question): (&super::QuestionKey, &Question)| {
             let answer = match question {
+                Question::Success(.., Some(dates)) => Some(Answer::Success(dates.business)),
                 Question::Success(occurrence, at, ..) => {
                     self.date_of(tenant, task, *occurrence, *at).map(Answer::Success)
                 }
@@ -46,18 +47,17 @@ impl Replica {
     #[doc(hidden)]
     #[must_use]
     pub fn date_of(&self, tenant: TenantId, task: TaskId, origin: Occurrence, at: Timestamp) -> Option<Day> {
-        let by_clock =
-            || Some(self.business_clock_of(self.task(tenant, task)?)?.date(dated_time(origin, at)));
+        let by_clock = || {
+            let clock = self.business_clock_of(self.task(tenant, task)?)?;
+            Some(self.date_at(tenant, task, clock, dated_time(origin, at)))
+        };
         origin.date().or_else(by_clock)
     }
 
     /// The first instant of a task's own schedule on a date, unless it is paused or a calendar forbids it.
     pub(super) fn instant_on(&self, task: &Task, date: Day) -> Option<Timestamp> {
-        let clock = self.business_clock_of(task).filter(|_| !self.is_excused(task))?;
         let timetable = Timetable::of(task, self.calendars().named_by(task)).ok()?;
-        timetable
-            .allowed(clock.first_instant(date), clock.first_instant(Day(date.0 + 1)))
-            .find(|at| clock.date(*at) == date)
+        timetable.instants_on(date).next().filter(|_| !self.is_excused(task))
     }
 
     fn is_excused(&self, task: &Task) -> bool {
@@ -81,7 +81,8 @@ impl Replica {
     }
 
     fn plan_join(&self, tenant: TenantId, join: TaskId, fired: TaskId, at: Timestamp) -> Option<Answer> {
-        let date = self.date_of(tenant, fired, Occurrence::Scheduled(at), at)?;
+        let first = self.task(tenant, fired)?;
+        let date = Timetable::of(first, self.calendars().named_by(first)).ok()?.dates_of(at).business;
         let mut scheduled_at = at;
         for root in self.roots_of(tenant, join).into_iter().filter(|root| root.id != fired) {
             scheduled_at = scheduled_at.max(self.instant_on(root, date)?);
@@ -100,10 +101,13 @@ impl Replica {
         let clock = self.dating_clock(run.tenant, &first.definition.open_definition().ok()?);
 
         let steps = self.workflow_run(run.id)?.plan().steps.iter().enumerate();
-        let times = steps.filter_map(|(step, planned)| match planned.step.wait()? {
-            Wait::TimeOfDay(second) => Some((position(step), clock.time_on(date, *second))),
+        let times = steps.clone().filter_map(|(step, planned)| match planned.step.wait()? {
+            Wait::TimeOfDay(second) => Some((position(step), clock.time_from(first.scheduled_at, *second))),
             _ => None,
         });
-        Some(Answer::Run(date, times.collect()))
+        let awaited = steps.filter_map(|(step, planned)| {
+            Some((position(step), self.plan_wait(run, planned.step.wait()?, date)?))
+        });
+        Some(Answer::Run(date, times.collect(), awaited.collect()))
     }
 }

@@ -98,15 +98,18 @@ impl Replica {
     pub(in crate::replica) fn origin_of_run(&self, open: &Execution) -> Option<RunOrigin> {
         match open.occurrence {
             Occurrence::After { .. } => self.chains.origin_of(open.occurrence),
-            occurrence => Some(RunOrigin { occurrence, scheduled_at: open.scheduled_at }),
+            occurrence => Some(RunOrigin { occurrence, scheduled_at: open.scheduled_at, role: open.role() }),
         }
     }
 
     fn open_run_on(&self, tenant: TenantId, start: &RerunStart, date: Day) -> Option<ExecutionId> {
-        let is_on_date = |origin: RunOrigin| match origin.occurrence.date() {
-            Some(own) => own == date,
-            None => (start.day.0..=start.day.1).contains(&dated_time(origin.occurrence, origin.scheduled_at)),
-        };
+        let is_on_date =
+            |origin: RunOrigin| match origin.role.dates.map(|it| it.business).or(origin.occurrence.date()) {
+                Some(own) => own == date,
+                None => {
+                    (start.day.0..=start.day.1).contains(&dated_time(origin.occurrence, origin.scheduled_at))
+                }
+            };
         let mut open =
             self.open_before_backlog(self.task(tenant, start.task)?).filter_map(|id| self.execution(*id));
         open.find(|open| self.origin_of_run(open).is_some_and(is_on_date)).map(|open| open.id)
@@ -161,8 +164,7 @@ impl ApplyContext<'_> {
         else {
             return false;
         };
-        let instant = rerun.scheduled_at.min(self.at);
-        let events = self.decide_rerun(task, rerun.command, instant, rerun.parameters.clone(), &rerun.by);
+        let events = self.decide_rerun(task, rerun);
         self.record_decision(key.0, events);
         true
     }

@@ -225,7 +225,9 @@ impl Replica {
     pub(super) fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {
         let existing = self.chains.graph.successors(tenant, task).chain(self.callers.of_task(tenant, task));
         let mut all = Vec::from_iter(existing.chain(self.pending_successors(tenant, task)));
-        let waiting = Vec::from_iter(self.by_date.dependents((tenant, task)).filter(|it| !all.contains(it)));
+        let waiting = Vec::from_iter(
+            self.by_date.dependents((tenant, task)).filter(|it| *it != task && !all.contains(it)),
+        );
         all.extend(waiting);
         all
     }
@@ -250,7 +252,8 @@ impl Replica {
         // An execution that was retried outside a run may have had steps in the same round before. With the same
         // scheduled time, new steps would get their IDs.
         let is_first_end = open.run() == open.id && !self.reopened.contains_key(&open.id);
-        let own = RunOrigin { occurrence: open.occurrence, scheduled_at: open.scheduled_at };
+        let own =
+            RunOrigin { occurrence: open.occurrence, scheduled_at: open.scheduled_at, role: open.role() };
         let own = (self.supports(Capability::RunOrigins) && is_first_end).then_some(own);
         self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
         if self.supports(Capability::Workflows) {

@@ -8,6 +8,7 @@ use super::due::StepKey;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{RecalledRun, RecalledStep, Reopening};
+use crate::counting::RunRole;
 use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
@@ -137,6 +138,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::NoSuchTask);
         }
         first.iter().try_for_each(|ended| require_uncalled(ended))?;
+        first.iter().try_for_each(|ended| self.check_retry_unclaimed(ended))?;
         for ended in &first {
             if self.replica.has_start_rules() {
                 self.check_start(self.own_task(ended.task)?, Way::Retry, 1)?;
@@ -305,8 +307,11 @@ impl RetriedRun {
         };
         let first = recalled.steps.iter().map(|step| &step.ended).find(|ended| ended.execution == id);
         Some(Self {
-            origin: first
-                .map(|first| RunOrigin { occurrence: first.occurrence, scheduled_at: first.scheduled_at }),
+            origin: first.map(|first| RunOrigin {
+                occurrence: first.occurrence,
+                scheduled_at: first.scheduled_at,
+                role: RunRole::of(first.binding.as_deref()),
+            }),
             begun_by: recalled.task,
             round: recalled.round,
             correlation_id: recalled.correlation_id.clone(),

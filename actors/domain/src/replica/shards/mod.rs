@@ -4,6 +4,7 @@
 //! because the hash chain that an earlier move or a deletion left behind may have other records at the same positions.
 
 mod evolve;
+mod forgoing;
 mod import;
 mod source;
 mod target;
@@ -309,6 +310,7 @@ impl ApplyContext<'_> {
             ShardStep::Assign(shard) => return Ok(self.assign(name, shard)),
             ShardStep::Relocate { shard, left_in } => return Ok(self.relocate(request, shard, *left_in)),
             ShardStep::Resume { with_tasks } => self.resume_import(name, *with_tasks),
+            ShardStep::Forgo(until, gaps, _) => self.forgo_imported_work(name, *until, gaps),
             ShardStep::Start(to) => self.start_move(name, request.epoch, to),
             _ if request.epoch < epoch => Err(ShardRejection::WrongEpoch(epoch).into()),
             ShardStep::Prepare { from, begin, format } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Start;
 use crate::codec::Since;
+use crate::command::Change;
 use crate::event::Event;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::extension::AcceptedExtension;
@@ -18,8 +19,9 @@ use crate::start::{
     DELAY_MAX, KEY_BYTES_MAX, NewJob, REASON_BYTES_MAX, REQUESTERS_MAX, StartEvent, StartRejection,
     StartRequest, StartedJob, Way,
 };
+use crate::task::decide::{change_occurrence, is_last_run};
 use crate::task::sealed::Sealed;
-use crate::task::state::Task;
+use crate::task::state::{Phase, Task};
 use crate::timestamp::{Span, Timestamp};
 
 type Outcome = Result<Accepted, Rejection>;
@@ -46,6 +48,9 @@ impl ApplyContext<'_> {
             }
             StartRequest::Backfill { task, instants, concurrency, values } => {
                 self.backfill(Way::Backfill, *task, instants, *concurrency, values)
+            }
+            StartRequest::MakeUp { task, instants, concurrency, as_of, values, .. } => {
+                self.make_up(*task, instants, *concurrency, *as_of, values)
             }
             StartRequest::Fire { items, positions, kind } => self.fire(items, positions, *kind),
             StartRequest::Hold(task, terms) => self.hold_task(*task, terms),
@@ -89,6 +94,10 @@ impl ApplyContext<'_> {
             return Err(Rejection::Overdue { due: self.at });
         }
 
+        for job in jobs {
+            self.check_date(task, job)?;
+        }
+
         let slot = task.slot;
         let joins = self.find_joins(task, command, jobs).and_then(|joins| {
             self.check_start(task, way, jobs.len() - joins.len())?;
@@ -105,6 +114,10 @@ impl ApplyContext<'_> {
                 self.record(self.tenant, StartEvent::Joined(id, execution).into());
                 execution
             } else {
+                if let Some(at) = job.replaces {
+                    let change = Change::Move { to: self.at };
+                    self.record(self.tenant, Event::TaskOccurrenceChanged { slot, task: id, at, change });
+                }
                 let task = self.replica.tasks.get(slot).ok_or(Rejection::NoSuchTask)?;
                 let start = start_of(job, way, task, job_occurrence(command, position), self.at);
                 let execution = start.execution;
@@ -115,6 +128,18 @@ impl ApplyContext<'_> {
             started.push(StartedJob { execution, is_joined: joined.is_some() });
         }
         Ok(started)
+    }
+
+    /// Rejects a job for an occurrence that another request has claimed, or that can no longer be replaced.
+    fn check_date(&self, task: &Task, job: &NewJob) -> Result<(), Rejection> {
+        if let Some((at, as_of)) = job.scheduled_at.zip(job.as_of) {
+            self.check_unclaimed(task.id, &[at], as_of)?;
+        }
+        match job.replaces {
+            Some(_) if task.phase() != Phase::Active => Err(Rejection::Overtaken { since: Since }),
+            Some(at) => change_occurrence(task, at, Change::Move { to: Timestamp::MAX }, self.at).map(drop),
+            None => Ok(()),
+        }
     }
 
     /// The waiting executions that jobs join, by the position of the job.
@@ -224,6 +249,12 @@ fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Tim
         start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
         start.binding_mut().extension.change(|options| options.is_catch_up = true);
     }
+    if let Some(original) = job.replaces {
+        // It is the occurrence, moved to the present. It waits for its turn, because a skip would use the occurrence up.
+        start = Start::new(Way::CatchUp, task, Occurrence::Moved(original), at);
+        start.next_after_run = task.next.filter(|_| !is_last_run(task));
+    }
+    job.role.store(&mut start.binding);
     if job.parameters.is_some() {
         start.binding_mut().parameters.clone_from(&job.parameters);
     }

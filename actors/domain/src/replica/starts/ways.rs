@@ -10,12 +10,14 @@ use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::binding::Binding;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::extension::SkipReasonExtension;
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
 use crate::planted::Defect;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backfills::Backfill;
 use crate::replica::backlog::LISTED_JOBS_MAX;
+use crate::replica::by_date::PendingRerun;
 use crate::replica::chains::ended_without_worker;
 use crate::start::{StartEvent, Way};
 use crate::task::decide::{self as task_rules, OpenExecutions};
@@ -159,7 +161,12 @@ impl ApplyContext<'_> {
             origin.map(|origin| origin.scheduled_at).or(of_date).map_or(self.at, |at| at.min(self.at));
 
         let start = Start::new(Way::Chain, task, occurrence, scheduled_at);
+        let is_closed = origin.is_some_and(|origin| origin.counts_for_date() && !origin.role.is_again)
+            && self.replica.is_step_closed(task, scheduled_at);
         match unmet {
+            _ if is_closed => {
+                vec![start.skipped(task, SkipReason::Extension(SkipReasonExtension::Closed(Since)))]
+            }
             Some(reason) => vec![start.skipped(task, reason)],
             // Its request has passed the rules of a manual start.
             None if self.replica.by_date.is_rerun((task.tenant, task.id), occurrence) => {
@@ -182,9 +189,11 @@ impl ApplyContext<'_> {
         }
 
         let mut start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
-        if let Some(values) = self.replica.backfills.get(&backfill).and_then(Backfill::next_values) {
+        let running = self.replica.backfills.get(&backfill);
+        if let Some(values) = running.and_then(Backfill::next_values) {
             start.binding_mut().parameters = Some(values);
         }
+        running.map(Backfill::next_role).unwrap_or_default().store(&mut start.binding);
         if way == Way::CatchUp {
             start.binding_mut().extension.change(|options| options.is_catch_up = true);
         }
@@ -197,19 +206,19 @@ impl ApplyContext<'_> {
     }
 
     /// Decides the start of a task in a rerun. The request has passed the rules of a manual start.
-    pub(in crate::replica) fn decide_rerun(
-        &self,
-        task: &Task,
-        backfill: CommandId,
-        instant: Timestamp,
-        parameters: Option<crate::task::sealed::Sealed>,
-        by: &Arc<str>,
-    ) -> Vec<Event> {
-        let mut start = Start::new(Way::CatchUp, task, Occurrence::Backfill { backfill, instant }, instant);
+    pub(in crate::replica) fn decide_rerun(&self, task: &Task, rerun: &PendingRerun) -> Vec<Event> {
+        let instant = rerun.scheduled_at.min(self.at);
+        let occurrence = Occurrence::Backfill { backfill: rerun.command, instant };
+        let mut start = Start::new(Way::CatchUp, task, occurrence, instant);
+        rerun.role.store(&mut start.binding);
+
         let binding = start.binding_mut();
-        binding.parameters = parameters;
-        binding.requesters.insert(by.clone());
-        binding.extension.change(|options| options.is_catch_up = true);
+        binding.parameters = rerun.parameters.clone().filter(|_| !Defect::ForgottenValues.is_planted());
+        binding.requesters.insert(rerun.by.clone());
+        binding.extension.change(|options| {
+            options.is_catch_up = true;
+            options.hosts.clone_from(&rerun.hosts);
+        });
         self.place(task, start).into_events()
     }
 

@@ -328,6 +328,7 @@ fn a_retry_waits_only_for_the_hosts_that_are_busy() {
         steps: Vec::new(),
         from: None,
         requesters: Vec::new(),
+        skip: None,
     };
     let reopening = Reopening {
         execution: first,
@@ -372,6 +373,7 @@ fn a_retry_repeats_only_the_failed_hosts_of_the_first_set() {
         calls: Vec::new(),
         retry_items: Vec::new(),
         matrix: None,
+        skip_cause: None,
     };
     let recalled = RecalledWorkflow {
         version: 1,
@@ -379,6 +381,7 @@ fn a_retry_repeats_only_the_failed_hosts_of_the_first_set() {
         steps: vec![step],
         from: None,
         requesters: Vec::new(),
+        skip: None,
     };
     let reopening = Reopening {
         execution,

@@ -1,5 +1,6 @@
 //! Joins by date, waits, polls, reruns, and deadlines that reach back.
 
+mod awaited_dates;
 mod waits;
 
 use super::chains::after;
@@ -203,7 +204,14 @@ impl World {
         let start = |task| {
             let clock = self.replica.business_clock_of(self.task(task)).expect("readable");
             let day_range = (clock.first_instant(Day(day)), clock.before(Day(day + 1)));
-            RerunStart { task, day: day_range, scheduled_at: time_of(task, day.into()), parameters: None }
+            RerunStart {
+                task,
+                day: day_range,
+                scheduled_at: time_of(task, day.into()),
+                hosts: None,
+                role: Default::default(),
+                parameters: None,
+            }
         };
         let starts = listed.iter().map(|entry| start(entry.task)).collect();
         self.client(DateRequest::Rerun(Rerun { date: Day(day), is_downstream: true, starts }).into())?;

@@ -131,3 +131,31 @@ fn a_deletion_counts_running_queued_and_backlog_jobs() {
     world.client(StartRequest::Run { task, jobs, override_reason: None }.into()).expect("started");
     assert_eq!(delete(&mut world, task).cancelled, Some(600));
 }
+
+#[test]
+fn of_two_requests_that_found_an_occurrence_open_only_the_first_is_accepted() {
+    let task = TaskId(1);
+    let at = Timestamp(1_000);
+    let requests = |as_of| -> [Request; 3] {
+        let jobs = vec![NewJob { scheduled_at: Some(at), as_of: Some(as_of), ..NewJob::default() }];
+        let values = BackfillExtension::default();
+        let date = crate::day::Day(0);
+        [
+            StartRequest::Run { task, jobs, override_reason: None }.into(),
+            StartRequest::MakeUp { task, instants: vec![at], concurrency: 1, as_of, values, since: Since }
+                .into(),
+            crate::by_date::DateRequest::Resolve { task, at, date, reason: "r".into(), as_of, since: Since }
+                .into(),
+        ]
+    };
+
+    for first in 0..3 {
+        let mut world = World::with_worker(9);
+        world.create(task.0, &definition(), Some(1_001_000));
+        let as_of = world.records.last().expect("its creation").header.log_index;
+        world.client(requests(as_of)[first].clone()).expect("the first");
+        for second in requests(as_of) {
+            assert_eq!(world.client(second), OVERTAKEN, "after {first}");
+        }
+    }
+}

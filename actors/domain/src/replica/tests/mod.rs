@@ -233,6 +233,7 @@ impl World {
             passed: None,
             next: next.map(Timestamp),
             next_allowed: next.map(Timestamp),
+            dates: None,
         }
     }
 

@@ -133,6 +133,7 @@ impl Player {
                     passed: None,
                     next: Some(Timestamp(due.0 + i64::from(*shift))),
                     next_allowed: Some(Timestamp(due.0 + i64::from(*shift))),
+                    dates: None,
                 };
                 self.scheduler(Request::Fire(vec![item]))
             }

@@ -13,9 +13,13 @@ use crate::replica::Replica;
 use crate::response::{Accepted, Rejection};
 use crate::security::SecurityRequest;
 use crate::shard::{ArrivalStatus, Departure, Location, Place, ShardRejection, ShardRequest, ShardStep};
+use crate::task::definition::Definition;
 use crate::task::sealed::Sealed;
 use crate::task::state::Phase;
+use crate::task::trigger::Trigger;
 use crate::tenant::TenantDeletion;
+use crate::timer::{DueTime, NewTimer, TimerRequest};
+use crate::timestamp::{Span, Timestamp};
 
 const TASK: TaskId = TaskId(1);
 
@@ -252,6 +256,42 @@ fn an_import_replaces_only_a_deleted_tenant_keeps_its_revocations_and_starts_pau
     assert_eq!((world.task(TASK).phase(), world.only_open().status()), (Phase::Paused, Status::Queued));
     steps(&mut world, 0, [ShardStep::Resume { with_tasks: true }]);
     assert_eq!((world.task(TASK).phase(), world.only_open().status()), (Phase::Active, Status::Running));
+}
+
+#[test]
+fn an_import_gives_up_what_was_due_or_under_way_and_keeps_what_is_still_to_come() {
+    let (mut world, _) = clusters();
+    let remind = Definition::new("remind", Trigger::Timer { since: Since }, definition().action);
+    let remind = world.create(2, &remind, None);
+    let timers = [("due", 1_000), ("later", 3_600_000)].map(|(key, delay)| NewTimer {
+        key: key.into(),
+        due: DueTime::In(Span(delay)),
+        max_delay: None,
+        parameters: None,
+    });
+    world.client(Request::Timer(TimerRequest::Set { task: remind, timers: timers.into() }, Since)).unwrap();
+    let file = arrival(None, &chain(&world, world.tenant()), &world.replica.extract(world.tenant()));
+    world.client(deletion()).unwrap();
+    world.now += 5_500;
+    steps(&mut world, 1, file);
+
+    let tenant = world.tenant();
+    let until = Timestamp(world.now);
+    let work = world.replica.imported_work(tenant, until);
+    assert_eq!(work[&TASK].first_occurrence, Some(Timestamp(1_002_000)));
+    assert_eq!([work[&TASK].executions, work[&remind].timers], [1, 1]);
+
+    let forgo = world.replica.plan_forgoing(tenant, until);
+    steps(&mut world, 0, [forgo.clone(), ShardStep::Resume { with_tasks: true }]);
+    assert!(world.open().is_empty());
+    assert_eq!(status_of_last(&world, TASK), Some(Status::Lost));
+    assert!(world.task(TASK).next > Some(until));
+    assert!(world.replica.next_timer() > Some(until));
+
+    // It must not touch the work of a tenant that runs.
+    world.client(Request::RunTask { task: TASK }).unwrap();
+    steps(&mut world, 0, [forgo]);
+    assert_eq!(world.open().len(), 1);
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod bounds;
 mod holds;
 mod joins;
 mod rollouts;
+mod skips;
 mod split;
 mod workspaces;
 
@@ -143,9 +144,20 @@ impl World {
     }
 
     fn retry_workflow(&mut self, before: &Execution, steps: Vec<KeptStep>, from: Option<RetryFrom>) {
+        let reopening = self.reopening_of_workflow(before, steps, from);
+        self.client(Request::RetryExecution(Box::new(reopening))).expect("retried");
+    }
+
+    fn reopening_of_workflow(
+        &self,
+        before: &Execution,
+        steps: Vec<KeptStep>,
+        from: Option<RetryFrom>,
+    ) -> Reopening {
         let definition = Some(before.definition.clone());
-        let recalled = RecalledWorkflow { version: 1, definition, steps, from, requesters: Vec::new() };
-        let reopening = Reopening {
+        let recalled =
+            RecalledWorkflow { version: 1, definition, steps, from, requesters: Vec::new(), skip: None };
+        Reopening {
             execution: before.id,
             task: TASK,
             occurrence: before.occurrence,
@@ -159,8 +171,7 @@ impl World {
             binding: before.binding.clone().filter(|_| before.options().members.is_some()),
             workflow: Some(Box::new(recalled)),
             skip: None,
-        };
-        self.client(Request::RetryExecution(Box::new(reopening))).expect("retried");
+        }
     }
 }
 
@@ -175,6 +186,7 @@ fn kept(step: u16, status: Status) -> KeptStep {
         calls: Vec::new(),
         retry_items: Vec::new(),
         matrix: None,
+        skip_cause: None,
     }
 }
 

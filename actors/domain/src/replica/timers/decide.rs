@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::codec::Since;
 use crate::event::{Event, SkipReason};
-use crate::identifier::TaskId;
+use crate::identifier::{TaskId, TenantId};
 use crate::limits::FIRES_PER_COMMAND_MAX;
 use crate::planted::{self, Bug};
 use crate::record::Record;
@@ -58,6 +58,23 @@ impl ApplyContext<'_> {
             TimerRequest::Cancel { task, key } => self.cancel_timer(*task, key),
             TimerRequest::Fire { until } => Ok(self.fire_timers(self.at.min(*until))),
         }
+    }
+
+    /// Records a task's first timer as missed if it was due by `until`, and returns whether it was.
+    pub(in crate::replica) fn skip_first_timer(
+        &mut self,
+        tenant: TenantId,
+        task: TaskId,
+        until: Timestamp,
+    ) -> bool {
+        let first = self.replica.pending_timers(tenant, task).and_then(|pending| pending.first());
+        if first.is_none_or(|timer| timer.id().at > until) {
+            return false;
+        }
+        let Some(task) = self.replica.task(tenant, task) else { return false };
+        let Some(start) = self.replica.first_timer(task) else { return false };
+        self.record(tenant, start.skipped(task, SkipReason::Missed));
+        true
     }
 
     /// Rejects an update that would leave pending timers without their trigger.

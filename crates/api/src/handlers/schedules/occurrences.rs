@@ -53,8 +53,8 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
         .json(List::whole(changed.into_iter().map(ChangedOccurrence::from).collect::<Vec<_>>())))
 }
 
-/// Runs every occurrence in a past time range once, with limited concurrency. Occurrences that a calendar
-/// blocks are omitted.
+/// Runs the occurrences of a past range that are not done, resolved or under way, with limited concurrency. Occurrences that a
+/// calendar blocks are omitted.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/backfill", operation_id = "backfill_task", tag = "tasks",
     params(TaskInPath, IdempotencyKey),

@@ -281,12 +281,10 @@ pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
     let task = by_name::task_of(&call, &caller).await?;
 
     let started = call.service.task_service().start_job(&caller, task, node).await?;
-    let warning = started.warning();
     let row = await_end(&call, &caller, started.first, wait).await;
     let location = format!("/api/executions/{}", row.id);
     let mut response = summarized_response(&call, &caller, &row).await?;
     response.extension.joined = started.joined.first().copied();
-    response.extension.warnings.extend(warning);
     Ok(HttpResponse::Accepted().insert_header((LOCATION, location)).json(response))
 }
 
@@ -348,24 +346,21 @@ pub(crate) async fn pause(call: Call, body: Content) -> HandlerResult {
 /// Resumes a paused task. Its misfire policy handles the missed occurrences.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/resume", operation_id = "resume_task", tag = "tasks",
-    params(TaskInPath, ("latest" = Option<bool>, Query, description = "First gives its waiting jobs its current definition. It needs the right to start the task, and is recorded")),
+    params(TaskInPath, ("latest" = Option<bool>, Query, description = "With `true`, first gives its waiting jobs its current definition, which needs the right to start the task and is recorded. With `false`, they keep theirs. Required if held runs have an older version")),
     responses(
         (status = 200, description = "The task", body = Task),
         (status = 409, description = "The task is finished, or the values of a job do not fit its current definition"),
+        (status = 422, description = "Held runs have an older version, and `latest` is missing"),
     )
 )]
 pub(crate) async fn resume(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
-    let is_latest = parameters.flag("latest");
+    let latest = parameters.has("latest").then(|| parameters.flag("latest"));
     parameters.finish()?;
     call.no_content(&body)?;
 
     let (caller, tasks, id) = (call.writer(None)?, call.service.task_service(), call.task()?);
-    let task = if is_latest {
-        tasks.resume_with_latest(&caller, id).await?
-    } else {
-        tasks.resume_task(&caller, id).await?
-    };
+    let task = tasks.resume_as_chosen(&caller, id, latest).await?;
     Ok(task_response(&call, HttpResponse::Ok(), task))
 }
 

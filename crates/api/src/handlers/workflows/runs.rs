@@ -4,14 +4,16 @@ use actix_web::HttpResponse;
 use actix_web::http::header::LOCATION;
 use escapement_domain::execution::state::Status as DomainStatus;
 use escapement_domain::identifier::ExecutionId;
-use escapement_formats::json::{Shape, shown};
+use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;
 use escapement_responses::workflows::run::{Run, RunExtension};
 use escapement_responses::workflows::steps::{MatrixItem, items_of};
 use escapement_service::Caller;
+use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::workflows::host_grid::HostGrid;
 use escapement_service::workflows::step_retries::RunRetryBody;
+use escapement_service::workflows::step_skips::StepSkipBody;
 use escapement_service::workflows::steps::{WholeRun, WorkflowStep};
 
 use crate::cursor::Listing;
@@ -146,6 +148,31 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
         (workflows, id) if failed_cases => workflows.retry_failed_cases(&caller, id, from.as_deref()).await?,
         (workflows, id) => workflows.retry_whole_run(&caller, id, from.as_deref()).await?,
     };
+    Ok(accepted(&caller, run))
+}
+
+/// Lets a run of a workflow go on without a step. In an open run, the step must wait, poll or retry. In a run that
+/// has ended, it must have failed, and the rest of the run is retried. Later steps treat it as a success without a result.
+#[utoipa::path(
+    post, path = "/api/runs/{id}/skip", operation_id = "skip_step", tag = "runs",
+    params(("id" = String, Path, description = "The run's id")),
+    request_body = StepSkipBody,
+    responses(
+        (status = 202, description = "The run continues", body = Run),
+        (status = 404, description = "Not found"),
+        (status = 409, description = "The step cannot be skipped, or the run cannot be retried"),
+        (status = 422, description = "`step` is not a step of the run"),
+    )
+)]
+pub(crate) async fn skip(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let StepSkipBody { step, reason, again, .. } =
+        read::document(node, StepSkipBody::read).map_err(Problem::invalid)?;
+    let caller = call.writer(Some(node))?;
+
+    let service = call.service.correcting(RetryCorrection::with_again(again == Some(true))).await?;
+    let run = service.workflow_service().skip_step(&caller, call.run()?, &step, &reason).await?;
     Ok(accepted(&caller, run))
 }
 

@@ -13,20 +13,18 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
-use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::files::Origin;
 use escapement_documents::tasks::{BREAKING_CHANGE, Lint, Warning};
 use escapement_domain::change::GROUP_PREFIX;
-use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::BULK_TASKS_MAX;
 use escapement_responses::OpenEnum;
-use escapement_responses::received::Task;
 use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
+use super::apply_lookup::{TaskIdCache, present};
 use super::apply_order::{missing_task, sort_by_dependency};
 use super::apply_prune::{delete, to_prune};
 use super::apply_report::{locate, note_kept_pauses, note_past_starts, note_unchecked, print_changes};
@@ -34,12 +32,12 @@ use super::apply_settings::{FieldChange, SettingsPlan};
 use super::backtest::BacktestOptions;
 use super::check::findings;
 use super::export_portability::{
-    depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
-    without_other_tasks,
+    depends_on_cluster, fit_to_cluster, predecessors, with_other_tasks, without_other_tasks,
 };
 use super::manifest::{Definitions, Manifest};
 use super::refusals::located_failure;
 use super::setting::{Setting, SettingKind};
+use super::successors::{Successors, is_successor};
 use super::{VariableOptions, load_files};
 
 /// The largest request body that a node accepts.
@@ -138,6 +136,12 @@ pub(crate) enum Change {
     None,
 }
 
+impl Change {
+    fn replaces_trigger(&self) -> bool {
+        matches!(self, Self::Replace(fields) if fields.iter().any(|it| it.field == "trigger"))
+    }
+}
+
 impl ApplyCommand {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let input = load_files(&self.file, &self.variables)?;
@@ -226,29 +230,27 @@ async fn apply_all(
     let changes: Vec<&Manifest> = changes.map(|step| &step.manifest).collect();
     let writes = settings.writes().count();
     let differences = changes.len() + deleted_tasks.len() + writes + settings.deletions.len();
+    // The node must see which successors follow a new zone, and which keep their own. It skips those that match.
+    let mut sent = changes.clone();
+    if tasks.iter().any(|step| step.change.replaces_trigger()) {
+        let unchanged = tasks.iter().filter(|step| matches!(step.change, Change::None));
+        sent.extend(unchanged.map(|step| &step.manifest).filter(|manifest| is_successor(manifest)));
+    }
     let mut obstacle = None;
     let mut breaks: Vec<String> = tasks.iter().flat_map(|step| &step.breaks).cloned().collect();
     // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
     if options.dry_run || writes > 0 {
-        let tasks = changes.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
-        obstacle = apply_atomically(
-            tasks,
-            &changes,
-            deleted_tasks,
-            Stage::DryRun,
-            options.force,
-            &mut breaks,
-            client,
-        )
-        .await?;
+        let tasks = sent.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
+        obstacle =
+            apply_atomically(tasks, &sent, deleted_tasks, Stage::DryRun, options.force, &mut breaks, client)
+                .await?;
     }
     if !options.dry_run {
         settings.write(client).await?;
-        let tasks = changes.iter().map(|manifest| manifest.task.clone()).collect();
+        let tasks = sent.iter().map(|manifest| manifest.task.clone()).collect();
         let stage = if writes > 0 { Stage::AfterSettings } else { Stage::First };
         obstacle =
-            apply_atomically(tasks, &changes, deleted_tasks, stage, options.force, &mut breaks, client)
-                .await?;
+            apply_atomically(tasks, &sent, deleted_tasks, stage, options.force, &mut breaks, client).await?;
     }
     print_changes(&plan, options.dry_run, screen)?;
     for warning in &breaks {
@@ -440,47 +442,6 @@ fn obstacle(problem: &Problem) -> Option<&'static str> {
     }
 }
 
-/// A cache of task ids by name.
-struct TaskIdCache<'a> {
-    client: &'a Client,
-    ids: BTreeMap<String, Option<String>>,
-}
-
-impl TaskIdCache<'_> {
-    /// The id of the task with this name, if it exists.
-    async fn id(&mut self, name: &str) -> Result<Option<String>, Failure> {
-        if name.parse::<TaskId>().is_ok() {
-            return Ok(Some(name.to_owned()));
-        }
-        if let Some(known) = self.ids.get(name) {
-            return Ok(known.clone());
-        }
-        let found = present(self.client, name).await?.map(|task| task.id.clone());
-        self.ids.insert(name.to_owned(), found.clone());
-        Ok(found)
-    }
-
-    /// Returns the task with its predecessors' names replaced by ids, or `None` if one does not exist.
-    async fn with_ids(&mut self, task: &Value) -> Result<Option<Value>, Failure> {
-        let mut ids = BTreeMap::new();
-        for name in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
-            let Some(id) = self.id(&name).await? else { return Ok(None) };
-            ids.insert(name, id);
-        }
-        let mut task = task.clone();
-        rename_predecessors(&mut task, |name| ids.get(name).cloned());
-        Ok(Some(task))
-    }
-}
-
-async fn present(client: &Client, name: &str) -> Result<Option<WithJson<Task>>, Failure> {
-    match client.execute(&Request::get(["api", "scheduled-tasks", "by-name", name])).await {
-        Ok(response) => response.parse().map(Some),
-        Err(Failure::Refused(problem)) if problem.status == 404 => Ok(None),
-        Err(failure) => Err(failure),
-    }
-}
-
 /// Has the node validate each task and plan its change. Also returns the validation errors. Prints the node's
 /// warnings, except those that are `shown` already.
 async fn plan(
@@ -492,8 +453,12 @@ async fn plan(
     let mut steps = Vec::with_capacity(manifests.len());
     let mut errors = Vec::new();
     let mut is_forbidden = false;
+    let successors = Successors::of(&manifests, system::now());
+    let mut has_new_trigger = false;
     for manifest in manifests {
-        let Manifest { name, task, .. } = &manifest;
+        // The node plans one task at a time, and would let it inherit from predecessors as they are before this apply.
+        let task = &if has_new_trigger { successors.completed(&manifest) } else { manifest.task.clone() };
+        let name = &manifest.name;
         let with_ids = known.with_ids(task).await?;
         let follows_new = with_ids.is_none();
         let checked = match with_ids {
@@ -535,6 +500,7 @@ async fn plan(
                     }
                     _ => Change::Replace(differences(known.client, name, &planned.task).await?),
                 };
+                has_new_trigger |= matches!(change, Change::Create) || change.replaces_trigger();
                 steps.push(PlannedChange { manifest, change, keeps_pause, breaks });
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {

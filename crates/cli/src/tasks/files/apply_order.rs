@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
-use escapement_documents::tasks::written::TASK_POINTERS;
+use escapement_documents::tasks::written::{TASK_POINTERS, change_steps};
 use escapement_formats::json::{escaped, nearest};
 use serde_json::Value;
 
@@ -15,9 +15,22 @@ pub(crate) fn sort_by_dependency(mut left: Vec<Manifest>) -> Result<Vec<Manifest
     let mut ordered: Vec<Manifest> = Vec::with_capacity(left.len());
     while !left.is_empty() {
         let waiting: BTreeSet<String> = left.iter().map(|manifest| manifest.name.clone()).collect();
-        let (later, next): (Vec<_>, Vec<_>) = left
+        let (mut later, mut next): (Vec<_>, Vec<_>) = left
             .into_iter()
             .partition(|manifest| predecessors(&manifest.task).any(|name| waiting.contains(name)));
+        if next.is_empty() {
+            // A wait for a previous date closes no cycle.
+            let is_blocked = |manifest: &Manifest| {
+                let mut task = manifest.task.clone();
+                change_steps(&mut task, &|step| {
+                    if step["wait"]["date"] == "previous" {
+                        step["wait"].take();
+                    }
+                });
+                predecessors(&task).any(|name| waiting.contains(name))
+            };
+            (later, next) = later.into_iter().partition(is_blocked);
+        }
         if next.is_empty() {
             let names: Vec<String> = later.iter().map(|manifest| format!("`{}`", manifest.name)).collect();
             let text = format!("these tasks depend on each other in a cycle: {}", names.join(", "));

@@ -28,6 +28,7 @@ use super::check::assumed_id;
 use super::export_portability::fit_to_cluster;
 use super::manifest::{Definitions, Manifest};
 use super::setting::{Setting, SettingKind};
+use super::successors::Successors;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// More events than a block has, so that the one with the first event is downloaded.
@@ -89,11 +90,15 @@ fn proposed_task(
     manifest: &Manifest,
     state: &SchedulingState,
     names: &TaskNames,
+    successors: &Successors,
 ) -> Result<(Subject, Proposed), String> {
+    if let errors @ [_, ..] = successors.errors(&manifest.name) {
+        return Err(errors.join("\n"));
+    }
     let [id] = names[&manifest.name][..] else {
         return Err(manifest.error("/name", "several tasks have this name"));
     };
-    let (subject, mut task) = (Subject::Task(id), manifest.task.clone());
+    let (subject, mut task) = (Subject::Task(id), successors.completed(manifest));
     let current = state.values.get(&subject).and_then(Saved::task);
     let stored = current.and_then(|it| {
         let mut stored = definition_json(&it.definition.open_definition().ok()?);
@@ -158,7 +163,9 @@ fn proposal(
     }
     let settings =
         input.settings.iter().map(|it| proposed_setting(it, &state.name).map_err(|error| it.located(&error)));
-    let tasks = input.tasks.iter().map(|it| proposed_task(it, state, &names).map(Some));
+    let stored = |id| state.values.get(&Subject::Task(id))?.task()?.definition.open_definition().ok();
+    let successors = Successors::among(&input.tasks, &names, &stored, state.at);
+    let tasks = input.tasks.iter().map(|it| proposed_task(it, state, &names, &successors).map(Some));
     let items: Vec<_> = settings.chain(tasks).collect::<Result<_, String>>().map_err(Failure::stopped)?;
     let mut proposal: Proposal = items.into_iter().flatten().collect();
     for subject in state

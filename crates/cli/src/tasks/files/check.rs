@@ -34,6 +34,7 @@ use super::apply_settings::oversized_shares;
 use super::export_portability::fit_to_cluster;
 use super::loading::Loader;
 use super::setting::{Setting, SettingKind};
+use super::successors::Successors;
 use super::{Definitions, Manifest, VariableOptions};
 
 /// How many of a schedule's next times are shown.
@@ -160,8 +161,10 @@ impl<'a> Valid<'a> {
         for setting in &found.settings {
             valid.add_setting(setting, errors);
         }
+        let successors = Successors::of(&found.tasks, now);
         for manifest in &found.tasks {
-            valid.add_task(manifest, now, errors, warnings);
+            valid.add_task(manifest, &successors.completed(manifest), now, errors, warnings);
+            errors.extend_from_slice(successors.errors(&manifest.name));
         }
         errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
         errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
@@ -175,7 +178,7 @@ impl<'a> Valid<'a> {
             unfit.extend(relation_errors(definition, &find_task, &find_calendar, &valid.anonymous_hooks));
             errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
 
-            let mut found = definition_warnings(definition, None, &find_task, &find_calendar, now);
+            let mut found = definition_warnings(definition, None);
             // Only a warning, because `apply` accepts it for a task that exists.
             found.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
                 format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
@@ -207,11 +210,12 @@ impl<'a> Valid<'a> {
     fn add_task(
         &mut self,
         manifest: &'a Manifest,
+        document: &Value,
         now: Timestamp,
         errors: &mut Vec<String>,
         warnings: &mut Vec<Warning>,
     ) {
-        let text = manifest.task.to_string();
+        let text = document.to_string();
         let node = match json::parse(text.as_bytes()) {
             Ok(node) => node,
             Err(error) => {

@@ -2,6 +2,7 @@
 
 pub(crate) mod action_difference;
 pub(crate) mod apply;
+mod apply_lookup;
 pub(crate) mod apply_order;
 mod apply_prune;
 pub(crate) mod apply_report;
@@ -16,6 +17,7 @@ pub(crate) mod refusals;
 pub(crate) mod setting;
 pub(crate) mod setting_credentials;
 pub(crate) mod setting_hooks;
+pub(crate) mod successors;
 
 pub use self::check::CheckCommand;
 pub(crate) use self::check::assumed_id;

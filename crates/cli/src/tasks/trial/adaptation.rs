@@ -24,6 +24,7 @@ use crate::tasks::files::apply_order::sort_by_dependency;
 use crate::tasks::files::export_portability::{predecessors, rename_predecessors, steps_of};
 use crate::tasks::files::refusals::located_failure;
 use crate::tasks::files::setting::{Setting, SettingKind};
+use crate::tasks::files::successors::Successors;
 use crate::tasks::files::{Definitions, Manifest};
 
 /// Fields that decide when a task starts, who is notified, and what outlives a node.
@@ -59,8 +60,18 @@ pub(super) struct TrialTask {
 
 impl TrialTask {
     /// Validates a task, and prints its warnings.
-    pub(super) fn read(manifest: &Manifest) -> Result<Self, Failure> {
-        let text = manifest.task.to_string();
+    pub(super) fn read(manifest: &Manifest, file: &Definitions) -> Result<Self, Failure> {
+        let successors = Successors::of(&file.tasks, system::now());
+        if let errors @ [_, ..] = successors.errors(&manifest.name) {
+            return Err(invalid(errors.to_vec()));
+        }
+        // The node gets placeholders for the predecessors, so the task can inherit nothing there.
+        let mut task = manifest.task.clone();
+        if let Some(zone) = successors.zone(&manifest.name) {
+            task["trigger"]["timezone"] = zone.into();
+        }
+
+        let text = task.to_string();
         let written = json::parse(text.as_bytes()).map_err(Failure::stopped)?;
         let mut names = TaskNames::new();
         for (name, id) in predecessor_names(written).into_iter().zip(1..) {
@@ -72,7 +83,7 @@ impl TrialTask {
             invalid(errors.iter().map(|error| manifest.error(&error.pointer, &error.detail)).collect())
         })?;
         let definition = checked.definition;
-        let warnings = definition_warnings(&definition, None, &|_| None, &|_| None, system::now());
+        let warnings = definition_warnings(&definition, None);
         for warning in manifest.shown_warnings(warnings) {
             note(&format!("warning: {}", warning.text));
         }
@@ -173,7 +184,7 @@ impl<'a> Adaptation<'a> {
             }
             for manifest in called {
                 if tasks.iter().all(|known| known.manifest.name != manifest.name) {
-                    tasks.push(TrialTask::read(manifest)?);
+                    tasks.push(TrialTask::read(manifest, self.file)?);
                 }
             }
             next += 1;

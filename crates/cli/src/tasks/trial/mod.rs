@@ -101,13 +101,24 @@ pub struct TryCommand {
     isolated: bool,
 }
 
+fn timetable(definition: &Definition, file: &Definitions) -> Option<Timetable> {
+    let find = |name: &str| file.settings.iter().filter(|it| it.id.name == name).find_map(|it| it.calendar());
+    Timetable::with_calendars(definition, assumed_id(&definition.name), system::now(), &find).ok()
+}
+
 /// The time of a date's only occurrence, or else its middle.
 fn time_for_date(definition: &Definition, file: &Definitions, date: Day) -> Timestamp {
-    let clock = definition.business_clock();
-    let find = |name: &str| file.settings.iter().filter(|it| it.id.name == name).find_map(|it| it.calendar());
-    let timetable =
-        Timetable::with_calendars(definition, assumed_id(&definition.name), system::now(), &find).ok();
-    timetable.and_then(|timetable| timetable.only_instant_on(clock, date)).unwrap_or(clock.midday(date))
+    let only = timetable(definition, file).and_then(|timetable| timetable.only_instant_on(date));
+    only.unwrap_or(definition.business_clock().midday(date))
+}
+
+/// The business date of the occurrence at a time, if business days or a clock change have moved it. The node's clock does not
+/// give such a run its dates, so its start must name the date.
+fn date_of_moved(definition: &Definition, file: &Definitions, at: Timestamp) -> Option<Day> {
+    let timetable = timetable(definition, file)?;
+    let dates = timetable.dates_of(at);
+    let is_moved = dates != definition.business_clock().date(at).into();
+    (is_moved && timetable.only_instant_on(dates.business) == Some(at)).then_some(dates.business)
 }
 
 fn parse_date(text: &str) -> Result<Day, &'static str> {
@@ -165,7 +176,7 @@ impl TryCommand {
             Some(run) => Some(RecordedRun::find(run, connection).await?),
             None => None,
         };
-        let mut task = TrialTask::read(self.choose(file, recorded.as_ref())?)?;
+        let mut task = TrialTask::read(self.choose(file, recorded.as_ref())?, file)?;
         // A date must become the date of the run, which is that of the task's zone.
         let zone = task.definition.clock().name().parse().map_or(screen.zone, Zone);
         let at = self.at.as_deref().map(|text| parse_scheduled_time(text, zone)).transpose()?;
@@ -179,10 +190,11 @@ impl TryCommand {
             None => None,
         };
         let files = Vec::from_iter(ParameterKind::File.names(&task.definition.parameters).cloned());
+        let at = at.or(recorded.as_ref().map(RecordedRun::scheduled_at).transpose()?);
+        let date = at.and_then(|at| date_of_moved(&task.definition, file, at));
         let mut tasks = Adaptation::new(file, self.here, self.isolated)?.with_called_tasks(task)?;
         let secrets = secrets::collect(&self.secrets, &tasks)?;
 
-        let at = at.or(recorded.as_ref().map(RecordedRun::scheduled_at).transpose()?);
         if let Some(at) = at {
             note(&format!("the run's scheduled time is {}", exact_time(&at.to_string(), zone)));
         }
@@ -206,7 +218,7 @@ impl TryCommand {
 
         upload_files(&mut parameters, &|name| files.iter().any(|file| file == name), &task_id, &client)
             .await?;
-        let run = start(&task_id, parameters, &client).await?;
+        let run = start(&task_id, parameters, date, &client).await?;
         (node.resume_clock)();
         Follower::new(run, self.step.as_deref(), &client, screen).follow(&mut node, &mut signals).await
     }
@@ -282,9 +294,15 @@ fn trigger_values(definition: &Definition, at: Option<Timestamp>) -> BTreeMap<St
     parameters::by_name(values.as_ref())
 }
 
-async fn start(task: &str, parameters: Json, client: &Client) -> Result<Execution, Failure> {
+async fn start(
+    task: &str,
+    parameters: Json,
+    date: Option<Day>,
+    client: &Client,
+) -> Result<Execution, Failure> {
     let request = Request::post(["api", "scheduled-tasks", task, "run"]);
-    match client.fetch(&request.body(format!(r#"{{"parameters":{parameters}}}"#))).await {
+    let dated = date.map(|date| format!(r#","date":"{date}","again":true"#)).unwrap_or_default();
+    match client.fetch(&request.body(format!(r#"{{"parameters":{parameters}{dated}}}"#))).await {
         Err(Failure::Refused(problem)) if !problem.errors.is_empty() => {
             Err(Failure::stopped(problem.reason()).advise("give values with --param NAME=VALUE"))
         }

@@ -48,19 +48,6 @@ fn their_mistakes_are_reported_together() {
 }
 
 #[test]
-fn a_task_after_one_in_another_zone_gets_a_warning_until_it_has_its_own() {
-    let close =
-        definition(&task(json!({ "type": "cron", "expression": "@monthly", "timezone": "Asia/Tokyo" })));
-    let warning = |trigger| zone_warning(&definition(&task(trigger)), &|_| Some(close.clone()));
-    assert!(
-        warning(json!({ "type": "after", "tasks": ["other"] }))
-            .expect("a warning")
-            .ends_with("add `timezone: Asia/Tokyo`")
-    );
-    assert_eq!(warning(json!({ "type": "after", "tasks": ["other"], "timezone": "UTC" })), None);
-}
-
-#[test]
 fn a_field_about_dates_counts_if_its_key_has_escapes() {
     let plain = task(json!({ "type": "cron", "expression": "@daily", "day_starts_at": "07:00" }));
     let text = plain.to_string().replace("day_", r"d\u0061y_");

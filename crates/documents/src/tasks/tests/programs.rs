@@ -28,6 +28,7 @@ fn a_task_chooses_among_the_users_of_its_tenant() {
         let action = json!({ "type": "process", "program": "/bin/sh", "user": user });
         let text = with("/action", action).to_string();
         let context = ValidationContext {
+            own_name: None,
             now: NOW,
             purpose: Purpose::Create,
             programs: &ProgramsOffered::Any,

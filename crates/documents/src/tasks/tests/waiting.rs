@@ -65,16 +65,3 @@ fn a_join_by_date_needs_no_zone() {
     let join = definition(&json!({ "name": "job", "trigger": trigger, "deadline": "06:00", "script": "ls" }));
     assert_eq!(warnings_without_cluster(&join), [""; 0]);
 }
-
-#[test]
-fn a_join_of_daily_tasks_gets_a_note_until_it_is_by_date() {
-    let daily =
-        json!({ "name": "load", "trigger": { "type": "cron", "expression": "@daily" }, "script": "ls" });
-    let daily = definition(&daily);
-    let warnings = |by: Value| {
-        let tasks = [TaskId(7), TaskId(8)].map(|id| id.to_string());
-        let join = json!({ "name": "job", "trigger": { "type": "after", "tasks": tasks, "by": by }, "script": "ls" });
-        date_warnings(&definition(&join), &|_| Some(daily.clone()), NOW).len()
-    };
-    assert_eq!([warnings(Value::Null), warnings(json!("date"))], [1, 0]);
-}

@@ -113,6 +113,7 @@ fn the_order_of_steps_depends_only_on_their_needs_and_names() {
     let names = |steps: &str| {
         let text = format!(r#"{{"name":"n","trigger":{{"type":"manual"}},"steps":{{{steps}}}}}"#);
         let context = ValidationContext {
+            own_name: None,
             now: NOW,
             purpose: Purpose::Create,
             programs: &ProgramsOffered::Any,

@@ -58,3 +58,38 @@ async fn what_a_step_has_pulled_and_what_an_earlier_step_has_committed_stay() {
     let attempts = [(1, upstream, true), (2, earlier, true), (3, &*refused, false), (3, &*accepted, true)];
     check(&attempts, "data earlier upstream first").await;
 }
+
+const TRACK: &str = "echo other > notes; git add -A; git commit -m tracked; git push";
+const APPEND: &str = "echo 8 >> data; git commit -m appended data";
+
+#[tokio::test]
+async fn a_repeated_step_finds_the_tracked_files_as_the_earlier_steps_left_them() {
+    let refused = format!("{APPEND}; rm notes; touch cache; false");
+    let accepted = format!("{APPEND}; git push");
+    let compare = "test \"$(git -C ../remote show HEAD:data | xargs) $(xargs < notes)\" = '7 8 other edit'; test -e cache";
+    let attempts = [
+        (1, TRACK, true),
+        (2, "echo edit >> notes", true),
+        (3, &*refused, false),
+        (3, "echo 8 >> data; false", false),
+        (4, "true", true),
+        (3, &*accepted, true),
+        (5, compare, true),
+    ];
+    check(&attempts, "appended tracked first").await;
+}
+
+#[tokio::test]
+async fn a_step_is_not_repeated_if_its_commit_and_the_edits_of_another_step_are_mixed() {
+    let refused = format!("{APPEND}; false");
+    let accepted = format!("{APPEND}; git push");
+    let attempts = [
+        (1, TRACK, true),
+        (2, &*refused, false),
+        (3, "echo edit >> notes", true),
+        (2, &*accepted, false),
+        (2, &*accepted, false),
+        (4, "grep edit notes", true),
+    ];
+    check(&attempts, "tracked first").await;
+}

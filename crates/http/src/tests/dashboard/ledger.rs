@@ -102,6 +102,73 @@ async fn resolving_closes_a_failure_but_not_a_later_one() {
 }
 
 #[actix_web::test]
+async fn a_date_that_is_under_way_done_or_resolved_is_not_run_again() {
+    let api = start();
+    let task = nightly(&api, "payroll", json!({})).await;
+    api.node.fail(reach(&api, task, 1));
+    api.node.fail(reach(&api, task, 2));
+    api.node.advance(1_000);
+    let run_for = async |number| {
+        submit(&api, &format!("/tasks/{task}/backfill"), Admin, &[("at", &night(number).to_string())]).await
+    };
+    let refuses = async |number, reason: &str| {
+        let page = run_for(number).await;
+        assert!(page.status == 409 && page.text.contains(reason), "{reason}: {}", page.text);
+    };
+
+    assert_eq!(run_for(1).await.status, 303);
+    refuses(1, "is doing the work").await;
+    let running = api.get("/api/executions?status=running").await.expect(200);
+    let run = text(&running["items"][0], "id");
+    api.node.succeed(run.parse().expect("an id"));
+    refuses(1, "has done the work").await;
+    assert_eq!(resolve(&api, task, 2, Admin).await, 303);
+    refuses(2, "has resolved this occurrence (copied manually)").await;
+    assert_eq!(api.get("/api/executions/count").await.expect(200)["count"], 3);
+}
+
+#[actix_web::test]
+async fn a_retry_from_a_step_repeats_a_done_occurrence_only_after_a_confirmation() {
+    let api = start();
+    let action = json!({ "type": "workflow", "steps": { "pay": { "action": manual("any")["action"] } } });
+    let task = nightly(&api, "payroll", json!({ "action": action })).await;
+    let id = reach(&api, task, 1);
+    let run = async || api.get(&format!("/api/runs/{id}")).await.expect(200);
+    api.node.succeed(text(&run().await["steps"][0], "execution_id").parse().expect("an id"));
+    page_with(&api, &format!("/executions/{id}"), Viewer, &["Business date", "2026-03-02"]).await;
+
+    for query in ["", "?confirmed"] {
+        let asked = submit(&api, &format!("/executions/{id}/steps/pay/retry{query}"), Admin, &[]).await;
+        assert!(
+            asked.text.contains("do the work again?") && asked.text.contains("retry?again"),
+            "{}",
+            asked.text
+        );
+        assert_eq!(run().await["status"], "succeeded");
+    }
+    assert_eq!(
+        submit(&api, &format!("/executions/{id}/steps/pay/retry?again"), Admin, &[]).await.status,
+        303
+    );
+    assert_eq!(run().await["status"], "running");
+}
+
+#[actix_web::test]
+async fn an_extra_run_is_marked() {
+    let api = start();
+    let task = nightly(&api, "sales", json!({})).await;
+    let regular = reach(&api, task, 1);
+    api.node.succeed(regular);
+    assert!(!page_with(&api, &format!("/executions/{regular}"), Viewer, &[]).await.contains("Extra run"));
+
+    api.node.advance(1_000);
+    let body = json!({ "date": "2026-03-02", "replace": false });
+    let extra = api.post(&format!("/api/scheduled-tasks/{task}/run"), &body).await.expect(202);
+    assert_eq!(extra["extra"], true);
+    page_with(&api, &format!("/executions/{}", text(&extra, "id")), Viewer, &["Extra run"]).await;
+}
+
+#[actix_web::test]
 async fn late_and_paused_nights_are_marked() {
     let api = start();
     let task = nightly(&api, "backup", json!({ "labels": { "control": "erp" } })).await;

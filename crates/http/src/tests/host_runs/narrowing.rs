@@ -15,6 +15,10 @@ const HOSTS: [&str; 4] = ["web-1", "web-2", "web-3", "other"];
 
 /// Creates a task that selects all hosts but `other`, and returns its id.
 async fn fleet(hosts: Value, action: Value) -> (Api, String) {
+    fleet_of(interval("patch", "1h"), hosts, action).await
+}
+
+async fn fleet_of(task: Value, hosts: Value, action: Value) -> (Api, String) {
     let api = Api::start();
     for name in HOSTS {
         join(&api, name).await;
@@ -22,7 +26,7 @@ async fn fleet(hosts: Value, action: Value) -> (Api, String) {
     let hosts = with(json!({ "names": HOSTS[..3] }), hosts);
     let fields =
         json!({ "description": "Patches the fleet", "overlap": "allow", "hosts": hosts, "action": action });
-    let task = api.create(with(interval("patch", "1h"), fields)).await;
+    let task = api.create(with(task, fields)).await;
     (api, text(&task, "id"))
 }
 
@@ -220,7 +224,8 @@ async fn a_run_that_found_no_host_is_cancelled_and_its_retry_does_the_work() {
 
 #[actix_web::test]
 async fn partial_runs_resolve_an_incident_only_when_all_failed_hosts_have_succeeded() {
-    let (api, task) = fleet(json!({ "run": "each", "if_offline": "skip" }), program()).await;
+    let on_demand = json!({ "name": "patch", "trigger": { "type": "manual" } });
+    let (api, task) = fleet_of(on_demand, json!({ "run": "each", "if_offline": "skip" }), program()).await;
     let path = "/api/notifications/ops";
     let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
     api.send_as_admin(ApiRequest::of(Method::PUT, path).json(&channel)).await.expect(201);

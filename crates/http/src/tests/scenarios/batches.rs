@@ -21,6 +21,7 @@ fn waiting(name: &str, task: &str) -> Value {
 fn follow(api: &Client) {
     for _ in 0..4 {
         api.system.block_on(api.node().service.date_service().recall_all());
+        api.system.block_on(api.node().service.date_service().pass_finished_dates());
         api.pass(0);
         api.succeed_running();
     }
@@ -118,7 +119,7 @@ fn a_rerun_keeps_the_given_values_and_a_retry_is_refused_with_outdated_ones() {
     let failed = text(&executions(&api, &settle)[0], "id");
     api.fail(&failed);
 
-    load(json!({ "date": "2026-02-27", "parameters": { "mode": "full" } }));
+    load(json!({ "date": "2026-02-27", "parameters": { "mode": "full" }, "regular": true, "again": true }));
     let refused = api.post(&format!("/api/executions/{failed}/retry"), &Value::Null);
     assert!(refused.text.contains("the earlier value of `load`"), "{}", refused.text);
 
@@ -259,4 +260,72 @@ fn the_ledger_expects_an_end_from_the_usual_durations() {
     let tonight = &api.list(&format!("/api/ledger?task={settle}&from=2026-03-02&to=2026-03-02"))[0];
     assert_eq!(tonight["deadline"], "2026-03-02T21:00:00.000Z", "{tonight}");
     assert!(text(tonight, "expected_end").starts_with("2026-03-02T19:"), "{tonight}");
+}
+
+#[test]
+fn a_wait_for_a_frequent_task_passes_when_all_of_its_date_is_done() {
+    let api = Client::start();
+    let prices = api.create_id(&noop("prices", &json!({ "type": "cron", "expression": "0 19,21,22 * * *" })));
+    let statements = api.create_id(&waiting("statements", "prices"));
+    for hours in [7, 1] {
+        api.pass(hours * HOUR_MS);
+        follow(&api);
+    }
+    api.pass(HOUR_MS);
+    let failed = text(&api.list(&format!("/api/executions?task_id={prices}&status=running"))[0], "id");
+    api.fail(&failed);
+    api.pass(HOUR_MS);
+    follow(&api);
+    assert_eq!(statuses(&api, &statements), ["running"]);
+
+    let body = json!({ "scheduled_at": "2026-03-01T21:00:00Z", "reason": "closed", "release": true });
+    api.post(&format!("/api/scheduled-tasks/{prices}/resolve"), &body).expect(200);
+    follow(&api);
+    assert_eq!(statuses(&api, &statements), ["succeeded"]);
+}
+
+#[test]
+fn a_task_that_waits_for_itself_must_allow_overlap_and_its_first_date_passes() {
+    let api = Client::start();
+    let mut books = waiting("books", "books");
+    books["steps"][0]["wait"]["date"] = "previous".into();
+    api.post("/api/scheduled-tasks", &books).problem(422, "invalid");
+
+    let books = api.create_id(&with(books, json!({ "overlap": "allow" })));
+    api.pass(8 * HOUR_MS);
+    follow(&api);
+    assert_eq!(statuses(&api, &books), ["succeeded"]);
+}
+
+#[test]
+fn the_result_of_a_workflow_reaches_a_join_also_from_before_the_join_existed() {
+    let api = Client::start();
+    let steps = json!([{ "name": "load", "action": { "type": "builtin", "operation": "noop" } }]);
+    let trigger = json!({ "type": "cron", "expression": "0 18 * * *" });
+    let prices = api.create_id(&json!({ "name": "prices", "trigger": trigger, "steps": steps }));
+    api.create_id(&daily("orders", 19));
+    let load_after = |hours: i64| {
+        api.pass(hours * HOUR_MS);
+        let run = api.get(&format!("/api/runs/{}", text(&executions(&api, &prices)[0], "id")));
+        api.node().succeed(text(&run["steps"][0], "execution_id").parse().expect("an id"));
+        follow(&api);
+    };
+    load_after(6);
+
+    let reading = |step: &str| {
+        let from = format!("/tasks/prices/result/{step}/passed");
+        with(join(), json!({ "parameters": { "rows": { "from": from, "default": 0 } } }))
+    };
+    let refused = api.post("/api/scheduled-tasks", &reading("lode"));
+    assert_eq!(refused.problem(422, "invalid"), ["/parameters/rows/from"]);
+    let settle = api.create_id(&reading("load"));
+    api.pass(HOUR_MS);
+    follow(&api);
+    load_after(23);
+    api.pass(HOUR_MS);
+    follow(&api);
+
+    let rows =
+        |run: &Value| api.get(&format!("/api/executions/{}", text(run, "id")))["parameters"]["rows"].clone();
+    assert_eq!(Vec::from_iter(executions(&api, &settle).iter().map(rows)), [7, 7]);
 }

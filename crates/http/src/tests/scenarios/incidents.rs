@@ -137,3 +137,58 @@ fn only_a_backfill_of_the_latest_failure_without_values_ends_the_incident() {
         assert_eq!(incidents(&api).len(), open, "{at} {values}");
     }
 }
+
+/// Starts a task with a value of `ref`, and ends that run.
+fn run_with_ref(api: &Client, task: &str, value: &str, succeeds: bool) {
+    let body = json!({ "parameters": { "ref": value } });
+    let id = text(&api.post(&format!("/api/scheduled-tasks/{task}/run"), &body).expect(202), "id");
+    if succeeds {
+        api.succeed_running();
+    } else {
+        api.fail(&id);
+    }
+    api.pass(10);
+}
+
+#[test]
+fn an_extra_run_of_a_scheduled_task_opens_no_incident_and_does_not_pause_it() {
+    let api = start();
+    let yearly = json!({ "type": "cron", "expression": "0 0 1 7 *" });
+    let fields = json!({
+        "parameters": { "ref": { "type": "string", "default": "main" } },
+        "pause_after_failures": 2,
+        "deadline": "1m",
+    });
+    let task = api.create_id(&with(noop("nightly", &yearly), fields));
+    let failures = || api.get(&format!("/api/scheduled-tasks/{task}"))["failures_in_a_row"].clone();
+
+    run_with_ref(&api, &task, "v1", false);
+    api.pass(120_000);
+    assert!(incidents(&api).is_empty());
+    assert_eq!(failures(), 0);
+
+    run_with_ref(&api, &task, "main", false);
+    run_with_ref(&api, &task, "v1", true);
+    assert_eq!(failures(), 1);
+    api.pass(120_000);
+    assert!(incidents(&api).contains(&"nightly failure".to_owned()));
+}
+
+#[test]
+fn on_demand_an_extra_success_ends_only_an_incident_of_extra_failures() {
+    let api = start();
+    let parameters = json!({ "ref": { "type": "string", "default": "main" } });
+    let task = api.create_id(&with(noop("deploy", &manual()), json!({ "parameters": parameters })));
+
+    for (value, succeeds, open) in [
+        ("v1", false, 1),
+        ("v2", true, 0),
+        ("main", false, 1),
+        ("v1", false, 1),
+        ("v2", true, 1),
+        ("main", true, 0),
+    ] {
+        run_with_ref(&api, &task, value, succeeds);
+        assert_eq!(incidents(&api).len(), open, "{value} {succeeds}");
+    }
+}

@@ -106,7 +106,7 @@ fn each_backfill_validation_error_names_the_allowed_values() {
     let future = [instant(DAY_MS), instant(2 * DAY_MS)];
     let range = |from: &str, to: &str| json!({ "from": from, "to": to });
     for (body, expected) in [
-        (json!({}), vec![("/from", "RFC 3339 instant"), ("/to", "RFC 3339 instant")]),
+        (json!({}), vec![("/from", "or an RFC 3339 time"), ("/to", "or an RFC 3339 time")]),
         (json!([]), vec![("", "expected an object")]),
         (json!({ "from": 1, "to": "noon" }), vec![("/from", "RFC 3339"), ("/to", "RFC 3339")]),
         (range(past[1], past[0]), vec![("/from", "later than `to`")]),

@@ -72,9 +72,15 @@ fn not_requester_and_a_hook_without_sender_exclude_each_other_in_either_order() 
 #[test]
 fn every_way_of_saving_gives_the_same_warnings() {
     let api = Client::start();
+    for reply in save_in_every_way(&api, &with(queued("close", "work"), json!({ "deadline": "18:00" }))) {
+        assert!(reply.status < 300 && reply.text.contains("[deadline]"), "{}", reply.text);
+    }
+}
+
+#[test]
+fn no_way_of_saving_lets_a_calendar_drop_a_month() {
+    let api = Client::start();
     api.put("/api/calendars/bank", &json!({ "days": ["Sat", "Sun"] }));
     let monthly = json!({ "trigger": { "type": "cron", "expression": "0 6 1 * *" }, "calendars": ["bank"] });
-    for reply in save_in_every_way(&api, &with(queued("close", "work"), monthly)) {
-        assert!(reply.status < 300 && reply.text.contains("[calendar]"), "{}", reply.text);
-    }
+    assert_refused(&api, &with(queued("close", "work"), monthly), "`roll: skip`");
 }

@@ -242,8 +242,8 @@ fn an_approver_is_told_of_a_hold_and_the_work_waits_for_its_end() {
 }
 
 #[test]
-fn held_jobs_keep_their_version_unless_the_resume_asks_for_the_latest() {
-    for (query, version) in [("", 1), ("?latest=true", 3)] {
+fn a_resume_must_say_which_version_the_held_jobs_use() {
+    for (query, version) in [("?latest=false", 1), ("?latest=true", 3)] {
         let api = Client::start();
         let task = api.create_id(&purge("dry_run"));
         let path = format!("/api/scheduled-tasks/{task}");
@@ -255,6 +255,10 @@ fn held_jobs_keep_their_version_unless_the_resume_asks_for_the_latest() {
         let corrected = with(purge("dry_run"), json!({ "timeout": "5m" }));
         assert!(api.send("PUT", &path, Some(&corrected.to_string())).text.contains("1 waiting job keeps"));
 
+        let refusal = api.post(&format!("{path}/resume"), &Value::Null).expect(422);
+        assert_eq!(refusal["errors"][0]["pointer"], "?latest");
+        assert_eq!(api.get(&path)["state"], "paused");
+
         let resumed = api.post(&format!("{path}/resume{query}"), &Value::Null);
         assert_eq!(resumed.text.contains("1 waiting job keeps"), version == 1, "{}", resumed.text);
         assert_eq!(assert_status(&api, &id, "running")["task_version"], version);
@@ -262,10 +266,16 @@ fn held_jobs_keep_their_version_unless_the_resume_asks_for_the_latest() {
 }
 
 #[test]
-fn a_start_warns_if_it_moves_a_watermark() {
-    let api = Client::start();
-    let since = json!({ "since": { "from": "/previous/result/last", "default": 0 } });
-    let task = api.create_id(&long("load", json!({ "overlap": "skip", "parameters": since })));
-    let started = api.post(&format!("/api/scheduled-tasks/{task}/run"), &Value::Null).expect(202);
-    assert!(started["warnings"][0].as_str().is_some_and(|it| it.contains("task backfill")), "{started}");
+fn a_start_that_gives_a_watermark_moves_it_only_if_it_is_declared_regular() {
+    for (is_regular, next) in [(false, 0), (true, 7)] {
+        let api = Client::start();
+        let since = json!({ "since": { "from": "/previous/result/passed", "default": 0 } });
+        let task = api.create_id(&long("load", json!({ "overlap": "skip", "parameters": since })));
+        let body = json!({ "parameters": { "since": 3 }, "regular": is_regular });
+        let started = api.post(&format!("/api/scheduled-tasks/{task}/run"), &body).expect(202);
+        api.node().succeed(text(&started, "id").parse().expect("an id"));
+
+        api.pass(1);
+        assert_eq!(execution(&api, &run(&api, &task))["parameters"], json!({ "since": next }));
+    }
 }

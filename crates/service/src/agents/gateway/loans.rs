@@ -15,7 +15,7 @@ use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX}
 use escapement_domain::replica::Replica;
 use escapement_domain::run_values::RunValues;
 use escapement_domain::task::definition::Overlap;
-use escapement_domain::task::plan::TimetableError;
+use escapement_domain::task::plan::{Timetable, TimetableError};
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -207,7 +207,15 @@ fn order(replica: &Replica, task: &Task, loan: &Loan, site: Option<&str>) -> Opt
     };
     if let Some(site) = site {
         let calendar = replica.business_calendar(task.tenant, &definition);
-        RunValues::prepare_dated_loan(&mut order, &definition, site, calendar, loan.until);
+        let timetable = Timetable::of(task, replica.calendars().named_by(task)).ok();
+        RunValues::prepare_dated_loan(
+            &mut order,
+            &definition,
+            site,
+            timetable.as_ref(),
+            calendar,
+            loan.until,
+        );
     }
     Some(EncodedOrder(codec::encode(&order)))
 }

@@ -1,9 +1,10 @@
-//! Decides whether the success of a run on some of its task's hosts, with few of its test cases or with other values, ends an incident.
+//! Decides whether the success of a run on some of its task's hosts, or with few of its test cases, ends an incident.
 //!
 //! An incident names no hosts, so they come from the task's history.
 
 use std::collections::BTreeSet;
 
+use escapement_domain::counting::RunKind;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{Kind, Signal, Subject};
@@ -25,17 +26,13 @@ fn host_of(row: &ExecutionRow) -> Option<&str> {
 }
 
 impl Translator<'_> {
-    /// Whether a success leaves a part of the problem: it was narrowed, has overridden a value, has skipped hosts, or has
+    /// Whether a success leaves a part of the problem: it is extra, was narrowed, has skipped hosts, or has
     /// made up for an earlier occurrence than the one that failed.
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
         let Some(id) = success.event.execution() else { return false };
         let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
 
-        let tasks = self.service.task_service();
-        if let Some(task) = tasks.find_task(self.caller.tenant(), run.task)
-            && !tasks.overriding_runs(&task, std::slice::from_ref(&run)).is_empty()
-            && self.may_be_unhealthy(task.id)
-        {
+        if !self.may_end(subject, &run, success.header.at).await {
             return true;
         }
         if !matches!(subject.kind, Kind::Failure | Kind::Missed) {
@@ -54,7 +51,8 @@ impl Translator<'_> {
         {
             return true;
         }
-        if run.options().hosts.is_some() {
+        // Among extra runs, a success on one host says nothing about the failure of another.
+        if run.options().hosts.is_some() && run.role().kind != RunKind::Declared {
             return subject.kind == Kind::Missed
                 || self.have_all_recovered(subject, success.header.at).await != Some(true);
         }

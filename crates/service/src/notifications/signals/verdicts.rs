@@ -109,11 +109,6 @@ impl Translator<'_> {
         task.is_some_and(|task| matches!(task.paused, Some(PauseCause::Failures { .. })))
     }
 
-    /// Whether the latest verdict of a task is a problem, or is unknown.
-    pub(super) fn may_be_unhealthy(&self, task: TaskId) -> bool {
-        self.standing(task).is_none_or(|standing| standing.problem().is_some())
-    }
-
     /// Whether a task is unhealthy because of an occurrence in a range.
     pub(super) fn has_problem_between(&self, task: TaskId, range: RangeInclusive<Timestamp>) -> bool {
         self.standing(task).is_some_and(|it| it.problem().is_some_and(|problem| range.contains(&problem.at)))

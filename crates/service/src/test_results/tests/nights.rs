@@ -62,7 +62,8 @@ fn window(nights: &[(u8, &[(&str, &str)])]) -> Window {
     let exemptions = Exemptions::default();
     let mut runs = runs_of(&history, &[], ExecutionQuery::newest(30), now);
     annotate(&mut runs, &history, &exemptions);
-    Window { history, runs, problems: Vec::new(), is_cut: false, exemptions, overriding: [].into(), now }
+    let extra = [].into();
+    Window { history, runs, problems: Vec::new(), is_cut: false, exemptions, extra, is_on_demand: true, now }
 }
 
 /// Runs without a matrix, separated by spaces.
@@ -76,18 +77,24 @@ fn latest_news(window: &Window) -> News {
 }
 
 #[test]
-fn an_overriding_run_fixes_only_the_cases_that_fail_in_overriding_runs() {
+fn an_extra_run_of_a_scheduled_task_does_not_count() {
+    let window = Window { extra: [ExecutionId(2)].into(), is_on_demand: false, ..plain("ab Ab ab") };
+    assert!(window.trend().cases.is_empty());
+}
+
+#[test]
+fn an_extra_run_fixes_only_the_cases_that_fail_in_extra_runs() {
     use super::super::trend::CaseGroup::{Fixed, NewlyFailing};
 
-    for (nights, overriding, expected) in [
+    for (nights, extra, expected) in [
         ("ab Ab ab", vec![3], NewlyFailing),
         ("ab Ab b", vec![3], NewlyFailing),
         ("ab Ab Ab ab", vec![3, 4], NewlyFailing),
         ("ab Ab ab ab", vec![3], Fixed),
         ("ab Ab ab", vec![2, 3], Fixed),
     ] {
-        let overriding = overriding.into_iter().map(ExecutionId).collect();
-        let trend = Window { overriding, ..plain(nights) }.trend();
+        let extra = extra.into_iter().map(ExecutionId).collect();
+        let trend = Window { extra, ..plain(nights) }.trend();
         assert_eq!(Vec::from_iter(trend.cases.iter().map(|case| case.group)), [expected], "{nights}");
     }
 }

@@ -44,10 +44,11 @@ impl WorkflowRun {
         })
     }
 
-    /// How a step has ended for the run and for later steps: an allowed failure is a success.
+    /// How a step has ended for the run and for later steps: an allowed failure is a success, and so is an operator's skip.
     pub(super) fn outcome(&self, step: usize) -> Option<Status> {
         let status = self.steps[step].status?;
-        let is_allowed = status.is_failure() && self.allows_failure(step);
+        let is_allowed =
+            status.is_failure() && self.allows_failure(step) || self.is_skipped_by_operator(step);
         Some(if is_allowed { Status::Succeeded } else { status })
     }
 
@@ -88,6 +89,7 @@ impl WorkflowRun {
             return Ok(Some(reason));
         }
 
+        self.check_skips_in_condition(planned).map_err(|error| format!("if: {error}"))?;
         if replica.supports(Capability::AlteredValues) {
             check_condition(planned, values).map_err(|error| format!("if: {error}"))?;
         }
@@ -134,6 +136,7 @@ impl WorkflowRun {
         let expression = self.plan.steps[approval].step.extension.expression.as_ref();
         Defect::WaivedApproval.is_planted()
             || self.steps[approval].status == Some(Status::Skipped)
+                && self.check_skips_in_condition(&self.plan.steps[approval]).is_ok()
                 && expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))
     }
 

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::ended_without_worker;
+use crate::by_date::AwaitedDate;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::day::Day;
 use crate::event::ReleaseCause;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
-use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::execution::state::{Execution, Stage};
 use crate::identifier::TaskId;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::STEPS_PER_COMMAND_MAX;
@@ -117,12 +118,13 @@ impl Replica {
             };
             // The state knows the date of only some runs. Another one has the same needs as that of this date.
             let may_count = |open: &&Arc<Execution>| {
-                let origin = self.origin_of_run(open).map(|origin| origin.occurrence);
+                let origin = self.origin_of_run(open);
                 let own = self
                     .workflow_run(open.id)
                     .and_then(|run| run.date())
-                    .or(origin.and_then(Occurrence::date));
-                origin.is_some_and(Occurrence::counts_for_date) && own.is_none_or(|own| own == date)
+                    .or(origin.and_then(|origin| origin.occurrence.date()))
+                    .or(origin.and_then(|origin| Some(origin.role.dates?.business)));
+                origin.is_some_and(|origin| origin.counts_for_date()) && own.is_none_or(|own| own == date)
             };
             if let Some(open) = task.activity.open.iter().filter_map(|id| self.execution(*id)).find(may_count)
             {
@@ -138,7 +140,8 @@ impl Replica {
     /// The executions that a tenant's waits depend on, with the task and the date of those waits.
     fn awaited_executions(&self, tenant: TenantId) -> Vec<(&Execution, TaskId, Day)> {
         let dates = self.workflows.awaited_dates().filter(|(owner, ..)| *owner == tenant);
-        dates.filter_map(|(_, task, date)| Some((self.needed_for(tenant, task, date)?, task, date))).collect()
+        let needed = |it: AwaitedDate| Some((self.needed_for(tenant, it.task, it.date)?, it.task, it.date));
+        dates.filter_map(|(_, awaited)| needed(awaited)).collect()
     }
 
     /// The open step of a run that waits for what `blocker` does.

@@ -20,6 +20,7 @@ mod reach;
 mod retry;
 mod rollout;
 mod run;
+mod skips;
 mod split;
 mod stalls;
 mod values;
@@ -49,7 +50,7 @@ use crate::replica::accounts::Body;
 use crate::replica::evolve::result_in;
 use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
-use crate::workflow::{Plan, WorkflowEvent};
+use crate::workflow::{Plan, SkipCause, WorkflowEvent};
 
 /// The open runs of workflows.
 #[derive(Clone, Debug, Default)]
@@ -259,6 +260,12 @@ impl Replica {
         let awaited = self.awaited_outcome(open);
         let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
+            if run.is_skipped_by_operator(step) {
+                // An attempt that was still running may have ended in any way.
+                run.ended(step, item, open.id, Status::Skipped, None);
+                run.note_wait(step);
+                return;
+            }
             let was_stopped = run.has_reached_failure_limit(step);
             if step == 0 && status == Status::Succeeded && run.plan.has_workspace() {
                 run.workspace_host = open.agent().map(|(_, name)| name);
@@ -336,6 +343,7 @@ impl Replica {
                     self.workflows.insert(*execution, run);
                 }
                 let is_called = open.caller().is_some();
+                let is_awaited = self.is_result_awaited(tenant, open.task);
                 let reach =
                     if self.supports(Capability::HostlessRuns) { Reach::Nothing } else { Reach::Worked };
                 let key = (tenant, open.task);
@@ -344,6 +352,7 @@ impl Replica {
                 self.workflows.change(*execution, |run| {
                     run.round = *attempt;
                     run.is_called = is_called;
+                    run.is_awaited = is_awaited;
                     run.reach = reach;
                     for wait in run.plan.steps.iter().filter_map(|planned| planned.step.wait()) {
                         run.waits.get_or_insert_default().began = sequence;
@@ -373,7 +382,11 @@ impl Replica {
             Event::TaskSkipped {
                 execution, occurrence: Occurrence::Step { run, step, .. }, reason, ..
             } => {
+                let cause = if self.supports(Capability::StepSkips) { SkipCause::of(reason) } else { None };
                 self.workflows.change(*run, |run| {
+                    if let Some(state) = run.steps.get_mut(usize::from(*step)) {
+                        state.skip_cause = cause;
+                    }
                     run.is_workspace_unused |=
                         *step == 0 && run.plan.has_workspace() && reason.is_condition();
                     run.note_reach((*step).into(), Some(reason));

@@ -16,7 +16,7 @@ use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
-use crate::planted::Defect;
+use crate::planted::{self, Bug, Defect};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
@@ -203,6 +203,9 @@ impl Decider<'_, '_> {
             Ok(None) => {}
             Ok(Some(reason)) => return vec![self.skipped(step, None, reason)],
             Err(error) => return self.failed(step, None, error),
+        }
+        if let Err(error) = self.run.check_skips_in_work(planned) {
+            return self.failed(step, None, error);
         }
         if self.whole.options().hosts.is_some() && !self.run.plan.can_be_narrowed() {
             let error = "the run was narrowed with `on`, but no step uses the task's `hosts` any more; start a new run";
@@ -501,7 +504,19 @@ impl Decider<'_, '_> {
             // `if_offline: skip` has skipped all work.
             CancelCause::HostUnavailable { since: Since }
         } else {
-            return Event::TaskCompleted { task, execution, ended: ended(None), result };
+            let unfinished = self.run.unfinished_step().map(|step| &self.run.plan.steps[step].name);
+            // A retry decides such a step again, so only a bug leaves one.
+            debug_assert!(
+                unfinished.is_none() || planted::has(Bug::EarlyStep),
+                "the run would succeed without step {unfinished:?}"
+            );
+            let Some(name) = unfinished else {
+                return Event::TaskCompleted { task, execution, ended: ended(None), result };
+            };
+            let error = format!("step `{name}` has not run; retry the run with `--from {name}`");
+            let ended = ended(Some((FailureClass::Other, error)));
+            let cause = GiveUpCause::StepFailed { since: Since };
+            return Event::TaskFailed { task, execution, ended, result, cause };
         };
         Event::TaskCancelled { task, execution, cause, ended: Some(ended(None)) }
     }

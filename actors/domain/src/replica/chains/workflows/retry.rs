@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::moves::planning_cost;
 use super::run::StepState;
+use super::skips::refused;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::event::{Event, GiveUpCause};
@@ -16,7 +17,9 @@ use crate::replica::chains::ended_without_worker;
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
 use crate::workflow::split::SplitState;
-use crate::workflow::{KeptStep, Plan, RecalledWorkflow, WorkflowEvent, WorkflowRejection};
+use crate::workflow::{
+    KeptStep, Plan, RecalledWorkflow, SkipCause, SkipRefusal, WorkflowEvent, WorkflowRejection,
+};
 
 impl ApplyContext<'_> {
     /// The definition with which an execution's workflow resumes, if it ran as one.
@@ -40,7 +43,23 @@ impl ApplyContext<'_> {
         else {
             return self.check_values_kept(self.own_task(reopening.task)?, reopening.binding.as_deref());
         };
-        check_first_step(recalled, definition.open_definition().map_or(0, |it| it.steps().len()))
+        check_first_step(recalled, definition.open_definition().map_or(0, |it| it.steps().len()))?;
+
+        let Some(skip) = &recalled.skip else { return Ok(()) };
+        let plan = Plan::of_sealed(definition);
+        self.charge(definition.size() + planning_cost(&plan));
+        let planned = self.skippable_step(&plan, skip)?;
+        let has_failed = |before: &KeptStep| {
+            before.step == skip.step
+                && before.status.is_some_and(|status| !planned.step.is_settled_by(status))
+        };
+        let is_skipped =
+            |kept: &KeptStep| kept.step == skip.step && kept.skip_cause == Some(SkipCause::Operator);
+        if recalled.steps.iter().any(has_failed) && kept_steps(&plan, recalled).iter().any(is_skipped) {
+            Ok(())
+        } else {
+            Err(refused(skip, SkipRefusal::NotFailed))
+        }
     }
 
     /// Records that an execution's workflow resumes, if it ran as one.
@@ -101,6 +120,21 @@ fn check_first_step(recalled: &RecalledWorkflow, steps: usize) -> Result<(), Rej
     if first < steps { Ok(()) } else { Err(Rejection::Workflow(WorkflowRejection::NoSuchStep, Since)) }
 }
 
+fn skipped_by_operator(failed: &KeptStep) -> KeptStep {
+    KeptStep {
+        step: failed.step,
+        status: Some(Status::Skipped),
+        items: failed.items,
+        succeeded: Vec::new(),
+        results: Vec::new(),
+        hosts: Vec::new(),
+        calls: Vec::new(),
+        retry_items: Vec::new(),
+        matrix: None,
+        skip_cause: Some(SkipCause::Operator),
+    }
+}
+
 /// Everything that follows a repeated step is decided again, including approvals and clean-ups. A matrix that is
 /// repeated because of its own failure keeps the items that succeeded.
 fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
@@ -128,6 +162,12 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
             repeated.insert(position);
             continue;
         };
+        if !starts_over && recalled.skip.as_ref().is_some_and(|skip| usize::from(skip.step) == position) {
+            // Its outcome changes, so the steps after it are decided again.
+            repeated.insert(position);
+            kept.push(skipped_by_operator(before));
+            continue;
+        }
         let has_ended =
             recalled.from.is_some() || before.status.is_some_and(|status| planned.step.is_settled_by(status));
         if has_ended && !starts_over {

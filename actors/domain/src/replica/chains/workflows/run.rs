@@ -22,7 +22,7 @@ use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES};
 use crate::task::sealed::Sealed;
 use crate::template::first_line;
 use crate::workflow::split::SplitState;
-use crate::workflow::{KeptRollout, KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
+use crate::workflow::{KeptRollout, KeptStep, Matrix, Plan, PlannedStep, RetryFrom, SkipCause, item_label};
 
 /// Bytes of an item and of its error in the error of the run.
 const ITEM_BYTES_MAX: usize = 100;
@@ -81,6 +81,9 @@ pub struct WorkflowRun {
     /// Whether its next steps wait for the end of a [hold](super::holds).
     #[serde(with = "Since::<25>")]
     pub(super) is_held: bool,
+    /// Whether a chain, a join or a wait took the results of its task when this round began.
+    #[serde(with = "Since::<26>")]
+    pub(super) is_awaited: bool,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -94,7 +97,7 @@ footprint! {
         tenant: tenant;
         heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts, waits;
         flat: version, round, forced, stopped, is_called, is_trailing, leading_call, has_acted,
-            is_workspace_unused, reach, is_held, counted_bytes;
+            is_workspace_unused, reach, is_held, is_awaited, counted_bytes;
         free: plan = "counted in `Workflows::plan_users`";
     }
 }
@@ -140,6 +143,9 @@ pub(super) struct StepState {
     /// Whether it is an approval or a wait that has passed, and no work after it has begun.
     #[serde(with = "Since::<25>")]
     pub(super) is_unchecked: bool,
+    /// Why it was skipped. An operator's skip is set while the step's execution is still open.
+    #[serde(with = "Since::<26>")]
+    pub(super) skip_cause: Option<SkipCause>,
     /// The bytes of its matrix and its retry items, which are too many to measure after each change.
     #[serde(skip)]
     value_bytes: usize,
@@ -149,7 +155,7 @@ footprint! {
     StepState, 424 {
         heap: open, matrix, kept_items, results, rollout, kept_calls, split;
         flat: is_decided, status, items, next_item, unsuccessful, result_bytes, matrix_record, kept_matrix,
-            lacked_inputs, is_unchecked;
+            lacked_inputs, is_unchecked, skip_cause;
         estimated: value_bytes = value_bytes;
         free: retry_items = "`value_bytes` measures it";
     }
@@ -222,6 +228,7 @@ impl WorkflowRun {
             reach: Reach::default(),
             waits: None,
             is_held: false,
+            is_awaited: false,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -478,7 +485,7 @@ impl WorkflowRun {
         let Some((state, planned)) = self.steps.get_mut(step).zip(self.plan.steps.get(step)) else { return };
         state.is_decided = true;
         state.open.remove(&execution);
-        if let Some(result) = result.filter(|_| planned.is_read || self.is_called) {
+        if let Some(result) = result.filter(|_| planned.is_read || self.is_called || self.is_awaited) {
             state.add_result(item.unwrap_or(0), result);
         }
         state.rollout.failures += u32::from(status.is_failure() && planned.each_host.is_some());
@@ -519,6 +526,7 @@ impl WorkflowRun {
             }
             state.is_decided = step.status.is_some();
             state.status = step.status;
+            state.skip_cause = step.skip_cause;
             if step.step == 0 && self.plan.has_workspace() {
                 self.workspace_host = step.hosts.first().cloned();
             }

@@ -7,6 +7,7 @@ use super::run::{StepState, WorkflowRun};
 use crate::capability::Capability;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::expression::Expression;
+use crate::identifier::{TaskId, TenantId};
 use crate::json::{Alteration, Json, quoted};
 use crate::limits::{COMPARED_BYTES_MAX, READ_RESULTS_BYTES_MAX, RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::replica::Replica;
@@ -16,7 +17,7 @@ use crate::task::parameter_kinds::ParameterKind;
 use crate::task::parameters::Parameter;
 use crate::task::rules::Timing;
 use crate::task::sealed::Sealed;
-use crate::workflow::{Axis, Call, PlannedStep};
+use crate::workflow::{Axis, Call, PlannedStep, SkipCause, Wait, result_of_steps};
 
 /// The values that an attempt's action may refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,14 @@ impl Replica {
     pub fn result_bytes_max(&self, execution: &Execution) -> usize {
         let feeds_matrix = self.step_of(execution).is_some_and(|(.., planned)| planned.feeds_matrix);
         if feeds_matrix { STEP_RESULTS_BYTES_MAX } else { RESULT_BYTES_MAX }
+    }
+
+    /// Whether the runs of a workflow keep the results of all steps, for the chains, joins and waits after it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_result_awaited(&self, tenant: TenantId, task: TaskId) -> bool {
+        self.supports(Capability::RunRoles)
+            && (self.chains.graph().is_awaited(tenant, task) || self.is_awaited_by_date((tenant, task)))
     }
 
     /// For an open step: the execution of its run, the run, and the step's part of the plan.
@@ -244,11 +253,15 @@ impl WorkflowRun {
         )
     }
 
-    /// The result of a called run: an object with the results of its steps, as many as fit. A task without steps has
+    /// The result of a called or awaited run: an object with the results of its steps, as many as fit. A task without steps has
     /// that of its action.
     pub(super) fn result(&self) -> Option<Sealed> {
         if self.plan.steps.last()?.step.extension.is_whole_task {
             return self.steps.last()?.results.get(&0).cloned();
+        }
+
+        if self.is_awaited && !self.is_called {
+            return self.result_for_dependents();
         }
 
         let (mut fields, mut bytes) = (Vec::new(), 0);
@@ -261,13 +274,28 @@ impl WorkflowRun {
             if bytes + state.result_size() > STEP_RESULTS_BYTES_MAX {
                 continue;
             }
-            let field = state.result().map(|result| format!("{}:{result}", quoted(&planned.name)));
+            let field = state.result_or_mark().map(|result| format!("{}:{result}", quoted(&planned.name)));
             if let Some(field) = field.filter(|field| bytes + field.len() <= STEP_RESULTS_BYTES_MAX) {
                 bytes += field.len();
                 fields.push(field);
             }
         }
         self.is_called.then(|| Sealed::in_clear(format!("{{{}}}", fields.join(",")).into_bytes()))
+    }
+
+    fn result_for_dependents(&self) -> Option<Sealed> {
+        // With the result of its previous date, each result would contain all earlier ones.
+        let is_included = |(state, planned): &(&StepState, &PlannedStep)| {
+            (state.result_bytes > 0 || state.items.is_some() || state.skip_cause == Some(SkipCause::Operator))
+                && !planned.is_by_host()
+                && !planned.step.wait().is_some_and(Wait::is_for_previous_date)
+        };
+        let steps = self.steps.iter().zip(&self.plan.steps).filter(is_included);
+        let steps = Vec::from_iter(steps.map(|(state, planned)| (&*planned.name, state)));
+        result_of_steps(&steps, |state, room| {
+            let fits = state.result_size() <= room || state.skip_cause == Some(SkipCause::Operator);
+            if fits { state.result_or_mark() } else { None }
+        })
     }
 
     /// The results that the next run reads, by step. An allowed failure has none.
@@ -310,10 +338,18 @@ impl StepState {
         bytes + self.items.map_or(0, |items| (items as usize + 1).max(2))
     }
 
+    /// Its part of the run's result. An operator's skip is marked, so that its readers fail and do not take a default.
+    fn result_or_mark(&self) -> Option<String> {
+        if self.skip_cause == Some(SkipCause::Operator) {
+            return Some(Alteration::Skipped.of(Json::null()).to_string());
+        }
+        self.result()
+    }
+
     fn result(&self) -> Option<String> {
         let of_item = |item: u32| self.results.get(&item).and_then(Sealed::text).unwrap_or("null");
         match self.items {
-            _ if self.has_too_long_results() => None,
+            _ if self.has_too_long_results() || self.skip_cause == Some(SkipCause::Operator) => None,
             Some(items) => Some(format!("[{}]", (0..items).map(of_item).collect::<Vec<_>>().join(","))),
             None => Some(of_item(0).to_owned()),
         }

@@ -1,4 +1,4 @@
-//! Steps that wait: for a time, for an event, or for another task's success on the run's date.
+//! Steps that wait: for a time, for an event, or for the work of a task on a date.
 //!
 //! Such a step is a held execution with at most one timer. Indexes find it when its event or its success arrives, so
 //! nothing visits a waiting run in between.
@@ -12,11 +12,13 @@ use serde::{Deserialize, Serialize};
 use super::Workflows;
 use super::moves::{ended_without_worker, position};
 use super::run::WorkflowRun;
+use crate::by_date::{AwaitedDate, DateNeed};
+use crate::codec::Since;
 use crate::day::Day;
 use crate::deadline::Deadline;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
-use crate::execution::state::Execution;
+use crate::execution::state::{Execution, Occurrence};
 use crate::expression::Expression;
 use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
@@ -44,11 +46,14 @@ pub(super) struct RunWaits {
     times: BTreeMap<u16, Timestamp>,
     /// The events that have arrived, until their steps end.
     pub(super) received: BTreeMap<u16, Sealed>,
+    /// What the steps that wait for a task need, unless that is a success for the run's date.
+    #[serde(with = "Since::<26>")]
+    awaited: BTreeMap<u16, AwaitedDate>,
 }
 
 footprint! {
     RunWaits, 64 {
-        heap: times, received;
+        heap: times, received, awaited;
         flat: began, date;
     }
 }
@@ -59,7 +64,7 @@ pub(super) struct WaitIndex {
     /// The steps that lack their event, whether or not they have begun.
     listeners: BTreeSet<(TenantId, Arc<str>, StepKey)>,
     /// The open steps that wait for a task.
-    waiting: BTreeSet<(TenantId, TaskId, Day, ExecutionId)>,
+    waiting: BTreeSet<(TenantId, AwaitedDate, ExecutionId)>,
     /// All runs except those whose open steps are all waits. Only these need periodic checks.
     pub(super) active: BTreeSet<ExecutionId>,
 }
@@ -83,7 +88,7 @@ impl WaitIndex {
             let wait = planned.step.wait();
             is_waiting |= !state.open.is_empty() && wait.is_some();
             is_working |= !state.open.is_empty() && wait.is_none();
-            match (wait, state.open.first().zip(waits.date)) {
+            match (wait, state.open.first()) {
                 (Some(Wait::Event(event, _)), _)
                     if state.status.is_none() && !waits.received.contains_key(&position(step)) =>
                 {
@@ -93,8 +98,8 @@ impl WaitIndex {
                         is_added,
                     );
                 }
-                (Some(Wait::Task(task, _)), Some((open, date))) => {
-                    set(&mut self.waiting, (run.tenant, *task, date, *open), is_added);
+                (Some(_), Some(open)) if let Some(awaited) = run.awaited_date(step) => {
+                    set(&mut self.waiting, (run.tenant, awaited, *open), is_added);
                 }
                 _ => {}
             }
@@ -107,6 +112,16 @@ impl WorkflowRun {
     /// Its business date, if one of its waits needs it.
     pub(super) fn date(&self) -> Option<Day> {
         self.waits.as_ref()?.date
+    }
+
+    /// What a step waits for, if that is a task and the leader has planned it.
+    pub(in crate::replica) fn awaited_date(&self, step: usize) -> Option<AwaitedDate> {
+        let waits = self.waits.as_ref()?;
+        if let Some(planned) = waits.awaited.get(&position(step)) {
+            return Some(*planned);
+        }
+        let Wait::Task(task, _) = self.plan.steps.get(step)?.step.wait()? else { return None };
+        Some(AwaitedDate { task: *task, date: waits.date?, need: DateNeed::Success })
     }
 
     /// Whether a step cannot be decided before the leader has planned the run's date.
@@ -126,7 +141,7 @@ impl WorkflowRun {
         match self.plan.steps[step].step.wait()? {
             Wait::Duration(span) => Some(now.plus(*span)),
             Wait::TimeOfDay(_) => self.waits.as_ref()?.times.get(&position(step)).copied(),
-            Wait::Event(..) | Wait::Task(..) => None,
+            Wait::Event(..) | Wait::Task(..) | Wait::Previous(..) => None,
         }
     }
 
@@ -166,9 +181,20 @@ impl Workflows {
         task: TaskId,
         date: Day,
     ) -> impl Iterator<Item = (Day, ExecutionId)> {
-        let range =
-            (tenant, task, date, ExecutionId(0))..=(tenant, task, Day(i32::MAX), ExecutionId(u128::MAX));
-        self.waits.waiting.range(range).map(|(.., date, step)| (*date, *step))
+        let first = (tenant, AwaitedDate { task, date, need: DateNeed::Success }, ExecutionId(0));
+        let all = self.waits.waiting.range(first..);
+        all.take_while(move |(owner, awaited, _)| (*owner, awaited.task) == (tenant, task))
+            .map(|(_, awaited, step)| (awaited.date, *step))
+    }
+
+    /// The open steps that wait for a date with this need.
+    pub(in crate::replica) fn steps_awaiting(
+        &self,
+        tenant: TenantId,
+        awaited: AwaitedDate,
+    ) -> impl Iterator<Item = ExecutionId> {
+        let range = (tenant, awaited, ExecutionId(0))..=(tenant, awaited, ExecutionId(u128::MAX));
+        self.waits.waiting.range(range).map(|(.., step)| *step)
     }
 
     pub(super) fn waiting_for(
@@ -180,13 +206,14 @@ impl Workflows {
         self.waiting_from(tenant, task, date).take_while(move |(own, _)| *own == date).map(|(_, step)| step)
     }
 
+    /// The first step that a success for a date lets pass.
     pub(in crate::replica) fn first_waiting_for(
         &self,
         tenant: TenantId,
         task: TaskId,
         date: Day,
     ) -> Option<ExecutionId> {
-        self.waiting_for(tenant, task, date).next()
+        self.steps_awaiting(tenant, AwaitedDate { task, date, need: DateNeed::Success }).next()
     }
 
     pub(in crate::replica) fn awaits_task(&self, tenant: TenantId, task: TaskId) -> bool {
@@ -194,20 +221,27 @@ impl Workflows {
     }
 
     /// Each task and date for which steps wait, without visiting those steps.
-    pub(super) fn awaited_dates(&self) -> impl Iterator<Item = (TenantId, TaskId, Day)> {
-        let after = |&(tenant, task, date, _): &(TenantId, TaskId, Day, ExecutionId)| {
-            let last = (tenant, task, date, ExecutionId(u128::MAX));
+    pub(in crate::replica) fn awaited_dates(&self) -> impl Iterator<Item = (TenantId, AwaitedDate)> {
+        let after = |&(tenant, awaited, _): &(TenantId, AwaitedDate, ExecutionId)| {
+            let last = (tenant, awaited, ExecutionId(u128::MAX));
             self.waits.waiting.range((Bound::Excluded(last), Bound::Unbounded)).next().copied()
         };
         let firsts = std::iter::successors(self.waits.waiting.first().copied(), after);
-        firsts.map(|(tenant, task, date, _)| (tenant, task, date))
+        firsts.map(|(tenant, awaited, _)| (tenant, awaited))
     }
 
-    pub(in crate::replica) fn set_date(&mut self, run: ExecutionId, date: Day, times: &[(u16, Timestamp)]) {
+    pub(in crate::replica) fn set_date(
+        &mut self,
+        run: ExecutionId,
+        date: Day,
+        times: &[(u16, Timestamp)],
+        awaited: &[(u16, AwaitedDate)],
+    ) {
         self.change(run, |run| {
             let Some(waits) = &mut run.waits else { return };
             waits.date = Some(date);
             waits.times = times.iter().copied().collect();
+            waits.awaited = awaited.iter().copied().collect();
         });
     }
 
@@ -219,8 +253,12 @@ impl Workflows {
 impl Replica {
     /// The task and the date that an open step waits for.
     pub(in crate::replica) fn awaited_outcome(&self, step: &Execution) -> Option<(TaskId, Day)> {
-        let (_, run, planned) = self.step_of(step)?;
-        planned.step.wait()?.task().zip(run.date())
+        self.awaited_date(step).map(|awaited| (awaited.task, awaited.date))
+    }
+
+    fn awaited_date(&self, open: &Execution) -> Option<AwaitedDate> {
+        let Occurrence::Step { run, step, .. } = open.occurrence else { return None };
+        self.workflow_run(run)?.awaited_date(step.into())
     }
 
     /// The name of a task, or its ID if it is gone.
@@ -235,13 +273,18 @@ impl Replica {
     #[doc(hidden)]
     #[must_use]
     pub fn awaited_by(&self, step: &Execution) -> Option<String> {
-        let (_, run, planned) = self.step_of(step)?;
+        let (.., planned) = self.step_of(step)?;
         let until = step.queued_at.plus(step.options().delay.unwrap_or_default());
         Some(match planned.step.wait()? {
             Wait::Duration(span) => format!("for {span}, until {until}"),
             Wait::TimeOfDay(second) => format!("until {} ({until})", Deadline::TimeOfDay(*second)),
-            Wait::Task(task, _) => {
-                format!("for `{}` to succeed for {}", self.name_of(step.tenant, *task), run.date()?)
+            Wait::Task(..) | Wait::Previous(..) => {
+                let AwaitedDate { task, date, need } = self.awaited_date(step)?;
+                let name = self.name_of(step.tenant, task);
+                match need {
+                    DateNeed::Success => format!("for `{name}` to succeed for {date}"),
+                    DateNeed::AllDue | DateNeed::NoneDue => format!("for all runs of `{name}` for {date}"),
+                }
             }
             Wait::Event(event, _) => match &event.expression {
                 Some(expression) => format!("for an event `{}` with {}", event.name, expression.one_line()),
@@ -296,8 +339,8 @@ impl ApplyContext<'_> {
     /// Lets a step that has just opened pass, if its time or its task's success has come already.
     pub(super) fn end_wait_if_over(&mut self, step: ExecutionId) {
         let Some(open) = self.replica.executions.get(&step) else { return };
-        let awaited = self.replica.awaited_outcome(open);
-        let outcome = awaited.and_then(|(task, date)| self.replica.consumed_outcome(open.tenant, task, date));
+        let awaited = self.replica.awaited_date(open).filter(|awaited| awaited.need == DateNeed::Success);
+        let outcome = awaited.and_then(|it| self.replica.consumed_outcome(open.tenant, it.task, it.date));
         if outcome.is_some() || open.options().delay.is_some_and(|delay| delay.0 == 0) {
             self.end_wait(step, outcome.and_then(|outcome| outcome.result.clone()));
         }

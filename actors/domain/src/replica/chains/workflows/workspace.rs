@@ -12,7 +12,7 @@ use crate::planted::Defect;
 use crate::replica::Replica;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
-use crate::workflow::{PlannedStep, When, Workspace, WorkspaceRun};
+use crate::workflow::{PlannedStep, SkipCause, When, Workspace, WorkspaceRun};
 
 impl WorkflowRun {
     /// Whether it needs a set-up that has not succeeded.
@@ -30,7 +30,7 @@ impl WorkflowRun {
             let needs_successes = step.when == When::Succeeded && !step.extension.is_join && !step.is_finally;
             let expression = step.extension.expression.as_ref().filter(|_| planned.decision_reads.is_empty());
             let skips = match state.status {
-                Some(status) => status == Status::Skipped,
+                Some(status) => status == Status::Skipped && state.skip_cause != Some(SkipCause::Operator),
                 None => {
                     needs_successes && planned.needs.iter().any(|need| is_skipped[*need])
                         || expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))

@@ -62,15 +62,25 @@ impl World {
 
 #[test]
 fn a_wait_for_a_time_holds_no_worker_and_a_past_time_passes_at_once() {
-    for (awaited, end) in
-        [(Awaited::Duration(Span::hours(1)), 23 * HOUR), (Awaited::TimeOfDay(2 * 3_600), 26 * HOUR)]
-    {
+    for (awaited, end) in [
+        (Awaited::Duration(Span::hours(1)), 23 * HOUR),
+        (Awaited::TimeOfDay(23 * 3_600), 23 * HOUR),
+        (Awaited::TimeOfDay(2 * 3_600), 26 * HOUR),
+        (Awaited::TimeOfDay(8 * 3_600), 32 * HOUR),
+    ] {
         let mut world = started(vec![wait(awaited), work("load")]);
         assert!(world.running(PRICES).is_none());
         assert_eq!(world.expire_timer(), end);
         assert!(world.running(PRICES).is_some());
     }
-    assert!(started(vec![wait(Awaited::TimeOfDay(8 * 3_600)), work("load")]).running(PRICES).is_some());
+    assert!(started(vec![wait(Awaited::TimeOfDay(22 * 3_600)), work("load")]).running(PRICES).is_some());
+
+    let mut late = World::with_worker(8);
+    let steps = vec![wait(Awaited::TimeOfDay(2 * 3_600)), work("load")];
+    late.create(1, &with_steps(daily("prices", "0 22 * * *", 0), steps), None);
+    late.now = 27 * HOUR;
+    late.start_for(PRICES, 0);
+    assert!(late.running(PRICES).is_some());
 }
 
 #[test]

@@ -254,6 +254,7 @@ fn cancelled(
         steps: Vec::new(),
         from: None,
         requesters: Vec::new(),
+        skip: None,
     };
     let workflow = definition.has_steps().then(|| Box::new(recalled));
     Reopening { workflow, ..starts::cancelled(task, occurrence, scheduled_at) }

@@ -102,6 +102,7 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
         "",
         "",
     ),
+    ("skip_step", Some(Subject::Failed), "", r#"{"step": "build", "reason": "checked"}"#),
     ("approve_execution,reject_execution", Some(Subject::Approval), "", ""),
     (
         "POST /approvals/{id}/approve,POST /approvals/{id}/reject",

@@ -1,0 +1,50 @@
+//! What the schedules of a run's first task say about the run. This reads time zone data, so no command may depend on it.
+
+use super::Replica;
+use super::business_dates::dated_time;
+use crate::day::Day;
+use crate::execution::state::Execution;
+use crate::identifier::{TaskId, TenantId};
+use crate::schedule::BusinessClock;
+use crate::task::plan::Timetable;
+use crate::task::rules::Timing;
+use crate::timestamp::Timestamp;
+
+impl Replica {
+    /// The timetables of a task, or of the tasks that begin its chains.
+    fn first_timetables(&self, tenant: TenantId, task: TaskId) -> impl Iterator<Item = Timetable> {
+        let roots = self.roots_of(tenant, task).into_iter();
+        let scheduled = roots.filter(|root| root.rules.timing != Timing::Unscheduled);
+        scheduled.filter_map(|root| Timetable::of(root, self.calendars().named_by(root)).ok())
+    }
+
+    /// The business date of a task's run that has this scheduled time, and has recorded no date.
+    pub(super) fn date_at(&self, tenant: TenantId, task: TaskId, clock: BusinessClock, at: Timestamp) -> Day {
+        if !clock.follows_gap(at) {
+            return clock.date(at);
+        }
+        let due =
+            self.first_timetables(tenant, task).filter(|it| it.next_after(Timestamp(at.0 - 1)) == Some(at));
+        due.map(|timetable| timetable.date_of(at)).max().unwrap_or(clock.date(at))
+    }
+
+    /// The start of a run's interval: the instant of the schedule before the occurrence that began the run.
+    pub(crate) fn previous_scheduled_at(&self, run: &Execution) -> Option<Timestamp> {
+        let first = self.callers_from(run.caller()).last().unwrap_or(run);
+        let origin = self.origin_of_run(first)?;
+        let task = self.chains.first_task_of(first.occurrence).unwrap_or(first.task);
+        let task = self.task(first.tenant, task)?;
+
+        if task.rules.after.is_some() {
+            // A join by date covers the intervals of all of its schedules. One by order has no occurrence.
+            let date = origin.occurrence.date().filter(|_| task.definition.joins_by_date())?;
+            let timetables = self.first_timetables(task.tenant, task.id);
+            return timetables.filter_map(|it| it.last_allowed_before(it.span_of(date).0)).min();
+        }
+        if task.rules.timing == Timing::Unscheduled {
+            return None;
+        }
+        let timetable = Timetable::of(task, self.calendars().named_by(task)).ok()?;
+        timetable.last_allowed_before(dated_time(origin.occurrence, origin.scheduled_at))
+    }
+}
