@@ -100,6 +100,10 @@ pub enum WorkflowChange {
         /// Whether the user who starts runs decides, instead of another.
         is_requester: bool,
     },
+    /// Retries a run with the correction in this JSON text.
+    Correct(ExecutionId, String),
+    /// Lets a run go on without the named step.
+    Skip(ExecutionId, String),
 }
 
 /// A manual change to admission control.

@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 106] = [
+    pub const ALL: [(&str, Self); 107] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -60,6 +60,7 @@ impl Plant {
         ("waived-approval", Self::Defect(Defect::WaivedApproval)),
         ("shallow-join", Self::Defect(Defect::ShallowJoin)),
         ("counted-allowed-failure", Self::Defect(Defect::CountedAllowedFailure)),
+        ("unfinished-success", Self::Defect(Defect::UnfinishedSuccess)),
         ("mixed-up-schedules", Self::Defect(Defect::MixedUpSchedules)),
         ("ignored-cut", Self::Defect(Defect::IgnoredCut)),
         ("backfilled-watermark", Self::Defect(Defect::BackfilledWatermark)),

@@ -167,6 +167,31 @@ fn joins() -> Definition {
     Definition { overlap: Overlap::Allow, ..Definition::new("joins", Trigger::Manual, action) }
 }
 
+/// The steps of [`repairable`] that fail: one by chance, and one when that has been skipped, because it reads the result.
+pub(crate) const FAILING_STEPS: [usize; 2] = [1, 4];
+
+/// A workflow that often fails, and whose versions have the same steps, but may allow that.
+pub(crate) fn repairable(allows_failure: bool, rng: &mut SimRng) -> Definition {
+    let only_if =
+        |pointer: &str, base: Step| Step { condition: [(pointer.into(), "1".into())].into(), ..base };
+    let mut steps = vec![
+        step(0, work(10, 0), &[], When::Succeeded),
+        Step { retry: Some(retry(rng)), ..step(1, work(10, 850), &[0], When::Succeeded) },
+        step(2, work(10, 200), &[1], When::Succeeded),
+        only_if("/parameters/mode", step(3, work(10, 0), &[0], When::Succeeded)),
+        only_if("/steps/s1/result/odd", step(4, work(10, 0), &[1], When::Succeeded)),
+        Step { is_finally: true, ..step(5, work(10, 0), &[], When::Succeeded) },
+    ];
+    steps[1].extension.change(|extension| extension.allows_failure = allows_failure);
+
+    let mode = Parameter { schema: r#"{"type":"integer"}"#.into(), default: Some("0".into()), from: None };
+    Definition {
+        parameters: BTreeMap::from([("mode".into(), mode)]),
+        overlap: Overlap::Allow,
+        ..Definition::new("repairable", Trigger::Manual, Action::Workflow { steps, since: Since })
+    }
+}
+
 /// The time between the instants of a [`load`], whose two schedules alternate.
 pub(crate) const LOAD_PERIOD_MS: u32 = 3_000;
 

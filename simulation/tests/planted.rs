@@ -11,6 +11,8 @@ mod leases;
 mod monitors;
 mod names;
 mod pools;
+mod repeated_work;
+mod skipped_steps;
 mod test_results;
 mod verdicts;
 

@@ -80,8 +80,8 @@ impl OperationChecker<'_> {
             let tenant = self.evidence.last.tenant_name(record.header.tenant);
             tenant.is_none_or(|tenant| **tenant != *operation.tenant)
         };
-        if let Some(record) = unexpected_effect(operation, of).or_else(|| of.iter().find(of_another).copied())
-        {
+        let unexpected = unexpected_effect(self.evidence, operation, of);
+        if let Some(record) = unexpected.or_else(|| of.iter().find(of_another).copied()) {
             let event = record.event.name();
             let sequence = record.header.sequence;
             found.push(format!(

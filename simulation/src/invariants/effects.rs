@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::bulk_operation::{BulkAction, BulkEvent};
+use escapement_domain::command::Change;
 use escapement_domain::event::{Event, PlacementEvent, RunEvent};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::rules::Timing;
 use escapement_domain::timer::TimerEvent;
+use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 
 use crate::definitions::{CALENDAR, EVENT, FILTER_FIELD, QUEUE};
@@ -68,7 +71,11 @@ pub(super) fn effects(evidence: &Evidence) -> Effects<'_> {
 }
 
 /// The first of an operation's records that does not match its request, if any.
-pub(super) fn unexpected_effect<'a>(operation: &Operation, effects: &[&'a Record]) -> Option<&'a Record> {
+pub(super) fn unexpected_effect<'a>(
+    evidence: &Evidence,
+    operation: &Operation,
+    effects: &[&'a Record],
+) -> Option<&'a Record> {
     let mut requested = match &operation.wish {
         ClientRequest::Create(definitions) | ClientRequest::CreateAll(definitions) => definitions.as_slice(),
         _ => &[],
@@ -80,8 +87,30 @@ pub(super) fn unexpected_effect<'a>(operation: &Operation, effects: &[&'a Record
             let created = definition.open_definition().ok();
             !requested.any(|requested| created.as_ref() == Some(requested))
         }
+        // The only occurrence of a date is backfilled at its own time, also if a move or an update has changed that.
+        Event::BackfillStarted { instants, .. }
+            if let (&ClientRequest::Backfill(task, _, at_once), &[at]) = (&operation.wish, &instants[..])
+                && was_due_once(evidence, task, at) =>
+        {
+            !may_cause(&ClientRequest::Backfill(task, (at, at), at_once), &record.event)
+        }
         event => !may_cause(&operation.wish, event),
     })
+}
+
+/// Whether a task has had a one-off time, and was due at `at`.
+fn was_due_once(evidence: &Evidence, task: TaskId, at: Timestamp) -> bool {
+    let mut events = evidence.records.iter().map(|it| &it.event).filter(|it| it.task() == Some(task));
+    let is_once = events.clone().any(|event| {
+        matches!(event, Event::TaskCreated { rules, .. } | Event::TaskUpdated { rules, .. }
+            if matches!(rules.timing, Timing::Once { .. }))
+    });
+    is_once
+        && events.any(|event| match event {
+            Event::TaskCreated { next, .. } | Event::TaskUpdated { next, .. } => *next == Some(at),
+            Event::TaskOccurrenceChanged { change, .. } => *change == Change::Move { to: at },
+            _ => false,
+        })
 }
 
 /// Whether a request may cause an event.
@@ -117,7 +146,7 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
             | Event::TaskCancelled { execution, cause, .. },
         ) => requested == execution && *cause == CancelCause::Requested,
         (
-            ClientRequest::CancelRun(_),
+            ClientRequest::CancelRun(_) | ClientRequest::Workflow(WorkflowChange::Skip(..)),
             Event::TaskCancelRequested { cause, .. } | Event::TaskCancelled { cause, .. },
         ) => *cause == CancelCause::Requested,
         (ClientRequest::CancelRun(requested), Event::Chain(RunEvent::RunCancelled { run, .. }))
@@ -125,7 +154,10 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
             requested == run
         }
         (
-            ClientRequest::Retry(_) | ClientRequest::Workflow(WorkflowChange::Retry(..)),
+            ClientRequest::Retry(_)
+            | ClientRequest::Workflow(
+                WorkflowChange::Retry(..) | WorkflowChange::Correct(..) | WorkflowChange::Skip(..),
+            ),
             Event::TaskReopened { .. }
             | Event::Chain(RunEvent::RunTakenUp { .. })
             | Event::Workflow(WorkflowEvent::WorkflowResumed { .. }, _),

@@ -13,6 +13,7 @@ mod cancelled;
 mod capacity;
 mod chain;
 mod corrected;
+pub mod counted;
 pub mod dated;
 mod delivered;
 mod duplicate;

@@ -59,15 +59,15 @@ pub fn run(seed: u64, profile: Profile, active_ms: u64, planted: Planted) -> std
     })
 }
 
-fn action(fails_per_mille: u64) -> Action {
+pub(super) fn action(fails_per_mille: u64) -> Action {
     call(Behaviour { takes_ms: 150, fails_per_mille })
 }
 
-fn task(name: &str, trigger: Trigger, action: Action) -> Definition {
+pub(super) fn task(name: &str, trigger: Trigger, action: Action) -> Definition {
     Definition { retry: Retry::NONE, overlap: Overlap::Allow, ..Definition::new(name, trigger, action) }
 }
 
-fn with_dates(mut definition: Definition, day_starts_at: u32, is_by_date: bool) -> Definition {
+pub(super) fn with_dates(mut definition: Definition, day_starts_at: u32, is_by_date: bool) -> Definition {
     let mut trigger = TriggerExtension::default();
     trigger.dates.day_starts_at = day_starts_at;
     trigger.dates.is_by_date = is_by_date;
@@ -75,14 +75,14 @@ fn with_dates(mut definition: Definition, day_starts_at: u32, is_by_date: bool) 
     definition
 }
 
-fn daily(at: Timestamp) -> Trigger {
+pub(super) fn daily(at: Timestamp) -> Trigger {
     let second = at.0 / 1_000;
     let expression = format!("{} {} {} * * *", second % 60, second / 60 % 60, second / 3_600 % 24);
     Trigger::Cron { expression, timezone: "UTC".into(), dst: Dst::default(), syntax: Syntax::Crontab }
 }
 
 /// Its parameters are the executions that it has consumed.
-fn join(name: &str, tasks: [TaskId; 2]) -> Definition {
+pub(super) fn join(name: &str, tasks: [TaskId; 2]) -> Definition {
     let parameter = |task: TaskId| {
         (
             format!("of{}", task.0),
@@ -103,19 +103,19 @@ fn join(name: &str, tasks: [TaskId; 2]) -> Definition {
 }
 
 /// A first step, and then one that works.
-fn steps(first: Step) -> Action {
+pub(super) fn steps(first: Step) -> Action {
     let work = Step { needs: vec![first.name.clone()], ..Step::new("work", StepWork::Action(action(50))) };
     Action::Workflow { steps: vec![first, work], since: Since }
 }
 
-fn waiting(wait: Wait) -> Action {
+pub(super) fn waiting(wait: Wait) -> Action {
     let mut step = Step::new("wait", Wait::WORK);
     step.extension.change(|extension| extension.wait = Some(Box::new(wait)));
     steps(step)
 }
 
 /// Creates a task once, however many responses are lost.
-async fn create(world: &World, definition: Definition) -> TaskId {
+pub(super) async fn create(world: &World, definition: Definition) -> TaskId {
     let key = world.context.draw(crate::rng::SimRng::bits);
     loop {
         let task = ValidatedTask { definition: definition.clone(), state: None };

@@ -5,26 +5,25 @@
 //! and responses can be lost.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::command::{Change, Idempotency};
+use escapement_domain::command::Change;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_security::{Principal, Role};
 use escapement_service::schedules::occurrence_input::BackfillRange;
 use escapement_service::workflows::publication_input::Publication;
-use escapement_service::{BulkOutcome, Caller, Consistency, Service, ServiceError, TaskView};
+use escapement_service::{BulkOutcome, Service, ServiceError, TaskView};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use super::admission_changes::{self, random_in};
+pub(super) use super::callers::caller;
 use super::host::NodeRequest;
 use super::{World, first_eight, job_client, start_clients, timer_clients, workflow_clients};
 use crate::definitions::{
@@ -402,27 +401,6 @@ fn describe(wish: &ClientRequest) -> String {
     }
 }
 
-/// A caller with all the permissions that an operation needs.
-pub(super) fn caller(operation: Option<&Operation>) -> Caller {
-    let tenant = operation.map_or(TENANTS[0], |operation| operation.tenant).to_owned();
-    let idempotency = operation.and_then(|operation| operation.key).map(|key| {
-        let mut digest = [0; 32];
-        digest[..8].copy_from_slice(&key.to_be_bytes());
-        Idempotency { key: Arc::from(key.to_string()), digest }
-    });
-    Caller {
-        principal: Principal {
-            subject: "simulated".into(),
-            tenant,
-            roles: vec![Role::Admin, Role::ClusterAdmin],
-            limits: None,
-        },
-        correlation_id: operation.map_or_else(String::new, |operation| operation.number.to_string()).into(),
-        idempotency,
-        consistency: Consistency::Linearizable,
-    }
-}
-
 pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'static, OperationOutcome> {
     async move {
         let caller = caller(Some(&operation));
@@ -481,8 +459,13 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
                 .await
                 .map(|()| ClientResponse::Changed),
             ClientRequest::Backfill(id, (from, to), concurrency) => {
-                let range = BackfillRange { from, to, concurrency };
-                service.schedule_service().backfill(&caller, id, range).await.map(|_| ClientResponse::Changed)
+                let range = BackfillRange { concurrency, again: true, ..BackfillRange::between(from, to) };
+                match service.schedule_service().backfill(&caller, id, range).await {
+                    Ok(started) if started.total == 0 => {
+                        return OperationOutcome::Refused("every occurrence was left out".into());
+                    }
+                    outcome => outcome.map(|_| ClientResponse::Changed),
+                }
             }
             ClientRequest::PutCalendar(calendar) => service
                 .schedule_service()

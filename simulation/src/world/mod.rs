@@ -11,6 +11,7 @@
 mod admission_changes;
 mod agents;
 pub mod batches;
+mod callers;
 mod clients;
 mod clock;
 mod context;
@@ -27,6 +28,7 @@ mod notifications;
 mod operator;
 mod process;
 mod quorum;
+pub mod repeated_work;
 pub(crate) mod shards;
 mod start_clients;
 mod storage;
@@ -277,6 +279,7 @@ impl World {
         }
         if self.settings.profile == Profile::Workflows {
             tokio::task::spawn_local(workflow_clients::run_loads(self.clone()));
+            tokio::task::spawn_local(workflow_clients::repair(self.clone()));
             tokio::task::spawn_local(workflow_clients::quarantine(self.clone()));
         }
         // An upgrade starts these two later.

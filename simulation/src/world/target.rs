@@ -186,6 +186,7 @@ impl Executor for TargetExecutor {
         let artifacts =
             result.as_ref().map(|_| super::test_results::artifacts(order.execution, order.fencing_token));
         let artifacts = artifacts.or_else(|| super::test_results::of_suite(fails_per_mille));
+        let result = result.or_else(|| super::repeated_work::result_of(&order.action, order.execution));
         Box::pin(async move {
             output.write(OutputChunk {
                 at: context.wall(),

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::machine::Machine;
 use escapement_actors::persistence::Failure;
 use escapement_actors::ports::{Storage, Tree};
 use escapement_actors::projection::{ExecutionQuery, Projections, RollupCollector, dump};
@@ -457,6 +458,20 @@ impl World {
         stored_records(&disk.open())
     }
 
+    /// A state that knows only the cluster's format, which decides what an index entry may contain.
+    fn machine_with_format(&self) -> Arc<Machine> {
+        let mut state = Replica::default();
+        for record in self.ledger.borrow().records() {
+            if matches!(record.event, Event::FormatAdopted(..)) {
+                state.evolve(record);
+            }
+        }
+
+        let machine = Machine::default();
+        machine.replace(0, state);
+        Arc::new(machine)
+    }
+
     /// Rebuilds a copy of a node's read models from its event log.
     async fn rebuild_read_models(&self, id: NodeId) -> Result<BTreeMap<String, String>, String> {
         let copies = self.with_host(id, |host| (host.read_models.copy(), host.files.copy()));
@@ -466,7 +481,7 @@ impl World {
         for tree in Tree::ALL {
             storage.clear(tree).map_err(|error| error.to_string())?;
         }
-        let projections = Projections::start(Arc::default(), storage.clone(), files)
+        let projections = Projections::start(self.machine_with_format(), storage.clone(), files)
             .map_err(|failure| failure.to_string())?;
         projections.wait_complete().await.map_err(|failure| failure.to_string())?;
         let mut query_results =

@@ -13,6 +13,7 @@ use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json;
+use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::test_results::TargetName;
 use escapement_service::workflows::approval_input::DecisionInput;
 use escapement_service::{Caller, Service, ServiceError};
@@ -23,7 +24,10 @@ use super::clients::{TENANTS, caller};
 use crate::definitions::POOL;
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome, WorkflowChange};
 use crate::rng::SimRng;
-use crate::workflows::{FixedTask, LOAD_PERIOD_MS, LOCK_POOL, STEP_POOL, STEPS_MAX, draw, load, step_name};
+use crate::workflows::{
+    FAILING_STEPS, FixedTask, LOAD_PERIOD_MS, LOCK_POOL, STEP_POOL, STEPS_MAX, draw, load, repairable,
+    step_name,
+};
 
 /// Their tenant, which has no other clients in this profile.
 const TENANT: &str = TENANTS[2];
@@ -74,6 +78,51 @@ pub(super) async fn run_loads(world: Rc<World>) {
             tasks.extend(created);
         }
         world.pause(world.context.draw(|rng| rng.pick(&[1, 8 * PAUSE_MS]))).await;
+    }
+}
+
+/// Runs a workflow that often fails until the world heals, and repairs each run: it allows the failure, changes a value, or
+/// skips steps.
+pub(super) async fn repair(world: Rc<World>) {
+    let version = |allows_failure| world.context.draw(|rng| repairable(allows_failure, rng));
+    let mut created = None;
+    for turn in (0..).take_while(|_| world.healed().is_none()) {
+        let Some(task) = created else {
+            let outcome = perform(&world, ClientRequest::Create(vec![version(false)])).await;
+            if let OperationOutcome::Done(ClientResponse::Tasks(tasks)) = outcome {
+                created = tasks.first().copied();
+            }
+            continue;
+        };
+        let OperationOutcome::Done(ClientResponse::Execution(run)) =
+            perform(&world, ClientRequest::Run(task)).await
+        else {
+            continue;
+        };
+
+        let correct = |text: &str| ClientRequest::Workflow(WorkflowChange::Correct(run, text.into()));
+        let update = |allows_failure| ClientRequest::Update(task, Box::new(version(allows_failure)));
+        let skips =
+            FAILING_STEPS.map(|step| ClientRequest::Workflow(WorkflowChange::Skip(run, step_name(step))));
+        let requests = match turn % 4 {
+            1 => vec![update(true), correct(r#"{"latest":true}"#), update(false)],
+            2 => vec![correct(r#"{"parameters":{"mode":1}}"#)],
+            _ => skips.to_vec(),
+        };
+        for (position, request) in requests.into_iter().enumerate() {
+            // Some skips meet a step that is still being retried.
+            if position > 0 || turn % 4 != 0 {
+                await_end(&world, run).await;
+            }
+            perform(&world, request).await;
+        }
+    }
+}
+
+async fn await_end(world: &World, run: ExecutionId) {
+    let is_open = || world.home(TENANT).ledger.borrow().state().execution(run).is_some();
+    while world.healed().is_none() && is_open() {
+        world.pause(PAUSE_MS).await;
     }
 }
 
@@ -279,6 +328,19 @@ pub(super) async fn apply_change(
     match change {
         WorkflowChange::Retry(run, from) => {
             service.workflow_service().retry_whole_run(&caller, run, from.as_deref()).await?;
+        }
+        WorkflowChange::Correct(run, text) => {
+            let node = json::parse(text.as_bytes()).expect("JSON");
+            let correction = json::read::document(node, RetryCorrection::read).expect("a correction");
+            service
+                .correcting(correction)
+                .await?
+                .workflow_service()
+                .retry_whole_run(&caller, run, None)
+                .await?;
+        }
+        WorkflowChange::Skip(run, step) => {
+            service.workflow_service().skip_step(&caller, run, &step, "simulated").await?;
         }
         WorkflowChange::Decide { execution, is_granted, is_requester } => {
             if !is_requester {

@@ -1,8 +1,8 @@
 //! The invariants of the [incremental loads](crate::workflows::load).
 //!
 //! - *trigger-values*: a run has the values of its instant's schedule, or of the first trigger that its event matches.
-//! - *watermark*: a run starts with the last value that a successful run returned, and keeps it in retries. Backfills and
-//!   retries of older runs do not count. No two runs of a load overlap. A value that was cut is passed on as cut.
+//! - *watermark*: a run starts with the last value that a successful run returned, and keeps it in retries. Backfills,
+//!   extra runs and retries of older runs do not count. No two runs of a load overlap. A value that was cut is passed on as cut.
 
 use std::collections::BTreeMap;
 
@@ -64,6 +64,15 @@ fn number(object: Option<&Sealed>, name: &str) -> Option<i64> {
 
 fn parameter(binding: Option<&Binding>, name: &str) -> Option<i64> {
     number(binding?.parameters.as_ref(), name)
+}
+
+/// Whether a run can move the watermark. A manual one is extra, because it has the value of neither schedule.
+fn counts(occurrence: Occurrence, format: u8) -> bool {
+    match occurrence {
+        Occurrence::Backfill { .. } => false,
+        Occurrence::Manual(_) => !Capability::RunRoles.is_in(format),
+        _ => true,
+    }
 }
 
 impl LoadChecker {
@@ -137,12 +146,12 @@ impl Load {
         let run = self.runs.entry(id).or_default();
         match event {
             Event::TaskScheduled { occurrence, .. } => {
-                run.counts = !matches!(occurrence, Occurrence::Backfill { .. });
+                run.counts = counts(*occurrence, format);
                 self.last_created = Some(id);
                 self.sources.insert(id, id);
             }
             Event::TaskSkipped { occurrence, .. } => {
-                run.counts = !matches!(occurrence, Occurrence::Backfill { .. });
+                run.counts = counts(*occurrence, format);
                 run.was_skipped = true;
                 self.sources.insert(id, id);
             }

@@ -5,6 +5,7 @@
 //! - *approved*: nothing starts after an approval that was not granted, and only a valid decision grants one.
 //! - *clean-up*: an `always` or `finally` step runs, and the end of its run does not cancel it.
 //! - *run-status*: every run ends, after its steps, and with the status that they give it.
+//! - *run-complete*: a run succeeds only if each step succeeded, may fail, or was skipped by its own condition or an operator.
 //! - *call*, *run-number*: see [`calls`].
 //! - *trigger-values*, *watermark*: see [`loads`].
 //! - *quota*: steps wait at their tenant's quota of open executions.
@@ -12,7 +13,7 @@
 //! - *tests-recorded*: see [`test_history`].
 //! - *quarantine-kept*: see [`quarantine`].
 //!
-//! Of what the state machine says that a retry keeps, the model takes only which approvals are asked for again.
+//! Of what the state machine says that a retry keeps, the model takes only which approvals and skips are decided again.
 
 mod calls;
 mod coverage;
@@ -28,6 +29,7 @@ use std::collections::BTreeMap;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::task::sealed::Sealed;
@@ -37,7 +39,7 @@ use escapement_domain::workflow::WorkflowEvent;
 pub(crate) use self::coverage::shortfalls;
 use self::model::{Expected, RunModel};
 use super::opened_rules::OpenedRules;
-use crate::evidence::{Evidence, Violation};
+use crate::evidence::{ClientRequest, Evidence, Violation, WorkflowChange};
 
 /// Where an execution of a step belongs.
 #[derive(Clone, Copy)]
@@ -57,6 +59,10 @@ struct Checker {
     /// The version of its task with which each run was created.
     first_versions: BTreeMap<ExecutionId, u32>,
     shards: Vec<shards::Shard>,
+    /// Whether the current record belongs to a request for a corrected retry.
+    is_correcting: bool,
+    /// The values that a correction has given each run.
+    corrected_values: BTreeMap<ExecutionId, Sealed>,
 }
 
 pub(super) type Checked = Result<(), (&'static str, String)>;
@@ -75,6 +81,11 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut loads = loads::LoadChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
+        checker.is_correcting = record.header.command.is_some()
+            && matches!(
+                evidence.request_of(record),
+                Some(ClientRequest::Workflow(WorkflowChange::Correct(..)))
+            );
         if let Err((invariant, why)) = checker
             .read(record)
             .and(checker.read_shard(&record.event))
@@ -139,6 +150,14 @@ impl Checker {
             }
             Event::TaskTimedOut { execution, .. } => return self.ended(*execution, Status::TimedOut, None),
             Event::TaskLost { execution, .. } => return self.ended(*execution, Status::Lost, None),
+            Event::Extension(EventExtension::StepSkipped(_, id, skip, _)) => {
+                let Some(run) = self.runs.get_mut(id) else { return Ok(()) };
+                let step = usize::from(skip.step);
+                run.skip(step);
+                return ensure(run.step(step).approval().is_none(), "run-complete", || {
+                    format!("an operator skips the approval {step} of run {id}")
+                });
+            }
             Event::Workflow(event, _) => return self.read_workflow_event(record, event),
             _ => {}
         }
@@ -156,15 +175,32 @@ impl Checker {
             self.runs.insert(id, RunModel::new(task, version, definition, at));
         }
         self.runs.entry(id).and_modify(|run| run.requesters.push(record.header.actor.clone()));
+
+        if self.is_correcting
+            && let Event::TaskReopened { binding: Some(binding), .. } = &record.event
+        {
+            self.corrected_values.extend(binding.parameters.clone().map(|values| (id, values)));
+        }
+        if let Some((run, values)) = self.runs.get_mut(&id).zip(self.corrected_values.get(&id)) {
+            run.set_values(values);
+        }
     }
 
     fn read_workflow_event(&mut self, record: &Record, event: &WorkflowEvent) -> Checked {
         match event {
-            WorkflowEvent::WorkflowResumed { run: id, task, from, kept, .. } => {
+            WorkflowEvent::WorkflowResumed { run: id, task, from, kept, version, .. } => {
                 let has_later_run = self.runs.iter().any(|(other, run)| other > id && run.task == *task);
                 let Some(run) = self.runs.get_mut(id) else { return Ok(()) };
+                if self.is_correcting
+                    && let Some(definition) = self.definitions.definition(*task, *version)
+                {
+                    run.redefine(*version, definition);
+                }
+
+                let is_dropped = |step| kept.iter().all(|it| usize::from(it.step) != step);
+                run.forget_skips(is_dropped);
                 run.retry(*from);
-                let asks_again = run.ask_again(|step| kept.iter().all(|it| usize::from(it.step) != step));
+                let asks_again = run.ask_again(is_dropped);
                 ensure(!asks_again || has_later_run, "approved", || {
                     format!("run {id} discards an approval for no reason")
                 })
@@ -289,9 +325,13 @@ impl Checker {
             None if steps.contains(&Status::Cancelled) => Status::Cancelled,
             None => Status::Succeeded,
         });
+        let unfinished = run.unfinished_step();
         run.finish();
         ensure(expected == Some(status), "run-status", || {
             format!("run {execution} ends as {status:?}, but its steps are {steps:?}")
+        })?;
+        ensure(status != Status::Succeeded || unfinished.is_none(), "run-complete", || {
+            format!("run {execution} succeeds without step {unfinished:?}, which nothing holds back")
         })
     }
 }

@@ -10,6 +10,8 @@ use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::json::Json;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::by_name;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{Axis, RetryFrom, Step, When};
 
@@ -48,6 +50,8 @@ pub(super) struct StepModel {
     pub(super) stopping: Vec<ExecutionId>,
     /// Its status at the end of the round that decided it.
     settled: Option<Status>,
+    /// Whether an operator has skipped it.
+    is_left_out: bool,
 }
 
 /// What must happen to an undecided step.
@@ -60,7 +64,7 @@ pub(super) enum Expected {
     WhenUnmet,
     OutcomeDiffers,
     IfUnmet,
-    /// Its expression has no value, so it fails without an attempt.
+    /// Its condition has no value, so it fails without an attempt.
     IfFails,
 }
 
@@ -125,6 +129,52 @@ impl RunModel {
         self.is_running = false;
     }
 
+    /// Continues with another version, which has the same steps. The run keeps its values.
+    pub(super) fn redefine(&mut self, version: u32, definition: Definition) {
+        self.version = version;
+        self.definition.action = definition.action;
+    }
+
+    pub(super) fn set_values(&mut self, values: &Sealed) {
+        for (name, value) in by_name(Some(values)) {
+            self.definition.parameters.entry(name).and_modify(|it| it.default = Some(value.to_string()));
+        }
+    }
+
+    /// Notes an operator's skip. A step of an open run ends with its execution.
+    pub(super) fn skip(&mut self, step: usize) {
+        let model = &mut self.steps[step];
+        model.is_left_out = true;
+        if !self.is_running {
+            model.settled = Some(Status::Skipped);
+        }
+    }
+
+    /// Forgets the skipped steps that a retry decides again. Whether it keeps too many shows when the run succeeds.
+    pub(super) fn forget_skips(&mut self, is_dropped: impl Fn(usize) -> bool) {
+        for step in 0..self.steps.len() {
+            let model = &self.steps[step];
+            if model.settled == Some(Status::Skipped) && !model.is_left_out && is_dropped(step) {
+                self.steps[step] = StepModel::default();
+            }
+        }
+    }
+
+    /// A skipped step that would start if it were decided now.
+    pub(super) fn unfinished_step(&self) -> Option<usize> {
+        (0..self.steps.len()).find(|step| {
+            self.status(*step) == Some(Status::Skipped)
+                && !self.steps[*step].is_left_out
+                && self.expected(*step) == Expected::Start
+        })
+    }
+
+    /// Whether a pointer leads into the result of a step that an operator has skipped.
+    fn is_left_out(&self, pointer: &str) -> bool {
+        let mut left_out = (0..self.steps.len()).filter(|step| self.steps[*step].is_left_out);
+        left_out.any(|step| pointer.starts_with(&format!("/steps/{}/result", self.step(step).name)))
+    }
+
     /// Forgets what a retry repeats: the chosen step or else the unsuccessful ones, and all that follow them.
     pub(super) fn retry(&mut self, from: Option<RetryFrom>) {
         let chosen = from.map(|from| usize::from(from.step));
@@ -186,7 +236,7 @@ impl RunModel {
     pub(super) fn status(&self, step: usize) -> Option<Status> {
         let model = &self.steps[step];
         if let Some(status) = model.settled.map(Some).or_else(|| model.executions.get(&None).copied()) {
-            return status;
+            return status.map(|status| if model.is_left_out { Status::Skipped } else { status });
         }
         let items: Vec<Status> = model.executions.values().copied().collect::<Option<_>>()?;
         let is_complete = items.len() >= model.total? as usize;
@@ -201,12 +251,13 @@ impl RunModel {
         })
     }
 
-    /// Its status, with an allowed failure as a success.
+    /// Its status, with an allowed failure and an operator's skip as a success.
     pub(super) fn outcome(&self, step: usize) -> Option<Status> {
         let is_allowed = |status: Status| {
             status.is_failure() && self.step(step).extension.allows_failure && !self.steps[step].lacked_inputs
         };
-        self.status(step).map(|status| if is_allowed(status) { Status::Succeeded } else { status })
+        let has_passed = |status| is_allowed(status) || self.steps[step].is_left_out;
+        self.status(step).map(|status| if has_passed(status) { Status::Succeeded } else { status })
     }
 
     /// `is_joined` says that a join lies on the path that has led here.
@@ -257,6 +308,8 @@ impl RunModel {
             Expected::Start
         } else if !when_holds {
             if is_finally { Expected::OutcomeDiffers } else { Expected::WhenUnmet }
+        } else if self.step(step).condition.keys().any(|pointer| self.is_left_out(pointer)) {
+            Expected::IfFails
         } else if self.step(step).condition.iter().any(differs) || self.expression(step) == Some(false) {
             Expected::IfUnmet
         } else if self.expression(step).is_none() {
