@@ -5542,7 +5542,7 @@ export interface components {
             progress: components["schemas"]["Progress"] | null;
             /** @description Why the execution waited for an earlier one, or was skipped, cancelled, lost or abandoned. */
             reason: string | null;
-            /** @description For a manual start with options: who started, joined or last retried it. Absent in leases. */
+            /** @description For a manual start with options, also for a date or in a rerun: who started, joined or last retried it. Absent in leases. */
             requesters?: string[];
             /** @description The result. */
             result: unknown;
@@ -7250,7 +7250,7 @@ export interface components {
                 progress: components["schemas"]["Progress"] | null;
                 /** @description Why the execution waited for an earlier one, or was skipped, cancelled, lost or abandoned. */
                 reason: string | null;
-                /** @description For a manual start with options: who started, joined or last retried it. Absent in leases. */
+                /** @description For a manual start with options, also for a date or in a rerun: who started, joined or last retried it. Absent in leases. */
                 requesters?: string[];
                 /** @description The result. */
                 result: unknown;
