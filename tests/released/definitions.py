@@ -168,6 +168,13 @@ def accepted_by(released: str, examples: list[Json]) -> list[Json]:
     return [example for example, status in zip(examples, statuses, strict=True) if status < 400]
 
 
+def keeps_values(plan: Json, printed: Json) -> bool:
+    """The release stored no limit of failures for a `batch`. It is printed as one that is never reached."""
+    has_batch = (printed.get("hosts") or {}).get("batch") is not None
+    has_same_fields = all(printed.get(field) == value for field, value in plan["task"].items())
+    return plan["change"] == "none" or (has_batch and has_same_fields)
+
+
 def compare_definitions(released: str, binary: str, tasks: dict[str, Json]) -> list[str]:
     node = Node(released)
     with node.running(released):
@@ -182,7 +189,7 @@ def compare_definitions(released: str, binary: str, tasks: dict[str, Json]) -> l
             status, plan = node.request("POST", f"{TASKS}by-name/{name}/plan", printed)
             if status == http.HTTPStatus.UNPROCESSABLE_ENTITY:
                 refused += 1
-            elif status != http.HTTPStatus.OK or plan["change"] != "none":
+            elif status != http.HTTPStatus.OK or not keeps_values(plan, printed):
                 differences.append(f"{json.dumps(tasks[name])}\n  saving it again changes it: {json.dumps(plan)[:600]}")
     print(f"the release stores {len(stored)} of {len(tasks)} definitions, and this program refuses to save {refused}")
     if len(stored) - refused < len(tasks) / 4:
