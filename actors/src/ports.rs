@@ -11,6 +11,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 use escapement_domain::command::Report;
 use escapement_domain::execution::artifact::Artifact;
+use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
@@ -260,6 +261,11 @@ pub enum OutputStream {
 pub trait OutputSink: Send + Sync + 'static {
     /// Writes one chunk.
     fn write(&self, chunk: OutputChunk);
+
+    /// The last line that was written to standard error, if the sink stores output.
+    fn error_line(&self) -> Option<LineDigest> {
+        None
+    }
 }
 
 /// Runs attempts of one kind of action.

@@ -100,6 +100,7 @@ fn year_of_successes() -> Vec<Record> {
             failed_items: None,
             usage: None,
             artifacts: Vec::new(),
+            error_line: None,
         };
         records.push(record(at, scheduled));
         records.push(record(at, Event::TaskCompleted { task: TASK, execution, ended, result: None }));

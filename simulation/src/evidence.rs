@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use escapement_domain::command::Change;
-use escapement_domain::identifier::{CommandId, ExecutionId, NodeId, TaskId};
+use escapement_domain::identifier::{CommandId, ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::rate::Rate;
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::Replica;
@@ -14,6 +14,7 @@ use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use escapement_service::TaskState;
+use escapement_service::problems::Problem;
 
 use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS, Settings};
 use crate::starts::StartCall;
@@ -275,6 +276,21 @@ pub struct HostOutage {
     pub is_damage: bool,
 }
 
+/// A tenant's list of problems, as a node returned it.
+#[derive(Clone, Debug)]
+pub struct ProblemList {
+    /// The node.
+    pub node: NodeId,
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The true time of the request.
+    pub at: Timestamp,
+    /// The number of records, which was the same at the request and at the response.
+    pub records: usize,
+    /// The problems.
+    pub problems: Vec<Problem>,
+}
+
 /// Counters of injected faults and other events in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
@@ -334,7 +350,7 @@ pub struct Counts {
     pub entries: u64,
     /// False worker reports that got a response.
     pub lies: u64,
-    /// The simulated duration in ms.
+    /// The simulated duration in ms, without the time that was skipped.
     pub world_ms: u64,
 }
 
@@ -367,6 +383,8 @@ pub struct Evidence {
     pub frozen: Vec<(NodeId, u64, u64)>,
     /// The faults of agents' hosts, which are not among the disturbances.
     pub host_outages: Vec<HostOutage>,
+    /// The lists of problems that were read, in order.
+    pub problem_lists: Vec<ProblemList>,
     /// Violations found during the run.
     pub seen: Vec<Violation>,
     /// The run's counters.

@@ -26,7 +26,8 @@ struct Arguments {
     #[arg(long, value_parser = seeds)]
     seeds: Option<RangeInclusive<u64>>,
     /// The fault profile: calm, storm, disk, clock, membership, herd, ahead, partition, damage,
-    /// notifications, workflows, agents, offline, timers, shards, upgrade or starts. Default: chosen by the seed.
+    /// notifications, workflows, agents, offline, timers, shards, upgrade, starts or problems. Default: chosen by
+    /// the seed.
     #[arg(long)]
     profile: Option<Profile>,
     /// Lists the profiles.

@@ -74,6 +74,11 @@ pub(crate) const BOTH_CASES: (u64, &str) = (2_002, "2 of 2 test cases failed: a,
 /// The task of the drill whose jobs have a partial outage.
 pub(crate) const JOBS: &str = "jobs";
 
+/// The tasks of the drill whose problems end without an event that closes an incident: a join whose predecessor has ended for good
+/// becomes a manual task, and a failed task is paused and resumed.
+pub(crate) const STRANDED: &str = "stranded";
+pub(crate) const RESUMED: &str = "resumed";
+
 /// The error of an attempt. A flapping task has any cause, and a rate above 1,000 selects one.
 pub(crate) fn error_of(fails_per_mille: u64, random: u64) -> String {
     if let Some((_, error)) = [ONE_CASE, BOTH_CASES].iter().find(|(rate, _)| *rate == fails_per_mille) {

@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 107] = [
+    pub const ALL: [(&str, Self); 109] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -91,6 +91,8 @@ impl Plant {
         ("done-failure", Self::Defect(Defect::DoneFailure)),
         ("forgotten-misfire", Self::Defect(Defect::ForgottenMisfire)),
         ("excused-skip", Self::Defect(Defect::ExcusedSkip)),
+        ("forgotten-problem", Self::Defect(Defect::ForgottenProblem)),
+        ("tolerated-stuck-run", Self::Defect(Defect::ToleratedStuckRun)),
         ("shortened-drain", Self::Defect(Defect::ShortenedDrain)),
         ("forgotten-cause", Self::Defect(Defect::ForgottenCause)),
         ("ignored-new-case", Self::Defect(Defect::IgnoredNewCase)),

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use escapement_domain::timestamp::Span;
+
 /// The mix of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
@@ -40,11 +42,13 @@ pub enum Profile {
     Upgrade,
     /// All kinds of fault, while work starts in every way under holds, enforced calendars and quotas.
     Starts,
+    /// All kinds of fault, while rarely due work fails, waits and is missed, with outages of hours and days in between.
+    Problems,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -62,6 +66,7 @@ impl Profile {
         Self::Shards,
         Self::Upgrade,
         Self::Starts,
+        Self::Problems,
     ];
 
     /// Its name.
@@ -85,6 +90,7 @@ impl Profile {
             Self::Shards => "shards",
             Self::Upgrade => "upgrade",
             Self::Starts => "starts",
+            Self::Problems => "problems",
         }
     }
 
@@ -158,9 +164,12 @@ impl Profile {
             Self::Storm => storm,
             Self::Shards => Settings { clients: 0, fault_gap_ms: 12_000, ..storm },
             Self::Timers => Settings { clients: 0, ..storm },
-            Self::Notifications | Self::Agents | Self::Offline | Self::Upgrade | Self::Starts => {
-                Settings { clients: 0, fault_gap_ms: 9_000, ..storm }
-            }
+            Self::Notifications
+            | Self::Agents
+            | Self::Offline
+            | Self::Upgrade
+            | Self::Starts
+            | Self::Problems => Settings { clients: 0, fault_gap_ms: 9_000, ..storm },
             Self::Workflows => Settings { clients: 1, fault_gap_ms: 9_000, ..storm },
             Self::Disk => Settings {
                 faults: FaultWeights {
@@ -306,6 +315,10 @@ const SYNCED_SKEW_MS: i64 = 200;
 pub const LATENESS_MS: i64 = 2_500;
 /// Maximum lateness of settling an occurrence while a majority is healthy and connected, in ms.
 pub const LATENESS_WITH_QUORUM_MS: i64 = 15_000;
+/// How long a run may wait to start before it must be in the list of problems.
+pub const STARTED_WITHIN: Span = Span::minutes(15);
+/// The tolerance of the bounds of that list: the time of a request, and the error of a clock.
+pub const LISTED_SLACK: Span = Span::seconds(10);
 /// How soon a cancelled attempt must stop with no fault active, in ms.
 pub const STOPPED_WITHIN_MS: u64 = 1_000;
 /// Recovery time after a fault, in ms: an election, a full lease, and catching up.

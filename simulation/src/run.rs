@@ -3,7 +3,7 @@
 use escapement_domain::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, Evidence, OperationOutcome, Violation};
-use crate::invariants::{self, Judgement, hosts, loans, notified, shards, starts, timers, workflows};
+use crate::invariants::{self, Judgement, hosts, listed, loans, notified, shards, starts, timers, workflows};
 use crate::notifications::NotificationEvidence;
 use crate::plants::Planted;
 use crate::profile::Profile;
@@ -114,6 +114,9 @@ fn conclude(
     }
     if profile == Profile::Offline {
         shortfalls.extend(loans::shortfalls(&evidence));
+    }
+    if profile == Profile::Problems {
+        shortfalls.extend(listed::shortfalls(&evidence));
     }
     let settled = evidence
         .records

@@ -148,7 +148,12 @@ impl GuardedTask {
 
 /// The task that is deleted and restored.
 pub(crate) fn restored_task() -> Definition {
-    Definition { name: "restored".into(), ..task(every(1), work(200), Overlap::Skip) }
+    let mut action = work(200);
+    // An undo validates the definition, and the API stores only JSON as a body.
+    if let Action::Http(call) = &mut action {
+        call.body = call.body.as_deref().map(escapement_domain::json::quoted);
+    }
+    Definition { name: "restored".into(), ..task(every(1), action, Overlap::Skip) }
 }
 
 /// A task that queues its runs and has a watermark, or the version to which it is rolled back.

@@ -11,8 +11,10 @@ mod leases;
 mod monitors;
 mod names;
 mod pools;
+mod problems;
 mod repeated_work;
 mod skipped_steps;
+mod starts;
 mod test_results;
 mod verdicts;
 
@@ -35,6 +37,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
         Profile::Notifications | Profile::Shards | Profile::Starts => 10_000,
         Profile::Workflows | Profile::Timers | Profile::Upgrade => 20_000,
         Profile::Offline => 40_000,
+        Profile::Problems => 1_000,
         // The other bugs of agents need faults of hosts.
         Profile::Agents
             if matches!(
@@ -502,45 +505,6 @@ fn a_backlog_that_outlives_its_task_is_found() {
 #[ignore = "long"]
 fn an_upgrade_that_forgets_responses_is_found() {
     check_found(Plant::Defect(Defect::ForgetfulUpgrade), Profile::Upgrade, 2, &["remembered"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_call_beside_its_task_is_found() {
-    check_found(Plant::Defect(Defect::OverlappingCall), Profile::Starts, 1, &["alone"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_second_try_that_ignores_its_turn_or_a_hold_is_found() {
-    check_found(Plant::Defect(Defect::OverlappingRetry), Profile::Starts, 1, &["alone"]);
-    check_found(Plant::Defect(Defect::OverlappingLoads), Profile::Starts, 1, &["alone"]);
-    check_found(Plant::Defect(Defect::UnheldRetry), Profile::Starts, 1, &["held"]);
-    check_found(Plant::Defect(Defect::UncheckedApproval), Profile::Starts, 1, &["held", "enforced"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn work_under_a_hold_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredHold), Profile::Starts, 1, &["held"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn work_in_an_enforced_window_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredCalendar), Profile::Starts, 2, &["enforced"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_bulk_operation_that_leaves_jobs_out_is_found() {
-    check_found(Plant::Defect(Defect::TruncatedBulkOperation), Profile::Starts, 1, &["bulk-complete"]);
-}
-
-#[test]
-#[ignore = "long"]
-fn an_occurrence_that_is_caught_up_twice_is_found() {
-    check_found(Plant::Defect(Defect::RepeatedCatchUp), Profile::Starts, 1, &["restored-once"]);
 }
 
 #[test]

@@ -106,6 +106,25 @@ fn start_seeds_pass() {
     check_seed_passes(Profile::Starts, 2, 6_000);
 }
 
+/// The outages are skipped time, so the cases do not depend on how long the faults last.
+#[track_caller]
+fn check_problems_are_listed(active_ms: u64) {
+    let shortfalls = check_seed_passes(Profile::Problems, 1, active_ms).shortfalls;
+    assert!(!shortfalls.iter().any(|shortfall| shortfall.contains("no list")), "{shortfalls:?}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn undone_work_is_listed_across_outages() {
+    check_problems_are_listed(1_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn undone_work_is_listed_under_faults() {
+    check_problems_are_listed(120_000);
+}
+
 /// This also covers the workloads and invariants of `workflows` and `timers`.
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]

@@ -21,7 +21,6 @@ escapement context list
 escapement context show
 escapement context delete staging
 escapement token list
-escapement status --watch
 escapement task edit nightly
 escapement task delete nightly
 escapement task resume nightly

@@ -77,7 +77,8 @@ fn every_metric_is_listed() {
     let metrics = Metrics::new(1);
     metrics.breakers_are(std::iter::empty());
     metrics.disk_used_is(DiskUse::default());
-    metrics.unhealthy_tasks_are(Some(&escapement_domain::ledger::Counts::default()));
+    metrics.problems.set_unhealthy_tasks("failed", 0);
+    metrics.problems.set_problems("failed", 0);
     metrics.execution_ended(Outcome::Succeeded);
     metrics.spans(SpanOutcome::Exported, 1);
     metrics.http_answered(

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_http::ServerControl;
-use escapement_security::{Identity, PeerTls};
+use escapement_security::{Identity, PeerTls, expiry};
+use escapement_service::CertificateEnd;
 use parking_lot::Mutex;
 
 use crate::config::{NodeTls, expiry_warnings};
@@ -22,6 +23,8 @@ const POLLS_PER_DAY: u64 = 24 * 3_600 / POLL_INTERVAL.as_secs();
 pub(super) struct Certificates {
     /// Locked during a refresh, so that the poll cannot undo a reload that names another file.
     tls: Mutex<NodeTls>,
+    /// When the certificates that are in effect expire.
+    ends: Mutex<Vec<CertificateEnd>>,
     server: ServerControl,
 }
 
@@ -32,7 +35,8 @@ impl Certificates {
             warn_if_untrusted(peers);
         }
         let has_files = !tls.identities.is_empty();
-        let certificates = Arc::new(Self { tls: Mutex::new(tls), server });
+        let ends = Mutex::new(read_ends(&tls));
+        let certificates = Arc::new(Self { tls: Mutex::new(tls), ends, server });
         if has_files {
             let watched = certificates.clone();
             actix_web::rt::spawn(async move {
@@ -54,11 +58,16 @@ impl Certificates {
     /// of the authorities.
     pub(super) fn refresh(&self, peer_ca: Option<&Path>) -> Vec<&'static str> {
         let tls = self.tls.lock();
-        let mut changed = Vec::new();
-        for identity in tls.identities.iter().filter(|identity| renew(identity)) {
-            let is_api = tls.api.as_ref().is_some_and(|api| Arc::ptr_eq(api, identity));
-            changed.push(if is_api { "tls.certificate" } else { "tls.peer_certificate" });
+        let changed = self.load_changed(&tls, peer_ca);
+        if !changed.is_empty() {
+            *self.ends.lock() = read_ends(&tls);
         }
+        changed
+    }
+
+    fn load_changed(&self, tls: &NodeTls, peer_ca: Option<&Path>) -> Vec<&'static str> {
+        let renewed = tls.identities.iter().filter(|identity| renew(identity));
+        let mut changed = Vec::from_iter(renewed.map(|identity| setting_of(identity, tls)));
         let Some(peers) = &tls.peers else { return changed };
         let file = peer_ca.map_or_else(|| peers.authorities_file(), Path::to_owned);
         match peers.trust(&file) {
@@ -82,6 +91,10 @@ impl Certificates {
         changed
     }
 
+    pub(super) fn ends(&self) -> Vec<CertificateEnd> {
+        self.ends.lock().clone()
+    }
+
     pub(super) fn expiry_warnings(&self) -> Vec<String> {
         let tls = self.tls.lock();
         let mut files: Vec<_> = tls.identities.iter().map(|identity| identity.file().to_owned()).collect();
@@ -93,6 +106,26 @@ impl Certificates {
     pub(super) fn warning(&self) -> Option<String> {
         self.tls.lock().peers.as_ref()?.verify_own_certificate().err().map(|error| untrusted_warning(&error))
     }
+}
+
+fn setting_of(identity: &Arc<Identity>, tls: &NodeTls) -> &'static str {
+    let is_api = tls.api.as_ref().is_some_and(|api| Arc::ptr_eq(api, identity));
+    if is_api { "tls.certificate" } else { "tls.peer_certificate" }
+}
+
+fn read_ends(tls: &NodeTls) -> Vec<CertificateEnd> {
+    let own = tls.identities.iter().map(|identity| (setting_of(identity, tls), identity.file().to_owned()));
+    let authorities = tls.peers.as_ref().map(|peers| ("tls.peer_ca", peers.authorities_file()));
+
+    let mut ends = Vec::<CertificateEnd>::new();
+    for (setting, path) in own.chain(authorities) {
+        let file = path.display().to_string();
+        // Several settings can name one file.
+        if ends.iter().all(|known| known.file != file) {
+            ends.extend(expiry::of_certificates(&path).map(|at| CertificateEnd { setting, file, at }));
+        }
+    }
+    ends
 }
 
 fn renew(identity: &Identity) -> bool {

@@ -209,4 +209,9 @@ impl Configuration for Reloader {
     fn certificate_warning(&self) -> Option<String> {
         self.components.get()?.upgrade()?.certificates.warning()
     }
+
+    fn certificate_ends(&self) -> Vec<escapement_service::CertificateEnd> {
+        let components = self.components.get().and_then(Weak::upgrade);
+        components.map(|components| components.certificates.ends()).unwrap_or_default()
+    }
 }

@@ -52,7 +52,7 @@ await withDemo(binary, async (page) => {
   await page.goto("/approvals");
   await page.locator('#main a[href^="/approvals/"]').first().waitFor();
   // A page must not change while it is examined.
-  await page.addInitScript(() => { window.EventSource = EventTarget; });
+  await page.addInitScript(() => { window.EventSource = class extends EventTarget { close() {} }; });
   const problems = [];
   const kinds = await crawl(page, problems);
   for (const kind of ["tasks-x-edit", "tasks-x-graph", "executions-x-steps", "settings-secrets", "incidents"]) {

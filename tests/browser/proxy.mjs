@@ -171,7 +171,7 @@ async function useDashboard(url, { token, ask }, expectedCookie) {
   await page.getByRole("button", { name: "Sign out" }).click();
   await page.getByLabel("Token").waitFor();
   await page.goto(`${url}/tasks`);
-  assert.equal(page.url(), `${url}/`);
+  assert.equal(page.url(), `${url}/sign-in?next=/tasks`);
   assert.deepEqual(strays, []);
   await page.close();
 }
@@ -183,7 +183,7 @@ async function signInAs(user, startAt = publicUrl) {
   await page.goto(startAt);
   await page.getByRole("link", { name: "Sign in with" }).click();
   const outcome = await page.locator("#problem").or(page.getByText("Tenant acme")).textContent();
-  assert.ok(page.url().startsWith(publicUrl), page.url());
+  assert.ok(page.url().startsWith(startAt.startsWith(publicUrl) ? startAt : publicUrl), page.url());
   await page.close();
   return outcome;
 }
@@ -261,7 +261,7 @@ const steps = {
     assert.match(run("execution", "logs", id, "--follow", "--address", `${publicUrl}/`), /hello through the proxy/);
   },
   "a user signs in with a group that only userinfo has, as a string": async () => {
-    assert.equal(await signInAs(ADA), "Tenant acme");
+    assert.equal(await signInAs(ADA, `${publicUrl}/tasks?name=a&sort=name`), "Tenant acme");
     const [{ header, body }] = provider.tokenRequests;
     assert.match(header, /^Basic /);
     assert.deepEqual(Object.keys(body).sort(), ["code", "code_verifier", "grant_type", "redirect_uri"]);

@@ -114,6 +114,26 @@ fn the_command_line_decides_by_task_or_run_unless_that_is_ambiguous() {
 }
 
 #[test]
+fn the_command_line_shows_the_run_and_the_description_of_an_approval() {
+    let development = Development::start();
+    let api = development.api();
+    let mut task = gated(&json!({}));
+    task["steps"]["approve"]["description"] = "Check the replica first.".into();
+    let parameters = json!({ "version": { "type": "string", "default": "1.4" } });
+    let fields = json!({ "title": "Ship {{parameters.version}}", "parameters": parameters });
+    await_approval(&api, &run(&api, &api.create_id(&with(task, fields))));
+
+    for command in [&["approval", "list"][..], &["approval", "show", "release#1"], &["approve", "release"]] {
+        let output = run_cli(&api, command, None).expect(0);
+        let shown = output.out + &output.err;
+        assert!(
+            ["#1", "Ship 1.4", "Check the replica first."].iter().all(|it| shown.contains(it)),
+            "{shown}"
+        );
+    }
+}
+
+#[test]
 fn a_notification_links_to_the_page_that_decides() {
     let development = Development::start();
     let (api, target) = (development.api(), Target::start());

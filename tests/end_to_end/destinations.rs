@@ -95,13 +95,16 @@ fn a_failing_destination_is_visible_everywhere_until_it_is_corrected() {
     let viewer = with_key(&api, &json!({ "name": "vera", "roles": ["viewer"] }));
     let cli = |api: &Api, words: &[&str]| run_cli(api, words, None).expect(0).out;
     assert_has(&viewer.get(PATH)["destinations"].to_string(), &["\"0-webhook\"", "410"]);
-    assert_has(&cli(&viewer, &["status"]), &["failing destinations", "escapement notification show on-call"]);
+    assert_has(
+        &cli(&viewer, &["status"]),
+        &[": not delivering since", "escapement notification show on-call"],
+    );
     assert_has(&cli(&viewer, &["notification", "list"]), &["1 of 1 failing", "410"]);
     assert_has(&cli(&viewer, &["notification", "show", "on-call"]), &["nightly", "failing since", "resend"]);
     assert_has(&cli(&viewer, &["notification", "undelivered", "on-call"]), &["nightly failed", "410"]);
     let sheet = cli(&viewer, &["notification", "show", "on-call"]);
     assert!(sheet.lines().any(|line| line.starts_with("last sent") && line.ends_with(" -")), "{sheet}");
-    assert_has(&page(&viewer, "/"), &["delivery is failing for on-call", "/notifications#failing"]);
+    assert_has(&page(&viewer, "/"), &["on-call", "/notifications#failing"]);
     let shown = page(&viewer, "/notifications");
     let order =
         ["id=\"failing\"", "<th>Destination", "<th>Incident"].map(|part| shown.find(part).expect(part));
@@ -120,10 +123,17 @@ fn a_failing_destination_is_visible_everywhere_until_it_is_corrected() {
     until("it is refused again", || {
         target.calls_to(GONE).len() == 3 && undelivered(&api, "nightly").is_some()
     });
+    let discard_all = "/notifications/on-call/undelivered/discard";
+    let question = page(&api, discard_all);
+    assert_has(&question, &["Discard 2 undelivered messages of on-call?"]);
     press(&api, "/notifications/on-call/undelivered/resend");
     until("both are refused again", || {
         target.calls_to(GONE).len() == 5 && items(&api.get(UNDELIVERED)).len() == 2
     });
+    let outdated = question.split('"').find(|part| part.contains("/discard?latest=")).expect("a form");
+    let headers = [("Cookie", &*cookie(&api)), ("Sec-Fetch-Site", "same-origin")];
+    assert_eq!(api.anonymous().send("POST", outdated, &headers, None).status, 303);
+    assert_eq!(items(&api.get(UNDELIVERED)).len(), 2, "they were abandoned after the question");
     press(&api, &format!("/notifications/on-call/undelivered/{}/discard", second["items"][0]["number"]));
     assert!(undelivered(&api, "nightly").is_some() && undelivered(&api, "<weekly>").is_none());
     let again = run_cli(&api, &["notification", "resend", "on-call", "99999"], None).expect(1);
@@ -137,8 +147,8 @@ fn a_failing_destination_is_visible_everywhere_until_it_is_corrected() {
     await_metric(&api, "escapement_notification_undelivered_messages 0");
     await_metric(&api, "escapement_notification_waiting_changes 0");
     assert_eq!(target.calls_to("/ok").len(), 1);
-    assert!(!cli(&api, &["status"]).contains("failing destinations"));
-    assert!(!page(&api, "/").contains("delivery is failing"));
+    assert!(!cli(&api, &["status"]).contains(": not delivering since"));
+    assert!(!page(&api, "/").contains("/notifications#failing"));
 }
 
 #[test]

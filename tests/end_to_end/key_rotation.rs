@@ -147,7 +147,9 @@ fn a_channel_whose_key_is_missing_is_reported_and_loses_no_message() {
     until("the delivery fails", || {
         event_log(&api).iter().any(|event| event["type"] == "NotificationDelayed")
     });
-    until("the replaced channel works", || target.calls().len() == 1);
+    let received = |event: &str| target.calls().iter().filter(|call| call.body.contains(event)).count();
+    until("the replaced channel works", || received("TaskFailed") == 1);
+    until("it reports the other channel", || received("DestinationFailing") > 0);
     let listed = items(&api.get("/api/notifications"));
     assert!(listed[0]["delayed"]["error"].to_string().contains("cannot be decrypted"), "{listed:?}");
     let log = cluster.node(1).printed();
@@ -157,7 +159,7 @@ fn a_channel_whose_key_is_missing_is_reported_and_loses_no_message() {
 
     write_keys(&cluster, &[NEW, &old]);
     reload(&cluster, &[1]);
-    until("the held message is delivered", || target.calls().len() == 2);
+    until("the held message is delivered", || received("TaskFailed") == 2);
     until("the failure is cleared", || api.get("/api/notifications/hook")["delayed"].is_null());
 }
 

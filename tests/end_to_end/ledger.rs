@@ -62,7 +62,7 @@ fn a_failure_shows_in_every_command_until_it_is_resolved() {
         assert_eq!(api.send("GET", &format!("/api/ledger?{query}"), &[], None).status, status, "{query}");
     }
 
-    assert!(cli(&["status"], 0).out.contains("unhealthy tasks"));
+    assert!(cli(&["status"], 0).out.starts_with("2 problems need attention"));
     assert!(cli(&["task", "list"], 0).out.contains("unhealthy (missing)"));
     assert!(cli(&["task", "show", "bad"], 0).out.contains("unhealthy (failed)"));
     let fires = cli(&["audit", "fires", "--from", &from, "--to", &instant_in(0), "--task", &bad], 0).out;
@@ -86,7 +86,7 @@ fn a_failure_shows_in_every_command_until_it_is_resolved() {
     assert!(resolved.starts_with(HOSTILE) && resolved.contains("retired"), "{resolved}");
     let page = cli(&ledger(&["-o", "json"]), 0).json();
     assert_eq!(verdicts(&page), ["=<b>copy resolved", "bad resolved", "good done"]);
-    assert!(!cli(&["status"], 0).out.contains("unhealthy"));
+    assert!(cli(&["status"], 0).out.starts_with("healthy"));
 }
 
 #[test]

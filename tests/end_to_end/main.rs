@@ -40,6 +40,7 @@ mod disk_full;
 mod drain;
 mod encryption;
 mod env_deny;
+mod error_lines;
 mod events;
 mod executions;
 mod explanation;
@@ -115,6 +116,7 @@ mod shares;
 #[cfg(feature = "oidc")]
 mod sign_in;
 mod spread;
+mod status;
 mod step_outcomes;
 mod storage;
 mod stragglers;

@@ -322,7 +322,7 @@ fn monitors_that_are_down_are_counted_and_offer_no_run_or_retry() {
         last = task;
     }
     let failed = text(&await_count(&api, &last, "failed", 1)[0], "id");
-    assert!(page(&api, "/").contains("7 tasks need attention"));
+    assert!(page(&api, "/").contains("7 problems need attention"));
     for path in ["/".to_owned(), format!("/tasks/{last}"), format!("/executions/{failed}")] {
         let shown = page(&api, &path);
         assert!(!shown.contains("/retry\"") && !shown.contains("/run\""), "{shown}");

@@ -71,14 +71,15 @@ fn an_agent_a_context_and_the_files_of_a_job_outlive_every_node() {
         let (api, peer) = cluster.join(new);
         let add = ["cluster", "add-node", &new.to_string(), "--api", &api, "--peer", &peer];
         run_cli(&cluster.api(old), &add, None).expect(0);
-        cluster.await_caught_up(new);
         run_cli(&cluster.api(old), &["cluster", "promote", &new.to_string()], None).expect(0);
         in_context(&["task", "list", "--context", "ops"]).expect(0);
         until("the agent knows the new node", || {
             fs::read_to_string(agent.data().join("members.json")).is_ok_and(|known| known.contains(&api))
         });
 
-        run_cli(&cluster.api(new), &["cluster", "remove-node", &old.to_string()], None).expect(0);
+        let removed =
+            run_cli(&cluster.api(new), &["cluster", "remove-node", &old.to_string()], None).expect(0);
+        assert!(!removed.err.contains("web-1") && removed.err.contains("web-2"), "{removed:?}");
         cluster.kill(old);
         await_files(&cluster.api(new), &first);
         assert!(has_output(&cluster.api(new)));

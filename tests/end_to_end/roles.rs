@@ -86,6 +86,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/statistics", "viewer", 200, ""),
     ("GET", "/api/ledger", "viewer", 200, ""),
     ("GET", "/api/ledger/health", "viewer", 200, ""),
+    ("GET", "/api/problems", "viewer", 200, ""),
     ("POST", "/api/scheduled-tasks/{id}/resolve", "operator", 404, RESOLUTION),
     ("POST", "/api/scheduled-tasks/{id}/rerun", "operator", 404, r#"{"date": "2026-03-01"}"#),
     ("GET", "/api/report", "viewer", 200, ""),

@@ -209,6 +209,7 @@ impl Case {
         };
         Evidence {
             host_outages: Vec::new(),
+            problem_lists: Vec::new(),
             // Each test asserts its own minimum of activity.
             settings: Settings { active_ms: 0, ..Profile::Storm.settings() },
             epoch: self.epoch,

@@ -245,6 +245,16 @@ capabilities! {
     RunRoles = 26,
     /// An operator can skip a step, and a run fails if it keeps a skip whose cause is gone.
     StepSkips = 26,
+    /// A bulk operation can tell running workflows from those whose open steps all wait.
+    BlockedRunFilters = 26,
+    /// A timer can be replaced on the condition that it is still pending.
+    TimerChanges = 26,
+    /// The cause of a program's failure includes its last line on standard error.
+    ErrorLines = 26,
+    /// Runs that wait, tasks that cannot run, cancelled runs, hosts that were left out and expiring things have incidents.
+    ListedIncidents = 26,
+    /// A failed run that is no occurrence can be resolved.
+    ResolvedRuns = 26,
 }
 
 impl Capability {

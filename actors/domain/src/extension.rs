@@ -188,6 +188,16 @@ pub enum KindExtension {
     Memory(Since<24>),
     /// Workers keep handing back jobs of a task.
     Declined(Since<24>),
+    /// Runs have waited too long for the same thing.
+    Waiting(Since<26>),
+    /// Tasks can no longer run.
+    Stopped(Since<26>),
+    /// The system has cancelled or skipped a task's latest run.
+    Cancelled(Since<26>),
+    /// A run has left out hosts.
+    LeftOut(Since<26>),
+    /// A key, a certificate or a calendar runs out.
+    Expiring(Since<26>),
 }
 
 /// Later variants of [`IncidentEvent`](crate::incident::IncidentEvent).

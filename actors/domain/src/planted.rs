@@ -202,6 +202,10 @@ pub enum Defect {
     /// The ledger counts a failed execution as done.
     #[doc(hidden)]
     DoneFailure,
+    /// A later success hides the earlier problems of a task that is rarely due.
+    ForgottenProblem,
+    /// An occurrence that is skipped behind a run that never started is no problem.
+    ToleratedStuckRun,
     /// The ledger leaves out the occurrences that misfired.
     #[doc(hidden)]
     ForgottenMisfire,

@@ -497,8 +497,10 @@ impl Handler<AttemptEnded> for DispatcherActor {
         let Some(running) = self.attempts.running.remove(&execution) else { return };
         self.attempts.record_end(execution, token);
         let mut result = running.result(execution, finished, self.dependencies.clock.now());
-        if !result.artifacts.is_empty() {
-            result.drop_links_unless_known_in(self.dependencies.machine.read(|replica| replica.format()));
+        if !result.artifacts.is_empty() || matches!(result.outcome, AttemptOutcome::Failed(_)) {
+            let format = self.dependencies.machine.read(|replica| replica.format());
+            result.drop_links_unless_known_in(format);
+            result.set_error_line(running.output.error_line(), format);
         }
         self.outbox.push(result);
         self.report(ctx);

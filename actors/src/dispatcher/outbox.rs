@@ -126,6 +126,7 @@ pub fn outcome_of(end: AttemptEnd, result_bytes_max: usize) -> AttemptOutcome {
                 .failed_items
                 .filter(|items| items.len() <= FAILED_ITEMS_BYTES_MAX)
                 .map(|items| Sealed::in_clear(items.into_bytes())),
+            error_line: None,
         }),
         AttemptEnd::TimedOut => AttemptOutcome::TimedOut,
         AttemptEnd::Cancelled => AttemptOutcome::Cancelled,

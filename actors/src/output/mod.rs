@@ -13,6 +13,7 @@ use std::io;
 use std::sync::Arc;
 
 use escapement_domain::codec;
+use escapement_domain::execution::error_line::{ErrorLine, LineDigest};
 use escapement_domain::execution::progress::{self, AttemptProgress, OutputProgress};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
@@ -428,6 +429,7 @@ struct SinkState {
     bytes: usize,
     system_bytes: usize,
     cut: bool,
+    error_line: ErrorLine,
 }
 
 impl Sink {
@@ -461,6 +463,9 @@ impl OutputSink for Sink {
         }
         // Add an overhead, so that empty lines are bounded too.
         *bytes += text.len() + LINE_OVERHEAD_BYTES;
+        if stream == LineStream::Stderr {
+            state.error_line.push(&text);
+        }
         let line = self.line(chunk.at, stream, text);
         let taken = self.output.take(self.tenant, self.execution, &mut state.open_pack, line, false);
         if (!fits || !taken) && !state.cut {
@@ -472,6 +477,10 @@ impl OutputSink for Sink {
             );
             self.output.take(self.tenant, self.execution, &mut state.open_pack, line, true);
         }
+    }
+
+    fn error_line(&self) -> Option<LineDigest> {
+        self.state.lock().error_line.digest()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 
@@ -74,6 +75,9 @@ impl UploadedOutput {
                 }
                 let bytes = if is_system { &mut state.system_bytes } else { &mut state.bytes };
                 *bytes += line.text.len() + LINE_OVERHEAD_BYTES;
+                if line.stream == LineStream::Stderr {
+                    state.error_line.push(&line.text);
+                }
                 chunks += 1;
                 stored.advance(line.at);
             }
@@ -112,6 +116,12 @@ impl UploadedOutput {
     #[must_use]
     pub fn chunks(&self) -> u64 {
         self.chunks
+    }
+
+    /// The last line of standard error among them.
+    #[must_use]
+    pub fn error_line(&self) -> Option<LineDigest> {
+        self.sink.error_line()
     }
 
     /// Whether the backlog of unwritten output leaves room for an upload. An agent can send it again later, so its

@@ -12,6 +12,7 @@ use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::event::{AttemptEnded, Event, RequeueCause, RunEvent};
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
@@ -96,6 +97,9 @@ pub struct ExecutionRow {
     /// Milliseconds between its earlier ends and their manual retries.
     #[serde(with = "Since::<23>")]
     pub ended_for_ms: u64,
+    /// The last line on standard error of the attempt that ended last, if its program failed.
+    #[serde(with = "Since::<26>")]
+    pub error_line: Option<LineDigest>,
 }
 
 /// One attempt.
@@ -395,6 +399,7 @@ impl ExecutionRow {
             workflow: None,
             number: None,
             ended_for_ms: 0,
+            error_line: None,
         }
     }
 
@@ -602,6 +607,7 @@ impl ExecutionRow {
             }
         }
         self.error = self.error_with_last_try(ended);
+        self.error_line = ended.error_line;
         if ended.failed_items.is_some() {
             self.retry_items = ended.failed_items.clone();
         }

@@ -72,7 +72,7 @@ struct FailedExecution {
 impl FailedExecution {
     fn of(row: &ExecutionRow) -> Self {
         let at = row.finished_at.unwrap_or(row.scheduled_at);
-        Self { id: row.id, cause: Cause::of(&row.error_text()).into(), at }
+        Self { id: row.id, cause: row.cause().into(), at }
     }
 
     fn in_entry(id: ExecutionId, entry: &[u8]) -> Option<Self> {

@@ -214,9 +214,10 @@ impl Ledgers {
     ) -> Result<usize, Failure> {
         self.encode();
         self.cutoffs.insert(tenant, cutoff);
-        let [blocks, deleted] =
+        let [blocks, deleted, problems] =
             Key::before(cutoff).map(|range| RowKey::of(tenant, range.start)..RowKey::of(tenant, range.end));
         let mut expired = self.unwritten.keys(storage, blocks, limit)?;
+        expired.extend(self.unwritten.keys(storage, problems, limit)?);
 
         for mark in self.unwritten.keys(storage, deleted, limit)? {
             let Some(task) = mark.task() else { continue };
@@ -388,7 +389,7 @@ impl Projections {
         })
     }
 
-    /// The tasks in a tenant's ledger, or only those that may be unhealthy or late. At most about `limit`.
+    /// The tasks in a tenant's ledger, or only those that may need attention at an instant. At most about `limit` for each reason.
     ///
     /// # Errors
     /// As [`Projections::read_ledger`].
@@ -396,23 +397,27 @@ impl Projections {
     pub fn ledger_tasks(
         &self,
         tenant: TenantId,
-        only_attention: bool,
+        attention_at: Option<Timestamp>,
         limit: usize,
     ) -> Result<BTreeSet<TaskId>, Failure> {
         let models = self.core().models.read();
         let storage = &*self.core().storage;
-        let range = if only_attention { Key::ATTENTION } else { Key::TASKS };
-        let stored = models.ledgers.unwritten.keys(
-            storage,
-            RowKey::of(tenant, range.start)..RowKey::of(tenant, range.end),
-            limit,
-        )?;
-
         let cached = |ledger: &Ledger, source: &dyn Source| {
-            ledger.reader(source, Timestamp::MIN).cached_tasks(only_attention)
+            let reader = ledger.reader(source, attention_at.unwrap_or(Timestamp::MIN));
+            let mut tasks = reader.cached_tasks(attention_at.is_some());
+            if attention_at.is_some() {
+                tasks.extend(reader.cached_troubles());
+            }
+            tasks
         };
         let mut tasks = models.ledgers.read(storage, tenant, cached)?;
-        tasks.extend(stored.iter().filter_map(|key| key.task()));
+
+        let marks = if attention_at.is_some() { Key::ATTENTION } else { Key::TASKS };
+        for range in attention_at.into_iter().flat_map(Key::troubles).chain([marks]) {
+            let range = RowKey::of(tenant, range.start)..RowKey::of(tenant, range.end);
+            let stored = models.ledgers.unwritten.keys(storage, range, limit)?;
+            tasks.extend(stored.iter().filter_map(|key| key.task()));
+        }
         Ok(tasks)
     }
 

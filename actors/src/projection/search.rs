@@ -10,6 +10,8 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_domain::execution::cause::Cause;
+use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -83,6 +85,19 @@ impl ExecutionRow {
             _ => error.into(),
         }
     }
+
+    /// The line on standard error that is a part of its cause. If it was lost or timed out, the line is that of an earlier attempt.
+    #[must_use]
+    pub fn line_of_cause(&self) -> Option<LineDigest> {
+        if self.status == Status::Failed { self.error_line } else { None }
+    }
+
+    /// The cause by which failures are grouped.
+    #[must_use]
+    pub fn cause(&self) -> Cause {
+        let cause = Cause::of(&self.error_text());
+        self.line_of_cause().map_or(cause, |line| cause.with_line(line))
+    }
 }
 
 fn indexes(tenant: TenantId, filter: &ExecutionFilter) -> Indexes<'_> {
@@ -125,6 +140,9 @@ impl Collector<'_> {
         let filter = self.filter;
         let is_reached = filter.task.is_some() || (self.reaches)(row.task);
         if !(is_reached && is_candidate(filter, row) && filter.matches_error(&row.error_text())) {
+            return;
+        }
+        if filter.cause.is_some_and(|cause| cause != row.cause()) {
             return;
         }
 

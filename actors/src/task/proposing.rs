@@ -222,6 +222,7 @@ fn adds_work(request: &Request) -> bool {
             | Request::PutCalendar { .. }
             | Request::PublishEvent { .. }
             | Request::Timer(escapement_domain::timer::TimerRequest::Set { .. }, _)
+            | Request::Timer(escapement_domain::timer::TimerRequest::Change { .. }, _)
             | Request::Hook(escapement_domain::hook::HookRequest::Deliver { .. }, _)
     )
 }

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
+use tokio::sync::Notify;
 
 use super::rotation::Rotation;
 
@@ -54,6 +55,8 @@ pub(crate) struct Nodes {
     older_node: AtomicUsize,
     /// The end of the [`BUSY_PERIOD`].
     busy_until: Mutex<Duration>,
+    /// Signalled when the [authorities](Self::authorities) may have changed.
+    pub(crate) addresses_changed: Notify,
 }
 
 /// Why a request failed.
@@ -121,7 +124,12 @@ impl Nodes {
         let known = KnownMembers::load(data.join(MEMBERS_FILE), addresses, ca_file.is_some());
         let rotation = Rotation::new(known, usize::from(SystemEntropy.bits() as u16));
         let endpoints = Mutex::new((client, rotation));
-        Ok(Self { endpoints, older_node: AtomicUsize::new(usize::MAX), busy_until: Mutex::default() })
+        Ok(Self {
+            endpoints,
+            older_node: AtomicUsize::new(usize::MAX),
+            busy_until: Mutex::default(),
+            addresses_changed: Notify::new(),
+        })
     }
 
     /// Uses the addresses and certificates of `other` from the next request on.
@@ -134,6 +142,7 @@ impl Nodes {
         }
         *endpoints = (client, rotation);
         self.older_node.store(usize::MAX, Ordering::Relaxed);
+        self.addresses_changed.notify_one();
     }
 
     fn turn(&self) -> usize {
@@ -178,7 +187,11 @@ impl Nodes {
     fn note_success(&self, address: &Url, response: &Response) {
         let rotation = &mut self.endpoints.lock().1;
         rotation.failures = 0;
-        match rotation.known.learn(address, response.headers()) {
+        let learned = rotation.known.learn(address, response.headers());
+        if learned != Ok(false) {
+            self.addresses_changed.notify_one();
+        }
+        match learned {
             Ok(false) => {}
             Ok(true) => {
                 let members = Vec::from_iter(rotation.known.members().iter().map(Url::authority)).join(", ");

@@ -64,7 +64,8 @@ struct Receipt {
 /// Sends each sample for as long as the agent runs. A failure is left to the heartbeat, which fails over.
 pub(crate) async fn report_samples(cluster: HttpCluster, data: PathBuf) {
     let mut samples = sample_host(data);
-    while samples.changed().await.is_ok() {
+    let mut is_measured = samples.changed().await.is_ok();
+    while is_measured {
         let sample =
             HostSample { addresses: cluster.nodes.authorities(), ..samples.borrow_and_update().clone() };
         let build = |client: &reqwest::Client, url| {
@@ -80,7 +81,15 @@ pub(crate) async fn report_samples(cluster: HttpCluster, data: PathBuf) {
             Err(super::RequestError::Refused { .. }) => REFUSED_INTERVAL,
             Err(super::RequestError::Unavailable(_)) => Duration::ZERO,
         };
-        tokio::time::sleep(pause).await;
+        let next_sample = async {
+            tokio::time::sleep(pause).await;
+            samples.changed().await.is_ok()
+        };
+        // New addresses are reported at once, because `cluster remove-node` warns of agents that know too few.
+        is_measured = tokio::select! {
+            is_measured = next_sample => is_measured,
+            () = cluster.nodes.addresses_changed.notified() => true,
+        };
     }
 }
 

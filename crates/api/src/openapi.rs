@@ -121,7 +121,11 @@ fn add_hold_fields(schemas: &mut Value) {
     task["pause_effect"] = field("PauseEffect", "Present in the response to a pause.");
     task["verdict"] = json!({
         "type": "string",
-        "description": "`failed` or `missing`, if the latest verdict makes the task unhealthy. Only reads have it, and not while the ledger is catching up.",
+        "description": "`failed` or `missing`, if the task has such an occurrence among the open problems. Only reads have it, and not while the ledger is catching up.",
+    });
+    task["cannot_run"] = json!({
+        "type": "string",
+        "description": "Why the task cannot run although it is active, such as a disabled owner. Nothing starts at `next_fire_at` then. Only reads have it.",
     });
 
     for approval in ["Approval", "ApprovalDecision"] {

@@ -1,6 +1,7 @@
 //! What the middleware needs to know about the dashboard, which depends on it: the session cookie, and the pages
 //! that replace problem details in a browser.
 
+use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{COOKIE as COOKIES, HeaderMap};
 use actix_web::web::Data;
 use actix_web::{Error, HttpRequest, HttpResponse};
@@ -8,6 +9,7 @@ use futures::future::LocalBoxFuture;
 
 use crate::middleware::entry::Shared;
 use crate::problem::Problem;
+use crate::router::HandlerService;
 
 /// The name of the session cookie.
 pub const COOKIE: &str = "escapement";
@@ -26,7 +28,18 @@ pub trait Pages: Send + Sync {
     /// The overview for a signed-in user, otherwise the sign-in form.
     fn home(&self, request: HttpRequest, shared: Data<Shared>) -> LocalBoxFuture<'static, HttpResponse>;
 
-    /// A problem as a page, or a redirect to the sign-in form.
+    /// Passes an authorized form to its handler, unless it was sent before.
+    fn submit<'a>(
+        &'a self,
+        shared: &'a Shared,
+        request: ServiceRequest,
+        handler: &'a HandlerService,
+    ) -> LocalBoxFuture<'a, Result<ServiceResponse, Error>>;
+
+    /// Completes a page or the error of one. Any other response stays as it is.
+    fn finish(&self, shared: &Shared, response: ServiceResponse) -> ServiceResponse;
+
+    /// An error that [`Pages::finish`] turns into a page, or into a redirect to the sign-in form.
     fn refusal(&self, problem: Problem) -> Error;
 
     /// The sign-in form, with the status of a problem.

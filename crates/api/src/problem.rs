@@ -273,7 +273,7 @@ impl Problem {
     }
 
     /// Attributes the problem to a part of the body, unless it already lists fields.
-    pub(crate) fn at_pointer(mut self, pointer: &str) -> Self {
+    pub fn at_pointer(mut self, pointer: &str) -> Self {
         if self.errors.is_empty() {
             self.errors.push(FieldError { pointer: pointer.into(), detail: self.detail.clone() });
         }

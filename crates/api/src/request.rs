@@ -259,6 +259,11 @@ impl Call {
         Parameters::of(self.request.query_string())
     }
 
+    /// The request itself.
+    pub fn request(&self) -> &HttpRequest {
+        &self.request
+    }
+
     /// The headers.
     pub fn headers(&self) -> &HeaderMap {
         self.request.headers()

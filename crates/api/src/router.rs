@@ -9,8 +9,7 @@ use std::sync::OnceLock;
 
 use actix_web::http::Method;
 use actix_web::{FromRequest, Handler, HttpMessage as _, HttpRequest, Responder};
-pub(crate) use dispatch::HandlerService;
-pub use dispatch::configure;
+pub use dispatch::{HandlerService, configure};
 use futures::future::LocalBoxFuture;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::path::{HttpMethod, Operation};

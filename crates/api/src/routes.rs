@@ -34,8 +34,8 @@ use crate::handlers::tasks::{
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{
-    agent_protocol, alerts, changes, hooks, ledger, notifications, secrets, test_exemptions, test_results,
-    timers,
+    agent_protocol, alerts, changes, hooks, ledger, notifications, problems, secrets, test_exemptions,
+    test_results, timers,
 };
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
@@ -116,6 +116,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(occurrences::backfill, token(OperateTasks, Task)),
     operation!(occurrences::backfills, token(Read, Task)),
     operation!(occurrences::cancel_backfill, token(OperateTasks, Task)),
+    operation!(problems::list, token(Read, Tasks)),
     // The ledger
     operation!(ledger::get, token(Read, Tasks)),
     operation!(ledger::health, token(Read, Tasks)),

@@ -118,7 +118,7 @@ impl Site {
     }
 
     /// Whether a form was sent by a page of this site. Pages cannot set either of the headers that say so.
-    pub(crate) fn is_same_origin(&self, request: &HttpRequest) -> bool {
+    pub fn is_same_origin(&self, request: &HttpRequest) -> bool {
         let relation = header(request, "sec-fetch-site");
         if relation.is_some_and(|relation| !matches!(relation, "same-origin" | "none")) {
             return false;

@@ -4,10 +4,10 @@ use escapement_domain::bulk_operation::BulkEvent;
 use escapement_domain::execution::filter::ExecutionFilter;
 use serde_json::{Value, json};
 
-/// The conditions of a filter, named like the API's query parameters.
+/// The conditions of a filter, named like the API's query parameters. Only the dashboard sets `blocked`.
 #[must_use]
 pub fn filter_data(filter: &ExecutionFilter) -> Value {
-    json!({
+    let mut data = json!({
         "task_id": filter.task.map(|task| task.to_string()),
         "status": Value::from_iter(filter.statuses.iter().map(|status| status.name())),
         "from": filter.from.map(|at| at.to_string()),
@@ -15,7 +15,11 @@ pub fn filter_data(filter: &ExecutionFilter) -> Value {
         "param": Value::from_iter(filter.parameters.iter().map(|(name, value)| format!("{name}={value}"))),
         "error": filter.error,
         "cause": filter.cause.map(|cause| cause.to_string()),
-    })
+    });
+    if let Some(is_blocked) = filter.is_blocked {
+        data["blocked"] = is_blocked.into();
+    }
+    data
 }
 
 pub(crate) fn bulk_data(event: &BulkEvent) -> Value {

@@ -21,8 +21,7 @@ use crate::{alerts, test_results, timers};
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Show unhealthy tasks, running executions, recent failures and upcoming fires
-    Status,
+    Status(overview::StatusCommand),
     Statistics(statistics::StatisticsOptions),
     Report(report::ReportOptions),
     Logs(logs::TaskLogsOptions),
@@ -131,7 +130,7 @@ impl NodeCommand {
     #[boxed(?Send)]
     pub async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Status => overview::run(client, screen).await,
+            Self::Status(command) => command.run(client, screen).await,
             Self::Statistics(command) => command.run(client, screen).await,
             Self::Report(command) => command.run(client, screen).await,
             Self::Logs(command) => command.run(client, screen).await,

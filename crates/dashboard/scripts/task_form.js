@@ -35,6 +35,8 @@ async function preview(source) {
   if (edit !== edits) return;
   const body = new URLSearchParams([...new FormData(source)].map(([name, value]) => [name, String(value)]));
   body.set("then", "preview");
+  // A preview changes nothing, so the node need not remember it.
+  body.delete("form_key");
   // The control named "action" hides the form's property of that name.
   const request = fetch(source.getAttribute("action") ?? "", { method: "POST", body });
   const text = await request.then((response) => response.text()).catch(() => "");

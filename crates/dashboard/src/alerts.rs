@@ -5,12 +5,12 @@ use escapement_domain::alert::AlertFinding;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
 use escapement_security::Permission;
+use escapement_service::AlertView;
 use escapement_service::alerts::{AlertMetric, AlertRule, AnyAlertRule, HostMetric, ResultRule};
-use escapement_service::{AlertView, Caller, Consistency};
 
 use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
-use super::frame::{Frame, Page, PageError, Visitor};
+use super::frame::{Frame, Page, Visitor};
 use super::paging::{LIST_BYTES_MAX, Pager, excerpt, html_bytes};
 use super::settings::Setting as _;
 use super::settings::alert_rules::AlertRules;
@@ -30,6 +30,8 @@ struct AlertsPage {
     pager: Pager,
     /// The address of the list that is paged: the rules, or the alerts of one.
     list: String,
+    /// The address of that list as CSV.
+    csv: String,
     may_manage: bool,
     rules: Vec<RuleRow>,
 }
@@ -45,7 +47,6 @@ struct RuleRow {
 
 /// An active alert.
 pub(crate) struct ActiveAlert {
-    pub(crate) rule: String,
     pub(crate) reason: String,
     pub(crate) since: DisplayTime,
     /// The affected execution and the name of its task.
@@ -105,6 +106,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         headline,
         notice: AlertRules::KIND.notice(&visitor),
         pager,
+        csv: list.replacen("/alerts", "/alerts/csv", 1),
         list,
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         rules,
@@ -112,17 +114,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page))
 }
 
-/// Returns the active alerts. Reads locally, so the page must already have made a linearizable read.
-pub(crate) async fn raised(visitor: &Visitor) -> Result<Vec<ActiveAlert>, PageError> {
-    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
-    let found = visitor.call.service.alert_service().any_alerts(&caller).await?;
-    Ok(found.iter().flat_map(|view| raised_by(view, visitor)).collect())
-}
-
 fn raised_by(view: &AlertView<AnyAlertRule>, visitor: &Visitor) -> Vec<ActiveAlert> {
     let now = visitor.call.service.now();
     let raise = |(since, finding, task): &(Timestamp, AlertFinding, Option<String>)| ActiveAlert {
-        rule: view.name.to_string(),
         reason: visitor.zone.localize(&finding.reason),
         since: visitor.zone.relative(now, *since),
         run: finding
@@ -132,11 +126,12 @@ fn raised_by(view: &AlertView<AnyAlertRule>, visitor: &Visitor) -> Vec<ActiveAle
     view.raised.iter().map(raise).collect()
 }
 
-/// One row per active alert, and one per rule without any.
+/// One row per active alert, and one per rule without any. `rule` selects one rule.
 pub(crate) async fn csv(visitor: Visitor) -> Page {
     let found = visitor.call.service.alert_service().any_alerts(&visitor.caller).await?;
+    let chosen = visitor.call.parameters()?.text("rule");
     let mut rows = Rows::new();
-    for view in &found {
+    for view in found.iter().filter(|view| chosen.as_deref().is_none_or(|name| name == &*view.name)) {
         let limit = view.rule.metric().and_then(|rule| Some(rule.shown(rule.limit?)));
         let limit = limit.or_else(|| view.rule.result().and_then(result_limits));
         let rule = [view.name.to_string(), view.rule.figure().to_owned(), cell(limit)];

@@ -11,14 +11,15 @@ use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json;
 use escapement_responses::holds::TaskWithHold;
 use escapement_service::workflows::approval_input::decision;
-use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact, WaitingApproval};
+use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact};
 use escapement_service::{Caller, Consistency, ServiceError};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::execution_list::value_excerpts;
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
-use super::paging::{ROWS_MAX, first_row};
+use super::paging::{ROWS_MAX, excerpt, first_row, shrunk};
 use super::runs::narrowed_hosts;
 
 #[derive(Template)]
@@ -27,13 +28,34 @@ struct ApprovalsPage {
     frame: Frame,
     headline: String,
     rows: Vec<ApprovalRow>,
+    /// The position of the first row among all approvals.
+    start: usize,
     next: Option<String>,
+}
+
+impl ApprovalsPage {
+    /// Moves half of the rows to the next page.
+    fn shrink(&mut self) -> bool {
+        let kept = self.rows.len().div_ceil(2);
+        if kept == self.rows.len() {
+            return false;
+        }
+        self.rows.truncate(kept);
+        self.next = Some(format!("/approvals?start={}", self.start + kept));
+        true
+    }
 }
 
 struct ApprovalRow {
     id: String,
     task_name: String,
+    /// The task's name with the run's number and title.
+    run_name: String,
+    /// The beginnings of the run's first values.
+    values: Vec<(String, String)>,
     step: String,
+    /// The beginning of the step's description.
+    description: String,
     requesters: String,
     approvers: String,
     may_approve: bool,
@@ -49,6 +71,7 @@ struct ApprovalPage {
     task: String,
     task_version: u32,
     run: String,
+    description: String,
     narrowed_to: Option<String>,
     later_steps: String,
     /// What the run would wait for, and what it may undo.
@@ -78,7 +101,10 @@ pub(crate) struct DecisionForm {
 }
 
 impl ApprovalRow {
-    fn of(approval: &WaitingApproval, visitor: &Visitor) -> Self {
+    fn of(review: &ApprovalReview, visitor: &Visitor) -> Self {
+        let approval = &review.approval;
+        let number = review.run_number.map(|number| format!(" #{number}")).unwrap_or_default();
+        let title = approval.title.as_ref().map(|title| format!(" · {title}")).unwrap_or_default();
         let now = visitor.call.service.now();
         let role = approval.rules.role.as_ref();
         let who =
@@ -88,7 +114,10 @@ impl ApprovalRow {
         Self {
             id: approval.id.to_string(),
             task_name: approval.task_name.clone(),
+            run_name: format!("{}{number}{title}", approval.task_name),
+            values: value_excerpts(&approval.parameters),
             step: approval.step.to_string(),
+            description: excerpt(approval.description.clone()),
             requesters: if requesters.is_empty() { "the scheduler".into() } else { requesters },
             approvers: format!("{who}{except}"),
             may_approve: approval.may_decide(&visitor.caller, true).is_ok(),
@@ -112,18 +141,18 @@ pub(crate) async fn summary(visitor: &Visitor) -> Result<String, PageError> {
 
 pub(crate) async fn list(visitor: Visitor) -> Page {
     let start = first_row(&mut visitor.call.parameters()?);
-    let waiting = visitor.call.service.workflow_service().waiting_approvals(&visitor.caller).await?;
-    Ok(visitor.show(&ApprovalsPage {
+    let workflows = visitor.call.service.workflow_service();
+    let waiting = workflows.waiting_approvals(&visitor.caller).await?;
+    let count = waiting.len();
+    let shown = workflows.review_approvals(waiting.into_iter().skip(start).take(ROWS_MAX).collect()).await?;
+    let page = ApprovalsPage {
         frame: Frame::new("Approvals", "Approvals", &visitor),
-        headline: if waiting.is_empty() { "No approval is waiting".into() } else { headline(waiting.len()) },
-        rows: waiting
-            .iter()
-            .skip(start)
-            .take(ROWS_MAX)
-            .map(|approval| ApprovalRow::of(approval, &visitor))
-            .collect(),
-        next: (waiting.len() > start + ROWS_MAX).then(|| format!("/approvals?start={}", start + ROWS_MAX)),
-    }))
+        headline: if count == 0 { "No approval is waiting".into() } else { headline(count) },
+        rows: shown.iter().map(|review| ApprovalRow::of(review, &visitor)).collect(),
+        start,
+        next: (count > start + ROWS_MAX).then(|| format!("/approvals?start={}", start + ROWS_MAX)),
+    };
+    Ok(visitor.show(&shrunk(page, ApprovalsPage::shrink)))
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
@@ -142,7 +171,8 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
         review => review?,
     };
     let has_hidden_artifacts = review.has_hidden_artifacts();
-    let ApprovalReview { approval, artifacts, subject } = review;
+    let row = ApprovalRow::of(&review, &visitor);
+    let ApprovalReview { approval, artifacts, subject, .. } = review;
     let run = visitor.call.service.execution_service().execution(&visitor.caller, approval.run).await?;
 
     let mut tests = String::new();
@@ -168,8 +198,9 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     Ok(visitor.render_with_status(
         status,
         &ApprovalPage {
-            frame: Frame::new("Approvals", format!("Approve {}", approval.task_name), &visitor),
-            row: ApprovalRow::of(&approval, &visitor),
+            frame: Frame::new("Approvals", format!("Approve {}", row.run_name), &visitor),
+            row,
+            description: approval.description.clone(),
             task: approval.task.to_string(),
             task_version: approval.task_version,
             run: approval.run.to_string(),

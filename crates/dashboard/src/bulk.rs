@@ -5,20 +5,18 @@ use std::sync::Arc;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::bulk_operation::{BulkAction, BulkOperation};
-use escapement_domain::command::Idempotency;
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
-use escapement_service::fingerprint;
 
 use super::confirm::Confirmation;
 use super::execution_list::filters::{Filters, Resolved};
-use super::execution_list::{WAITING_STATUSES, cause_text, task_name};
+use super::execution_list::{cause_text, task_name};
 use super::formatting::{DisplayTime, StatusIcon, format_duration, grouped, grouped_count};
-use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::frame::{Frame, Page, PageError, Visitor, see_other};
 use super::paging::{Pager, excerpt};
 
 const OPERATIONS_PER_PAGE: usize = 25;
@@ -60,8 +58,8 @@ struct Selection {
     action: BulkAction,
     filter: ExecutionFilter,
     fields: Filters,
-    /// Identifies the request that asked the question.
-    asked: Option<String>,
+    /// When the question counted the executions.
+    counted_at: Option<Timestamp>,
 }
 
 /// The imperative and the participles of an action.
@@ -83,7 +81,12 @@ fn conditions(visitor: &Visitor, filter: &ExecutionFilter, cause: Option<String>
         filter.task.map_or_else(|| "All tasks".into(), |id| format!("Task: {}", task_name(visitor, id))),
     ];
     if !filter.statuses.is_empty() {
-        let names: Vec<_> = filter.statuses.iter().map(|status| status.name().replace('_', " ")).collect();
+        let name = |status: &Status| match (status, filter.is_blocked) {
+            (Status::Running, Some(true)) => "workflow runs whose steps all wait".into(),
+            (Status::Running, Some(false)) => "running, except workflow runs whose steps all wait".into(),
+            _ => status.name().replace('_', " "),
+        };
+        let names: Vec<String> = filter.statuses.iter().map(name).collect();
         all.push(format!("Status: {}", names.join(", ")));
     }
     for (name, value) in &filter.parameters {
@@ -110,7 +113,7 @@ impl Selection {
         };
         let mut parameters = visitor.call.parameters()?;
         let mut fields = Filters::read(&mut parameters);
-        let asked = parameters.text("asked");
+        let counted_at = parameters.instant("counted");
         parameters.finish()?;
 
         // A condition that was ignored would select more executions than the user meant.
@@ -121,27 +124,21 @@ impl Selection {
         if !fields.host.is_empty() {
             return Err(invalid("host", "a bulk operation cannot select executions by host"));
         }
-        match fields.status.as_str() {
-            "waiting" => filter.statuses = WAITING_STATUSES.to_vec(),
-            "" => filter.statuses = action.statuses().to_vec(),
-            _ => {}
+        if filter.statuses.is_empty() {
+            filter.statuses = action.statuses().to_vec();
         }
-        Ok(Self { action, filter, fields: exact, asked })
+        Ok(Self { action, filter, fields: exact, counted_at })
     }
 }
 
 pub(crate) async fn confirm(visitor: Visitor) -> Page {
-    let Selection { action, mut filter, mut fields, .. } = Selection::read(&visitor).await?;
+    let Selection { action, filter, fields, .. } = Selection::read(&visitor).await?;
     let back = format!("/executions?{}", fields.query());
     let items = conditions(&visitor, &filter, cause_text(&visitor, &filter).await?);
 
-    // Executions that are started while the user reads the count are left alone.
-    let now = visitor.call.service.now().plus(Span(1));
-    if filter.to.is_none_or(|to| to > now) && filter.from.is_none_or(|from| from < now) {
-        filter.to = Some(now);
-        fields.to = now.to_string();
-    }
-    let count = visitor.call.service.execution_service().count_bulk(&visitor.caller, action, &filter).await?;
+    // Executions that start or fail while the user reads the count are left alone.
+    let (count, counted_at) =
+        visitor.call.service.execution_service().count_bulk(&visitor.caller, action, &filter).await?;
 
     let (button, consequence) = match action {
         _ if count == 0 => ("", "No execution matches these conditions."),
@@ -163,28 +160,20 @@ pub(crate) async fn confirm(visitor: Visitor) -> Page {
         consequence: consequence.into(),
         items,
         button,
-        action: format!(
-            "/bulk/{}?{}&asked={}",
-            action.name(),
-            fields.query(),
-            encoded(&visitor.caller.correlation_id)
-        ),
+        action: format!("/bulk/{}?{}&counted={counted_at}", action.name(), fields.query()),
         fields: Vec::new(),
         back,
     }))
 }
 
 pub(crate) async fn start(visitor: Visitor) -> Page {
-    let Selection { action, filter, fields, asked } = Selection::read(&visitor).await?;
-
-    // A double click must not retry the executions that have failed again in between.
-    let mut caller = visitor.caller.clone();
-    if let Some(asked) = asked {
-        let digest = fingerprint(&caller.principal.subject, &[action.name(), &fields.query(), &asked]);
-        let key = u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default());
-        caller.idempotency = Some(Idempotency { key: format!("bulk-{key:x}").into(), digest });
-    }
-    let operation = visitor.call.service.execution_service().start_bulk(&caller, action, &filter).await?;
+    let Selection { action, filter, counted_at, .. } = Selection::read(&visitor).await?;
+    let operation = visitor
+        .call
+        .service
+        .execution_service()
+        .start_counted_bulk(&visitor.caller, action, &filter, counted_at)
+        .await?;
     Ok(see_other(&format!("/bulk-operations/{}", operation.id)))
 }
 

@@ -6,6 +6,7 @@ use escapement_audit::definition_json;
 use escapement_documents::tasks::minimal_fields;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::lines;
+use escapement_service::DefinitionVersion;
 use serde_json::Value;
 
 use super::frame::Visitor;
@@ -114,6 +115,25 @@ pub(crate) fn differences(visitor: &Visitor, before: &Definition, after: &Defini
     found
 }
 
+/// As [`differences`], and names the masked credentials that have changed.
+pub(crate) fn version_differences(
+    visitor: &Visitor,
+    before: &DefinitionVersion,
+    after: &DefinitionVersion,
+) -> Vec<Difference> {
+    let mut found = differences(visitor, &before.definition, &after.definition);
+    for pointer in after.concealed.changed_since(&before.concealed) {
+        let pointer = pointer.replacen("/action/steps/", "/steps/", 1);
+        let field = match pointer.rsplit_once('/') {
+            Some((list, position)) if position.parse::<usize>().is_ok() => list,
+            _ => &pointer,
+        };
+        let what = format!("{}: a hidden credential changed", field_label(field));
+        found.push(Difference::new(what, None, None));
+    }
+    found
+}
+
 fn between(before: &Value, after: &Value, is_schedule_described: bool) -> Vec<Difference> {
     let leaves = |document: &Value| {
         let mut leaves = BTreeMap::new();
@@ -131,28 +151,41 @@ fn between(before: &Value, after: &Value, is_schedule_described: bool) -> Vec<Di
     let changed = differs.filter(|pointer| !(is_schedule_described && of_schedule(pointer)));
     changed
         .map(|pointer| {
-            Difference::new(field_label(pointer), before.get(pointer).cloned(), after.get(pointer).cloned())
+            let values = [before.get(pointer), after.get(pointer)];
+            let mut texts = values.map(|value| value.map(text_of));
+            // Two values can read the same, such as the arguments `a, b` and the two arguments `a` and `b`.
+            if texts[0] == texts[1] {
+                texts = values.map(|value| value.map(Value::to_string));
+            }
+            let [old, new] = texts;
+            Difference::new(field_label(pointer), old, new)
         })
         .collect()
 }
 
+fn text_of(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) if items.iter().all(Value::is_string) => {
+            items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
+        }
+        other => other.to_string(),
+    }
+}
+
 /// Collects every non-object value under its JSON pointer.
-fn collect_leaves(value: &Value, pointer: String, into: &mut BTreeMap<String, String>) {
-    let text = match value {
-        Value::Object(fields) if fields.is_empty() && pointer.ends_with("/hosts") => "any agent".to_owned(),
+fn collect_leaves(value: &Value, pointer: String, into: &mut BTreeMap<String, Value>) {
+    let leaf = match value {
+        Value::Object(fields) if fields.is_empty() && pointer.ends_with("/hosts") => "any agent".into(),
         Value::Object(fields) if !is_opaque(&pointer) => {
             fields.iter().for_each(|(name, value)| collect_leaves(value, format!("{pointer}/{name}"), into));
             return;
         }
         Value::Null => return,
-        Value::String(text) => text.clone(),
         Value::Array(items) if items.is_empty() => return,
-        Value::Array(items) if items.iter().all(Value::is_string) => {
-            items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
-        }
-        other => other.to_string(),
+        other => other.clone(),
     };
-    into.insert(pointer, text);
+    into.insert(pointer, leaf);
 }
 
 /// Splits a pointer into a step's name and the pointer within that step.
@@ -238,6 +271,15 @@ mod tests {
         let found = between(&task("a\nb\n"), &task("a\nc\n"), false);
         let lines = Some("  a\n- b\n+ c".into());
         assert_eq!(found, [Difference { what: "Script".into(), before: None, after: None, lines }]);
+    }
+
+    #[test]
+    fn values_that_read_the_same_are_shown_as_json() {
+        let task = |args: Value| json!({ "action": { "type": "process", "program": "mail", "args": args } });
+        let found = between(&task(json!(["a, b"])), &task(json!(["a", "b"])), false);
+        let texts = [r#"["a, b"]"#, r#"["a","b"]"#].map(|text| Some(text.to_owned()));
+        let [before, after] = texts;
+        assert_eq!(found, [Difference::new("Arguments".into(), before, after)]);
     }
 
     #[test]

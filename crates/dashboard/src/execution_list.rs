@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use actix_web::http::StatusCode;
 use askama::Template;
-use escapement_domain::execution::cause::pattern_of;
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
@@ -102,8 +101,13 @@ pub(crate) fn trigger_name(row: &ExecutionRow) -> &'static str {
 /// The beginnings of the values with which an execution was started.
 pub(crate) fn parameter_values(row: &ExecutionRow) -> Vec<(String, String)> {
     let text = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
+    text.map(value_excerpts).unwrap_or_default()
+}
+
+/// The beginnings of the first values in a JSON object of parameters, with secret ones masked.
+pub(crate) fn value_excerpts(text: &str) -> Vec<(String, String)> {
     let values: BTreeMap<String, serde_json::Value> =
-        text.and_then(|text| serde_json::from_str(&concealed(text)).ok()).unwrap_or_default();
+        serde_json::from_str(&concealed(text)).unwrap_or_default();
     let shown = |(name, value): (String, serde_json::Value)| {
         let file_name = value.get("upload").and(value["name"].as_str());
         let mut text = value.as_str().or(file_name).map_or_else(|| value.to_string(), str::to_owned);
@@ -144,13 +148,11 @@ pub(crate) async fn cause_text(
     if filter.cause.is_none() {
         return Ok(None);
     }
-    Ok(first_pattern(
-        &visitor.call.service.execution_service().search(&visitor.caller, filter, None, 1).await?,
-    ))
-}
-
-fn first_pattern(page: &ExecutionPage) -> Option<String> {
-    page.items.first().map(|row| excerpt(pattern_of(&row.error_text())))
+    let executions = visitor.call.service.execution_service();
+    let Some(example) = executions.search(&visitor.caller, filter, None, 1).await?.items.pop() else {
+        return Ok(None);
+    };
+    Ok(Some(excerpt(executions.cause_pattern(&visitor.caller, &example).await?)))
 }
 
 /// The buttons that apply to the executions that a filter selects.
@@ -179,23 +181,22 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut fields = Filters::read(&mut parameters);
     let before = parameters.id("before");
     parameters.finish()?;
-    let Resolved { mut filter, exact, errors, candidates } = fields.resolve(&visitor).await?;
+    let Resolved { filter, exact, errors, candidates } = fields.resolve(&visitor).await?;
     let is_valid = errors.is_empty();
 
     let service = &visitor.call.service;
-    let mut found = match fields.host.as_str() {
+    let found = match fields.host.as_str() {
         _ if !is_valid => ExecutionPage::default(),
         "" => service.execution_service().search(&visitor.caller, &filter, before, ROWS).await?,
         host => {
             let ExecutionFilter { task, from, to, .. } = filter;
             let query = ExecutionQuery { task, from, to, before, ..ExecutionQuery::newest(ROWS) };
-            service.agent_service().history(&visitor.caller, host, &query, &filter.statuses).await?
+            let mut page =
+                service.agent_service().history(&visitor.caller, host, &query, &filter.statuses).await?;
+            page.items.retain(|row| service.execution_service().matches_blocked(&filter, row.id));
+            page
         }
     };
-    let wants_waiting = fields.status == "waiting";
-    if !filter.statuses.is_empty() {
-        found.items.retain(|row| row.status != Status::Running || is_blocked(&visitor, row) == wants_waiting);
-    }
 
     let mut count = 0;
     let headline = match (before, found.next) {
@@ -203,11 +204,8 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         (None, None) if found.items.is_empty() => "No executions".into(),
         (None, None) => grouped_count(found.items.len(), "execution", "executions"),
         _ if fields.host.is_empty() && !fields.is_empty() => {
-            // Only the state knows which runs are blocked, so the count leaves them out, and says so.
-            filter.statuses.retain(|status| !wants_waiting || *status != Status::Running);
             count = service.execution_service().count(&visitor.caller, &filter).await?;
-            let noun = if wants_waiting { "queued or retrying execution" } else { "execution" };
-            grouped_count(count, noun, &format!("{noun}s"))
+            grouped_count(count, "execution", "executions")
         }
         (Some(_), _) => "Older executions".into(),
         (None, _) => "Latest executions".into(),
@@ -221,7 +219,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         errors,
         statuses: status_choices(),
         candidates,
-        cause: filter.cause.map(|cause| first_pattern(&found).unwrap_or_else(|| cause.to_string())),
+        cause: cause_text(&visitor, &filter).await?.or(filter.cause.map(|cause| cause.to_string())),
         is_still: filter.is_search() || count > LIVE_COUNT_MAX,
         actions: actions(&exact, &filter, has_matches && may_operate(&visitor, filter.task).await),
         rows: rows_of(&visitor, &found).await?,

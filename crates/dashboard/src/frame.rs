@@ -1,26 +1,33 @@
-//! The layout shared by all pages, and error pages.
+//! The layout shared by all pages, and how a page becomes a response.
 
 use std::fmt;
 use std::future::{Ready, ready};
 use std::io::Write as _;
 
-use actix_web::dev::Payload;
+use actix_web::body::{BoxBody, MessageBody as _};
+use actix_web::dev::{Payload, ServiceResponse};
 use actix_web::http::StatusCode;
 use actix_web::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap,
-    LOCATION, REFERRER_POLICY, RETRY_AFTER, VARY, X_FRAME_OPTIONS,
+    HeaderValue, LOCATION, REFERRER_POLICY, RETRY_AFTER, VARY, X_FRAME_OPTIONS,
 };
 use actix_web::web::Bytes;
-use actix_web::{FromRequest, HttpRequest, HttpResponse, HttpResponseBuilder, ResponseError};
+use actix_web::{FromRequest, HttpMessage as _, HttpRequest, HttpResponse, ResponseError};
 use askama::Template;
+use askama::filters::{Escaper as _, Html};
+use escapement_api::middleware::entry::Shared;
 use escapement_api::problem::Problem;
 use escapement_api::request::Call;
+use escapement_domain::command::Idempotency;
 use escapement_security::{Permission, Role};
 use escapement_service::{Caller, ServiceError, TaskView};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use super::forms::with_keys;
 use super::navigation::Navigation;
+use super::notice::Notice;
+use super::refusals::referring_page;
 use super::zone::Zone;
 
 /// The content security policy: pages may only use what this server serves. The other nodes are appended to
@@ -44,6 +51,8 @@ pub(crate) struct Frame {
     /// The origin of the proxy in front of the nodes, if any. A page from there has no use for `others`.
     pub(crate) proxy: String,
     pub(crate) navigation: Navigation,
+    /// The message from the form that has led here.
+    pub(crate) notice: Option<Notice>,
 }
 
 impl Frame {
@@ -72,6 +81,7 @@ impl Frame {
             others: visitor.others.clone(),
             proxy: proxy(&visitor.call).unwrap_or_default(),
             navigation: Navigation::new(screen, &visitor.caller),
+            notice: Notice::of(visitor.call.request()),
         }
     }
 }
@@ -94,7 +104,7 @@ impl Visitor {
 
     /// Renders a page with a status.
     pub(crate) fn render_with_status(&self, status: StatusCode, page: &impl Template) -> HttpResponse {
-        render_with_status(status, &self.others, page, self.call.headers())
+        render_with_status(status, &self.others, page)
     }
 
     pub(crate) fn may_create(&self) -> bool {
@@ -114,7 +124,10 @@ impl FromRequest for Visitor {
     fn from_request(request: &HttpRequest, payload: &mut Payload) -> Self::Future {
         let call = Call::from_request(request, payload).into_inner();
         ready(call.map_err(|_| PageError::SignInFirst).and_then(|call| {
-            let caller = call.writer(None)?;
+            let mut caller = call.writer(None)?;
+            if let Some(of_form) = request.extensions().get::<Idempotency>() {
+                caller.idempotency = Some(of_form.clone());
+            }
             let zone = Zone::of(call.headers());
             let others = others(&call);
             Ok(Self { call, caller, zone, others })
@@ -138,12 +151,7 @@ impl fmt::Display for PageError {
     }
 }
 
-#[derive(Template)]
-#[template(path = "problem.html")]
-struct ProblemPage<'a> {
-    detail: &'a str,
-}
-
+/// The response is written by [`crate::refusals`], which knows the request.
 impl ResponseError for PageError {
     fn status_code(&self) -> StatusCode {
         match self {
@@ -153,10 +161,7 @@ impl ResponseError for PageError {
     }
 
     fn error_response(&self) -> HttpResponse {
-        match self {
-            Self::SignInFirst => see_other("/"),
-            Self::Problem(problem) => show_problem(problem, &ProblemPage { detail: problem.detail() }),
-        }
+        HttpResponse::new(self.status_code())
     }
 }
 
@@ -182,7 +187,7 @@ pub(crate) fn refusal(problem: Problem) -> actix_web::Error {
 
 /// Shows a page with the status and the `Retry-After` of a problem.
 pub(crate) fn show_problem(problem: &Problem, page: &impl Template) -> HttpResponse {
-    let mut response = render_with_status(problem.status, "", page, &HeaderMap::new());
+    let mut response = render_with_status(problem.status, "", page);
     if let Some(seconds) = problem.retry_after {
         response.headers_mut().insert(RETRY_AFTER, seconds.into());
     }
@@ -219,45 +224,74 @@ fn proxy(call: &Call) -> Option<String> {
 
 /// Renders a page for an anonymous user.
 pub(crate) fn show(page: &impl Template) -> HttpResponse {
-    render_with_status(StatusCode::OK, "", page, &HeaderMap::new())
+    render_with_status(StatusCode::OK, "", page)
 }
 
-/// Renders a page for a request with these headers. The page may probe the other nodes.
-fn render_with_status(
-    status: StatusCode,
-    others: &str,
-    page: &impl Template,
-    request_headers: &HeaderMap,
-) -> HttpResponse {
+/// Marks a response with a page that [`finish`] has yet to complete.
+pub(crate) struct Rendered;
+
+/// Renders a page, which may probe the other nodes.
+fn render_with_status(status: StatusCode, others: &str, page: &impl Template) -> HttpResponse {
     let Ok(text) = page.render() else {
         return HttpResponse::InternalServerError().finish();
     };
-    let mut respond = HttpResponse::build(status);
-    respond
+    let mut response = HttpResponse::build(status)
         .insert_header((CONTENT_TYPE, "text/html; charset=utf-8"))
         .insert_header((CONTENT_SECURITY_POLICY, format!("{POLICY} {others}")))
         .insert_header((REFERRER_POLICY, "same-origin"))
         .insert_header((X_FRAME_OPTIONS, "DENY"))
-        .insert_header((CACHE_CONTROL, "no-store"));
-    compressed(respond, request_headers, text.into())
+        .insert_header((CACHE_CONTROL, "no-store"))
+        .body(text);
+    response.extensions_mut().insert(Rendered);
+    response
 }
 
-/// Responds with a body, compressed if it is large and the browser accepts gzip.
+/// Gives the forms of a page their key, and compresses it.
+pub(crate) fn finish(shared: &Shared, response: ServiceResponse) -> ServiceResponse {
+    if !response.response().extensions().contains::<Rendered>() {
+        return response;
+    }
+    let (request, response) = response.into_parts();
+    let (head, body) = response.into_parts();
+    let mut text = with_keys(&String::from_utf8_lossy(&body.try_into_bytes().unwrap_or_default()), shared);
+
+    // The script gives the response to a form the address of that form's page, so that a reload sends nothing.
+    // After a failure that may pass, sending it again is the remedy.
+    if !request.method().is_safe()
+        && !head.headers().contains_key(RETRY_AFTER)
+        && let Some(page) = referring_page(shared, &request)
+        && let Some(end) = text.rfind("</body>")
+    {
+        let mut address = String::new();
+        // Writing to a string cannot fail.
+        let _ = Html.write_escaped_str(&mut address, &format!("{}{page}", crate::base()));
+        text.insert_str(end, &format!(r#"<div hidden data-reload="{address}"></div>"#));
+    }
+
+    let mut response = compressed(head.map_into_boxed_body(), request.headers(), text.into());
+    Notice::delete(&request, &mut response);
+    ServiceResponse::new(request, response)
+}
+
+/// Sets the body of a response, compressed if it is large and the browser accepts gzip.
 pub(crate) fn compressed(
-    mut respond: HttpResponseBuilder,
+    mut response: HttpResponse,
     request_headers: &HeaderMap,
     text: Bytes,
 ) -> HttpResponse {
-    respond.insert_header((VARY, "accept-encoding"));
+    response.headers_mut().insert(VARY, HeaderValue::from_static("accept-encoding"));
     let accepted = request_headers.get_all(ACCEPT_ENCODING).filter_map(|value| value.to_str().ok());
     let accepts_gzip = accepted.flat_map(|list| list.split(',')).any(|coding| coding.trim() == "gzip");
     if text.len() < COMPRESSION_BYTES_MIN || !accepts_gzip {
-        return respond.body(text);
+        return response.set_body(BoxBody::new(text));
     }
     let mut encoder = GzEncoder::new(Vec::with_capacity(text.len() / 4), Compression::fast());
     match encoder.write_all(&text).and_then(|()| encoder.finish()) {
-        Ok(compressed) => respond.insert_header((CONTENT_ENCODING, "gzip")).body(compressed),
+        Ok(compressed) => {
+            response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            response.set_body(BoxBody::new(compressed))
+        }
         // Writing to memory cannot fail.
-        Err(_) => respond.body(text),
+        Err(_) => response.set_body(BoxBody::new(text)),
     }
 }

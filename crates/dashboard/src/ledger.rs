@@ -4,7 +4,6 @@ pub(crate) mod grid;
 
 use std::cmp::Reverse;
 
-use actix_web::http::StatusCode;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
 use actix_web::web::Form;
 use askama::Template;
@@ -21,9 +20,9 @@ use escapement_service::{Consistency, ServiceError, TaskView};
 use serde::Deserialize;
 
 use self::grid::{COLUMNS_MAX, GridRow, LedgerGrid, icon, today};
-use crate::confirm::Confirmation;
 use crate::formatting::{DisplayTime, StatusIcon, grouped, grouped_count};
 use crate::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use crate::notice::Notice;
 use crate::paging::{ROWS_MAX, excerpt, first_row, fitted};
 use crate::tasks::shortened;
 
@@ -93,7 +92,8 @@ pub(crate) fn date(parameters: &mut Parameters, name: &'static str) -> Option<Da
 fn read_query(visitor: &Visitor, parameters: &mut Parameters) -> LedgerQuery {
     let to = date(parameters, "to").unwrap_or_else(|| today(visitor));
     let from = date(parameters, "from").unwrap_or(Day((to.0 + 1 - DEFAULT_DAYS).max(0)));
-    let mut text = |name| parameters.text(name).filter(|text| !text.is_empty());
+    let mut text =
+        |name| parameters.text(name).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
     LedgerQuery { days: from..=to, task: text("task"), label: text("label") }
 }
 
@@ -119,7 +119,12 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
     let starts =
         LISTS.map(|(_, name, _)| parameters.number(name, 0..=u64::from(u32::MAX)).unwrap_or(0) as usize);
     parameters.finish()?;
-    let mut view = visitor.call.service.ledger_service().ledger(&visitor.caller, &query).await?;
+    let mut view = match visitor.call.service.ledger_service().ledger(&visitor.caller, &query).await {
+        Err(error @ ServiceError::NoTaskNamed { .. }) => {
+            return Err(Problem::from(error).at_pointer("?task").into());
+        }
+        view => view?,
+    };
     // The first read was linearizable, so local reads are fresh enough.
     visitor.caller.consistency = Consistency::Local;
 
@@ -368,14 +373,7 @@ pub(crate) async fn backfill(visitor: Visitor, form: Form<OccurrenceForm>) -> Pa
     let started = service.schedule_service().backfill(&visitor.caller, task, range).await?;
     let back = format!("/tasks/{task}");
     let Some(left_out) = started.left_out.first() else { return Ok(see_other(&back)) };
-    let page = Confirmation {
-        frame: Frame::new("Ledger", format!("The run for {} was not started again", left_out.date), &visitor),
-        consequence: format!("Nothing was started, because {}.", left_out.closure),
-        items: Vec::new(),
-        button: "",
-        action: back.clone(),
-        fields: Vec::new(),
-        back,
-    };
-    Ok(visitor.render_with_status(StatusCode::CONFLICT, &page))
+    let title = format!("The run for {} was not started again", left_out.date);
+    let notice = Notice::new(title, vec![format!("Nothing was started, because {}.", left_out.closure)]);
+    Ok(notice.show_on(&back, visitor.call.request()))
 }

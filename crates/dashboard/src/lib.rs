@@ -21,6 +21,7 @@ mod differences;
 mod execution_list;
 mod failures;
 mod formatting;
+mod forms;
 mod frame;
 mod hooks;
 mod hosts;
@@ -30,6 +31,7 @@ mod limits;
 mod live;
 mod monitor;
 mod navigation;
+mod notice;
 mod notifications;
 mod now;
 mod output;
@@ -38,6 +40,7 @@ mod prose;
 #[cfg(feature = "oidc")]
 mod provider_sign_in;
 mod queues;
+mod refusals;
 mod report;
 mod routes;
 mod run_form;
@@ -59,11 +62,13 @@ mod why;
 mod workflow_run;
 mod zone;
 
+use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use actix_web::{HttpRequest, HttpResponse, web};
 use escapement_api::middleware::entry::Shared;
 use escapement_api::pages::Pages;
 use escapement_api::problem::Problem;
+use escapement_api::router::HandlerService;
 use escapement_api::site::base;
 use futures::future::LocalBoxFuture;
 #[doc(hidden)]
@@ -83,9 +88,12 @@ const STYLE: &str = concat!(
 );
 
 /// Static assets with their content types.
-const ASSETS: [(&str, &str, &str); 5] = [
+const ASSETS: [(&str, &str, &str); 8] = [
     ("style.css", "text/css; charset=utf-8", STYLE),
     ("dashboard.js", "text/javascript; charset=utf-8", include_str!("../templates/dashboard.js")),
+    ("live.js", "text/javascript; charset=utf-8", include_str!("../scripts/live.js")),
+    ("patch.js", "text/javascript; charset=utf-8", include_str!("../scripts/patch.js")),
+    ("forms.js", "text/javascript; charset=utf-8", include_str!("../scripts/forms.js")),
     ("log.js", "text/javascript; charset=utf-8", include_str!("../scripts/log.js")),
     ("selection.js", "text/javascript; charset=utf-8", include_str!("../scripts/selection.js")),
     ("task_form.js", "text/javascript; charset=utf-8", include_str!("../scripts/task_form.js")),
@@ -93,11 +101,27 @@ const ASSETS: [(&str, &str, &str); 5] = [
 
 /// The dashboard, for the middleware.
 #[doc(hidden)]
-pub struct Dashboard;
+#[derive(Default)]
+pub struct Dashboard {
+    submissions: forms::Submissions,
+}
 
 impl Pages for Dashboard {
     fn home(&self, request: HttpRequest, shared: web::Data<Shared>) -> LocalBoxFuture<'static, HttpResponse> {
         Box::pin(session::home(request, shared))
+    }
+
+    fn submit<'a>(
+        &'a self,
+        shared: &'a Shared,
+        request: ServiceRequest,
+        handler: &'a HandlerService,
+    ) -> LocalBoxFuture<'a, Result<ServiceResponse, actix_web::Error>> {
+        Box::pin(forms::submit(&self.submissions, shared, request, handler))
+    }
+
+    fn finish(&self, shared: &Shared, response: ServiceResponse) -> ServiceResponse {
+        frame::finish(shared, refusals::explain(shared, response))
     }
 
     fn refusal(&self, problem: Problem) -> actix_web::Error {
@@ -114,5 +138,5 @@ async fn asset(request: HttpRequest, name: web::Path<String>) -> HttpResponse {
     let Some((_, kind, text)) = found else { return HttpResponse::NotFound().finish() };
     let mut response = HttpResponse::Ok();
     response.insert_header((CONTENT_TYPE, *kind)).insert_header((CACHE_CONTROL, "public, max-age=300"));
-    frame::compressed(response, request.headers(), web::Bytes::from_static(text.as_bytes()))
+    frame::compressed(response.finish(), request.headers(), web::Bytes::from_static(text.as_bytes()))
 }

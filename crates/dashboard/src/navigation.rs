@@ -52,7 +52,8 @@ const GROUPS: [(&str, &[Destination]); 5] = [
 ];
 
 /// The pages that show a user with only grants their tasks.
-const ON_TASKS: [&str; 8] = [
+const ON_TASKS: [&str; 9] = [
+    "/",
     "/approvals",
     "/tasks",
     "/monitors",

@@ -1,5 +1,7 @@
 //! The notifications page: open incidents, destinations and undelivered messages.
 
+pub(crate) mod export;
+
 use std::collections::BTreeSet;
 
 use askama::Template;
@@ -16,10 +18,10 @@ use escapement_service::notifications::{
 use escapement_service::{Caller, Consistency, NotificationView, ProblemView, ServiceError};
 
 use super::confirm::Confirmation;
-use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::incidents::describe_problem;
+use super::notice::Notice;
 use super::paging::{LIST_BYTES_MAX, Pager, excerpt, html_bytes, shrunk};
 use super::settings::Setting as _;
 use super::settings::notifications::Notifications;
@@ -30,7 +32,6 @@ const UNDELIVERED_ROWS_MAX: usize = 20;
 const INCIDENT_ROWS_MAX: usize = 10;
 /// The notifications on one page.
 const NOTIFICATIONS_MAX: usize = 8;
-const CSV_HEAD: &str = "notification,task_id,task,failures_in_a_row,since,looked_after_by";
 /// The value of the parameter `warning` with which the page shows [`DeliveryWarning::PasswordInClearText`]
 /// after a test.
 const CLEAR_TEXT_WARNING: &str = "clear-text-password";
@@ -44,7 +45,6 @@ struct NotificationsPage {
     pager: Pager,
     /// The address of the list that is paged: the notifications, or the undelivered messages of one.
     list: String,
-    failed_test: Option<String>,
     may_manage: bool,
     warning: Option<DeliveryWarning>,
     notifications: Vec<NotificationRow>,
@@ -190,19 +190,13 @@ impl RowBuilder<'_> {
             (None, Kind::Queue) => Some("/queues".to_owned()),
             (None, _) => None,
         };
-        let state = match (&incident.acknowledged, incident.reported_at, incident.escalated) {
-            (Some((_, by)), ..) => format!("Acknowledged by {by}"),
-            (None, None, _) => "Not reported".into(),
-            (None, Some(_), 0) => "Open".into(),
-            (None, Some(_), step) => format!("Escalated to step {step}"),
-        };
         IncidentRow {
             subject: incident.subject.clone(),
             url,
             problem: describe_problem(incident.kind, incident.count),
             reason: excerpt(self.visitor.zone.localize(&incident.reason)),
             since: self.time(incident.since),
-            state,
+            state: describe_state(incident),
             acknowledge: (may_acknowledge && incident.acknowledged.is_none())
                 .then(|| format!("/notifications/{notification}/incidents/{}/acknowledge", incident.number)),
         }
@@ -241,6 +235,15 @@ impl RowBuilder<'_> {
             at: self.time(view.at),
             error: excerpt(view.error.to_string()),
         }
+    }
+}
+
+fn describe_state(incident: &IncidentView) -> String {
+    match (&incident.acknowledged, incident.reported_at, incident.escalated) {
+        (Some((_, by)), ..) => format!("Acknowledged by {by}"),
+        (None, None, _) => "Not reported".into(),
+        (None, Some(_), 0) => "Open".into(),
+        (None, Some(_), step) => format!("Escalated to step {step}"),
     }
 }
 
@@ -291,7 +294,6 @@ async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
         notice: notice.or_else(|| Notifications::KIND.notice(visitor)),
         pager,
         list: "/notifications".into(),
-        failed_test: None,
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         warning: warns.then_some(DeliveryWarning::PasswordInClearText),
         notifications,
@@ -326,27 +328,6 @@ async fn operable(visitor: &Visitor, caller: &Caller, found: &[NotificationView]
         }
     }
     operable
-}
-
-/// Exports the failing tasks, by notification.
-pub(crate) async fn csv(visitor: Visitor) -> Page {
-    let found = visitor.call.service.notification_service().notifications(&visitor.caller).await?;
-    let rows: Rows = found
-        .iter()
-        .flat_map(|view| {
-            view.problems.iter().map(|problem| {
-                vec![
-                    view.name.to_string(),
-                    problem.task.to_string(),
-                    cell(problem.name.as_ref()),
-                    problem.problem.failures.to_string(),
-                    problem.problem.since.to_string(),
-                    cell(problem.acknowledged.as_ref().map(|(_, by)| by)),
-                ]
-            })
-        })
-        .collect();
-    Ok(table("failing", CSV_HEAD, &rows))
 }
 
 /// Describes the events that trigger a notification.
@@ -397,10 +378,9 @@ pub(crate) async fn test(visitor: Visitor) -> Page {
         Ok(Some(DeliveryWarning::PasswordInClearText)) => {
             Ok(see_other(&format!("/notifications?warning={CLEAR_TEXT_WARNING}")))
         }
-        Err(error @ ServiceError::NotTaken { .. }) if visitor.caller.may(Permission::Read).is_ok() => {
-            let failed_test = Some(format!("The test of `{name}` failed: {error}"));
-            let page = NotificationsPage { failed_test, ..page(&visitor).await? };
-            Ok(visitor.render_with_status(Problem::from(error).status, &page))
+        Err(error @ ServiceError::NotTaken { .. }) => {
+            let notice = Notice::new(format!("The test of `{name}` failed"), vec![error.to_string()]);
+            Ok(notice.show_on("/notifications", visitor.call.request()))
         }
         Err(error) => Err(error.into()),
     }
@@ -435,11 +415,22 @@ async fn resend(visitor: &Visitor, message: Option<u64>) -> Page {
     Ok(see_other("/notifications"))
 }
 
+/// The number of a notification's undelivered messages and the time of the latest, if the visitor can read any.
+async fn undelivered_summary(visitor: &Visitor) -> Option<(usize, Timestamp)> {
+    let service = visitor.call.service.notification_service();
+    let messages = service.undelivered(&visitor.caller, visitor.call.segment("name")).await.ok()?;
+    Some((messages.len(), messages.iter().map(|message| message.at).max()?))
+}
+
 pub(crate) async fn confirm_discard(visitor: Visitor) -> Page {
     let name = visitor.call.segment("name");
     let (messages, path) = match visitor.call.segment("number") {
-        "" => ("all undelivered messages", "discard".to_owned()),
-        _ => ("this undelivered message", format!("{}/discard", visitor.call.undelivered_message()?)),
+        "" if let Some((count, latest)) = undelivered_summary(&visitor).await => (
+            counted(count, "undelivered message", "undelivered messages"),
+            format!("discard?latest={latest}"),
+        ),
+        "" => ("all undelivered messages".into(), "discard".into()),
+        _ => ("this undelivered message".into(), format!("{}/discard", visitor.call.undelivered_message()?)),
     };
     Ok(visitor.show(&Confirmation {
         frame: Frame::new("Notifications", format!("Discard {messages} of {name}?"), &visitor),
@@ -453,6 +444,14 @@ pub(crate) async fn confirm_discard(visitor: Visitor) -> Page {
 }
 
 pub(crate) async fn discard_all(visitor: Visitor) -> Page {
+    // The user has not seen a message that was abandoned after the question, so ask again.
+    let confirmed = visitor.call.parameters()?.instant("latest");
+    if let Some(confirmed) = confirmed
+        && undelivered_summary(&visitor).await.is_some_and(|(_, latest)| latest > confirmed)
+    {
+        let name = encoded(visitor.call.segment("name"));
+        return Ok(see_other(&format!("/notifications/{name}/undelivered/discard")));
+    }
     discard(&visitor, None).await
 }
 
@@ -507,6 +506,7 @@ mod tests {
             zone: "UTC",
             others: String::new(),
             proxy: String::new(),
+            notice: None,
             navigation: Navigation::new("Notifications", &caller("ada", "acme", &[Role::Admin])),
         };
         let page = NotificationsPage {
@@ -515,7 +515,6 @@ mod tests {
             notice: None,
             pager: Pager { parameter: "page", page: 1, pages: 1 },
             list: String::new(),
-            failed_test: None,
             may_manage: true,
             warning: None,
             notifications: (0..NOTIFICATIONS_MAX).map(row).collect(),

@@ -1,29 +1,29 @@
-//! The home page: failures that need attention, running executions and upcoming fires.
+//! The home page: the list of problems, running executions and upcoming fires.
 
+mod problems;
+
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use askama::Template;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Entry, Standing, Verdict};
+use escapement_domain::ledger::Entry;
 use escapement_domain::replica::placement::BreakerState;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_service::executions::causes::error_of;
-use escapement_service::ledger::Health;
+use escapement_security::Permission;
+use escapement_service::problems::Problems;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
-use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder, TaskSurvey};
-use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState, TaskView};
+use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState};
 
-use super::alerts::{ActiveAlert, raised};
+use self::problems::ProblemRow;
 use super::execution_list::{WAITING_STATUSES, task_name};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor};
 use super::ledger::grid::{LedgerGrid, icon};
 use super::ledger::reason;
-use super::output::Line;
-use super::paging::excerpt;
-use super::runs::log::last_lines;
+use super::paging::{excerpt, first_row, shrunk};
 use super::strip::{ChartRange, RANGES, Strip};
 use super::tasks::{WAITING, grouped};
 
@@ -31,10 +31,10 @@ use super::tasks::{WAITING, grouped};
 const DURATION_SAMPLES: usize = 20;
 /// Rows per section.
 const ROWS: usize = 6;
+/// Problems on a page, unless they are unusually large.
+const PROBLEMS_MAX: usize = 10;
 /// Running executions that are checked for workflows whose steps all wait.
 const RUNNING_INSPECTED_MAX: usize = 500;
-/// The last lines of each failure.
-const LINES: usize = 3;
 /// Number of upcoming fires searched for each task's next one.
 const FIRES: usize = 200;
 /// The days of the ledger that are shown.
@@ -47,24 +47,34 @@ struct Now {
     headline: String,
     ranges: [ChartRange; 3],
     may_create: bool,
-    strip: Strip,
+    /// The chart. It sums up the whole tenant, as `facts`, `open` and `next` do, so a user with only grants gets none of them.
+    strip: Option<Strip>,
     is_new: bool,
     facts: Vec<(&'static str, String, &'static str)>,
-    alerts: Vec<ActiveAlert>,
-    alert_count: usize,
-    /// The names of the notifications that have a failing destination; empty if there is none.
-    failing_notifications: String,
     /// How many approvals wait, as a sentence; empty if there is none.
     approvals: String,
-    failures: Vec<FailedExecution>,
-    failing_count: String,
+    problems: Vec<ProblemRow>,
+    /// The number of problems before this page, and on all pages.
+    skipped_problems: usize,
+    problem_count: usize,
+    is_healthy: bool,
     /// Whether the ledger is catching up.
     is_unknown: bool,
-    late: Vec<LateTask>,
-    late_count: String,
+    last_day: [RecentSection; 2],
     ledger: Option<LedgerGrid>,
-    open: [OpenSection; 2],
+    open: Vec<OpenSection>,
     next: Vec<(String, String, DisplayTime)>,
+}
+
+impl Now {
+    /// The position of the first problem after this page, if there is one.
+    fn next_problem(&self) -> Option<usize> {
+        Some(self.skipped_problems + self.problems.len()).filter(|next| *next < self.problem_count)
+    }
+
+    fn shrink(&mut self) -> bool {
+        self.problems.len() > 1 && self.problems.pop().is_some()
+    }
 }
 
 /// The running or the waiting executions.
@@ -76,26 +86,17 @@ struct OpenSection {
     rows: Vec<OpenExecutionRow>,
 }
 
-struct FailedExecution {
-    /// The execution's page, or the task's if the execution was retried or pruned.
-    path: String,
-    has_execution: bool,
-    /// Whether its latest verdict is a problem.
-    is_in_ledger: bool,
-    task: String,
-    name: String,
-    icon: StatusIcon,
-    at: DisplayTime,
-    reason: String,
-    /// Further ways in which its steps or hosts failed.
-    causes: Vec<String>,
-    lines: Vec<Line>,
-    may_retry: bool,
+/// The tasks that failed or were late within the last day, but need nobody any more.
+struct RecentSection {
+    title: &'static str,
+    count: String,
+    rows: Vec<RecentTask>,
 }
 
-struct LateTask {
+struct RecentTask {
     id: TaskId,
     name: String,
+    icon: StatusIcon,
     at: DisplayTime,
     reason: String,
 }
@@ -116,97 +117,110 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
     let service = visitor.call.service.clone();
     let now = service.now();
     // Other parameters are ignored, because sign-in links lead here.
-    let chosen = visitor.call.parameters()?.choice("range", &RANGES.map(|range| (range.key, range)));
-    let strip = Strip::read(&visitor, chosen, now).await?;
+    let mut parameters = visitor.call.parameters()?;
+    let chosen = parameters.choice("range", &RANGES.map(|range| (range.key, range)));
+    let start = first_row(&mut parameters);
+
+    let list = match service.problem_service().problems(&visitor.caller).await {
+        Err(ServiceError::History(_)) => None,
+        list => Some(list?),
+    };
     // The first read was linearizable, so local reads are fresh enough.
     visitor.caller.consistency = Consistency::Local;
-    let caller = &visitor.caller;
-    let survey = service
-        .task_service()
-        .survey(caller, &TaskFilter::default(), TaskOrder::LastRun, SURVEYED_TASKS_MAX)
-        .await?;
-    let failing: Vec<_> = survey.tasks.iter().filter(|task| task.condition.is_failing).collect();
-    let health = match service.ledger_service().health(caller).await {
-        Err(ServiceError::History(_)) => None,
-        health => Some(health?),
-    };
-    let is_unknown = health.is_none();
-    let health = health.unwrap_or_default();
-    let mut failures = Vec::new();
-    for task in failing.iter().take(ROWS) {
-        let problem = health.tasks.get(&task.id).and_then(Standing::problem);
-        match service.task_service().task(caller, task.id).await {
-            Err(ServiceError::NoSuchTask) => {}
-            task => failures.push(failure(&visitor, task?, problem, now).await?),
-        }
+    let is_unknown = list.is_none();
+    let list = list.unwrap_or_default();
+    // The list may shrink while a later page is open.
+    let skipped_problems = if start < list.items.len() { start } else { 0 };
+    let mut problems = Vec::new();
+    for problem in list.items.iter().skip(skipped_problems).take(PROBLEMS_MAX) {
+        problems.push(ProblemRow::of(&visitor, problem).await?);
     }
-    let upcoming = service.schedule_service().upcoming(caller, FIRES).await?;
-    let mut seen = BTreeSet::new();
-    let next = upcoming.into_iter().filter(|fire| seen.insert(fire.task)).take(ROWS);
-    let next: Vec<_> =
-        next.map(|fire| (fire.task.to_string(), fire.name, visitor.zone.relative(now, fire.at))).collect();
-    let quiet_period = strip.columns.is_empty().then_some(strip.range.period);
-    let is_new = quiet_period.is_some() && survey.tasks.is_empty();
-    let alerts = raised(&visitor).await?;
-    let failing_notifications =
-        service.notification_service().failing_notifications(caller).await?.join(", ");
-    let page = Now {
+
+    let mut page = Now {
         frame: Frame::new("Overview", "Overview", &visitor),
-        headline: match is_new {
-            _ if service.shard_service().is_paused(&caller.principal.tenant) => {
-                "This tenant is paused after an import".into()
-            }
-            true => "Nothing is scheduled yet".into(),
-            false if is_unknown && failing.is_empty() => "The health of the tasks is not known yet".into(),
-            false => headline(failing.len(), survey.omits_failing, alerts.len(), quiet_period),
-        },
+        headline: String::new(),
         ranges: RANGES,
         may_create: visitor.may_create(),
-        strip,
-        is_new,
-        facts: facts(&visitor).await?,
-        alert_count: alerts.len(),
-        alerts: alerts.into_iter().take(ROWS).collect(),
-        failing_notifications: excerpt(failing_notifications),
+        strip: None,
+        is_new: false,
+        facts: Vec::new(),
         approvals: super::approvals::summary(&visitor).await?,
-        failures,
-        failing_count: grouped(failing.len()) + if survey.omits_failing { "+" } else { "" },
+        problems,
+        skipped_problems,
+        problem_count: list.items.len(),
+        is_healthy: !is_unknown && list.is_healthy(),
         is_unknown,
-        late: late_tasks(&visitor, &health),
-        late_count: grouped(health.tasks.values().filter(|standing| standing.late.is_some()).count()),
-        ledger: LedgerGrid::of_tasks(&visitor, &notable_tasks(&survey, &health), LEDGER_DAYS).await?,
-        open: open_sections(&visitor, now).await?,
-        next,
+        last_day: [
+            recent_section(&visitor, "Recovered in the last day", &list.recently_failed),
+            recent_section(&visitor, "Late in the last day", &list.recently_late),
+        ],
+        ledger: LedgerGrid::of_tasks(&visitor, &notable_tasks(&visitor, &list).await?, LEDGER_DAYS).await?,
+        open: Vec::new(),
+        next: Vec::new(),
     };
-    Ok(visitor.show(&page))
+    if visitor.caller.may(Permission::Read).is_ok() {
+        page.strip = Some(Strip::read(&visitor, chosen, now).await?);
+        page.facts = facts(&visitor).await?;
+        page.open = open_sections(&visitor, now).await?.into();
+        page.next = next_fires(&visitor, now).await?;
+    }
+
+    let quiet_period = page.strip.as_ref().filter(|it| it.columns.is_empty()).map(|it| it.range.period);
+    if quiet_period.is_some() && list.items.is_empty() {
+        let first = service.task_service().tasks(&visitor.caller, &TaskFilter::default(), None, 1).await?;
+        page.is_new = first.items.is_empty();
+    }
+    page.headline = if service.shard_service().is_paused(visitor.caller.tenant()) {
+        "This tenant is paused after an import".into()
+    } else if page.is_new {
+        "Nothing is scheduled yet".into()
+    } else {
+        headline(list.items.len(), list.is_partial || is_unknown, quiet_period)
+    };
+    Ok(visitor.show(&shrunk(page, Now::shrink)))
 }
 
-/// The tasks that were late within the last day, the latest first.
-fn late_tasks(visitor: &Visitor, health: &Health) -> Vec<LateTask> {
-    let mut late: Vec<_> =
-        health.tasks.iter().filter_map(|(id, it)| Some((*id, it.late.as_ref()?))).collect();
-    late.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.at));
-    let row = |(id, entry): (TaskId, &Entry)| LateTask {
-        id,
-        name: task_name(visitor, id),
+/// The next fire of each of the first tasks.
+async fn next_fires(
+    visitor: &Visitor,
+    now: Timestamp,
+) -> Result<Vec<(String, String, DisplayTime)>, PageError> {
+    let upcoming = visitor.call.service.schedule_service().upcoming(&visitor.caller, FIRES).await?;
+    let mut seen = BTreeSet::new();
+    let next = upcoming.into_iter().filter(|fire| seen.insert(fire.task)).take(ROWS);
+    Ok(next.map(|fire| (fire.task.to_string(), fire.name, visitor.zone.relative(now, fire.at))).collect())
+}
+
+/// Lists the latest occurrences first.
+fn recent_section(visitor: &Visitor, title: &'static str, entries: &[(TaskId, Entry)]) -> RecentSection {
+    let mut latest = Vec::from_iter(entries);
+    latest.sort_by_key(|(_, entry)| Reverse(entry.at));
+    let row = |(id, entry): &(TaskId, Entry)| RecentTask {
+        id: *id,
+        name: task_name(visitor, *id),
+        icon: icon(entry.verdict()),
         at: visitor.zone.day(entry.at),
-        reason: match entry.verdict() {
-            Verdict::Pending => format!("Pending: {}.", Standing::OVERDUE),
-            _ => reason(visitor, entry),
-        },
+        reason: reason(visitor, entry),
     };
-    late.into_iter().take(ROWS).map(row).collect()
+    RecentSection {
+        title,
+        count: grouped(entries.len()),
+        rows: latest.into_iter().take(ROWS).map(row).collect(),
+    }
 }
 
-/// The tasks whose days are shown: unhealthy ones, then late ones, then paused ones.
-fn notable_tasks(survey: &TaskSurvey, health: &Health) -> Vec<TaskId> {
-    let mut notable: Vec<_> = survey
-        .tasks
-        .iter()
-        .filter(|it| health.tasks.contains_key(&it.id) || it.state == TaskState::Paused)
-        .collect();
-    notable.sort_by_key(|it| (!it.condition.is_failing, !health.tasks.contains_key(&it.id)));
-    notable.into_iter().take(ROWS).map(|task| task.id).collect()
+/// The tasks whose days are shown: those with a problem, then those that failed or were late, then paused ones.
+async fn notable_tasks(visitor: &Visitor, list: &Problems) -> Result<Vec<TaskId>, PageError> {
+    let filter = TaskFilter { state: Some(TaskState::Paused), ..TaskFilter::default() };
+    let paused = visitor.call.service.task_service().tasks(&visitor.caller, &filter, None, ROWS).await?.items;
+
+    // Only tasks with occurrences have days, so those with an open one come first.
+    let (dated, others): (Vec<_>, Vec<_>) = list.items.iter().partition(|it| !it.occurrences.is_empty());
+    let troubled = dated.into_iter().chain(others).flat_map(|problem| &problem.tasks).copied();
+    let recent = list.recently_failed.iter().chain(&list.recently_late).map(|(task, _)| *task);
+    let all = troubled.chain(recent).chain(paused.iter().map(|task| task.id));
+    let mut seen = BTreeSet::new();
+    Ok(all.filter(|task| seen.insert(*task)).take(ROWS).collect())
 }
 
 async fn open_sections(visitor: &Visitor, now: Timestamp) -> Result<[OpenSection; 2], PageError> {
@@ -253,66 +267,6 @@ async fn median_duration(visitor: &Visitor, task: TaskId) -> Result<Option<Span>
     Ok(taken.get(taken.len() / 2).copied())
 }
 
-async fn failure(
-    visitor: &Visitor,
-    task: TaskView,
-    problem: Option<&Entry>,
-    now: Timestamp,
-) -> Result<FailedExecution, PageError> {
-    let service = &visitor.call.service;
-    let query = ExecutionQuery { task: Some(task.id), ..ExecutionQuery::newest(1) };
-    let latest =
-        service.execution_service().executions_by_status(&visitor.caller, &query, &Status::FAILURES).await?;
-    let may_operate = visitor.may_operate(&task);
-    let name = task.definition.name;
-    // An older failure does not explain an occurrence that is missing or was cancelled.
-    let explains = |row: &&Row| problem.is_none_or(|entry| entry.execution(task.id) == Some(row.id));
-    let Some(row) = latest.items.first().filter(explains) else {
-        let last_run = task.last_execution.map_or(task.updated_at, |last| last.finished_at);
-        return Ok(FailedExecution {
-            path: format!("/tasks/{}", task.id),
-            has_execution: false,
-            is_in_ledger: problem.is_some(),
-            task: task.id.to_string(),
-            name,
-            icon: icon(problem.map_or(Verdict::Failed, Entry::verdict)),
-            at: visitor.zone.relative(now, problem.map_or(last_run, |entry| entry.at)),
-            reason: match problem {
-                Some(entry) => reason(visitor, entry),
-                None => "It has not succeeded since its last failure.".into(),
-            },
-            causes: Vec::new(),
-            lines: Vec::new(),
-            may_retry: false,
-        });
-    };
-    let causes = match row.workflow {
-        None if row.attempt <= 1 => Vec::new(),
-        _ => service.execution_service().failure_causes(&visitor.caller, row.id).await?,
-    };
-    let first = causes.first().map_or(row, |cause| &cause.rows[0]);
-    let lines = last_lines(visitor, first, LINES).await?;
-    // The run's error names the first failure.
-    let is_news = causes.len() > 1 || causes.iter().any(|cause| cause.rows.len() > 1);
-    let headings = causes.iter().filter(|_| is_news).map(|cause| cause.heading());
-    let first_causes = causes.iter().filter_map(|cause| cause.first_cause.clone());
-    Ok(FailedExecution {
-        path: format!("/executions/{}", row.id),
-        has_execution: true,
-        is_in_ledger: problem.is_some(),
-        task: task.id.to_string(),
-        name,
-        icon: StatusIcon::of(row.status),
-        at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
-        reason: excerpt(visitor.zone.localize(&error_of(row))),
-        causes: headings.chain(first_causes).take(LINES).map(excerpt).collect(),
-        lines: lines.iter().map(|line| Line::of(line, visitor.zone)).collect(),
-        may_retry: may_operate
-            && row.calling_run().is_none()
-            && !service.monitor_service().is_monitor(&visitor.caller, row.task),
-    })
-}
-
 async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<OpenExecutionRow, PageError> {
     let service = &visitor.call.service;
     if let Some(reason) = service.task_service().wait_reason(row.id) {
@@ -346,18 +300,15 @@ async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<
     })
 }
 
-fn headline(failing: usize, is_partial: bool, alerts: usize, quiet_period: Option<&str>) -> String {
-    let raised = counted(alerts, "alert is raised", "alerts are raised");
-    let tasks = format!("{}{}", if is_partial { "At least " } else { "" }, grouped(failing));
-    match (failing, alerts) {
-        (0, 0) if let Some(period) = quiet_period => format!("Nothing has run in {period}"),
-        (0, 0) if is_partial => "No failures among the tasks checked".into(),
-        (0, 0) => "All tasks are healthy".into(),
-        (0, _) => raised,
-        (1, 0) => "One task needs attention".into(),
-        (_, 0) => format!("{tasks} tasks need attention"),
-        (1, _) => format!("One task needs attention, and {raised}"),
-        _ => format!("{tasks} tasks need attention, and {raised}"),
+fn headline(problems: usize, may_be_more: bool, quiet_period: Option<&str>) -> String {
+    match (problems, may_be_more) {
+        (0, true) => "The health of the tasks is not known yet".into(),
+        (0, false) if let Some(period) = quiet_period => format!("Nothing has run in {period}"),
+        (0, false) => "All tasks are healthy".into(),
+        (1, false) => "One problem needs attention".into(),
+        (1, true) => "At least one problem needs attention".into(),
+        (_, false) => format!("{} problems need attention", grouped(problems)),
+        (_, true) => format!("At least {} problems need attention", grouped(problems)),
     }
 }
 
@@ -408,8 +359,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_headline_says_when_it_has_not_counted_every_failing_task() {
-        assert_eq!(headline(100, false, 0, None), "100 tasks need attention");
-        assert_eq!(headline(10_000, true, 0, None), "At least 10,000 tasks need attention");
+    fn the_headline_says_when_it_has_not_counted_every_problem() {
+        assert_eq!(headline(100, false, None), "100 problems need attention");
+        assert_eq!(headline(10_000, true, None), "At least 10,000 problems need attention");
+        assert!(!headline(0, true, None).contains("healthy"));
     }
 }

@@ -3,6 +3,7 @@
 use askama::Template;
 use escapement_api::request::Parameters;
 
+use super::forms::KEY_FIELD_BYTES;
 use super::frame::Visitor;
 
 /// Rows on a page, unless they are unusually large.
@@ -40,7 +41,8 @@ pub(crate) fn shrunk<P: Template>(mut page: P, shrink: impl Fn(&mut P) -> bool) 
 }
 
 fn fits(page: &impl Template) -> bool {
-    page.render().map_or(0, |text| text.len()) <= PAGE_BYTES_MAX
+    let bytes = |text: String| text.len() + text.matches("<form").count() * KEY_FIELD_BYTES;
+    page.render().map_or(0, bytes) <= PAGE_BYTES_MAX
 }
 
 fn escaped_bytes(character: char) -> usize {

@@ -155,17 +155,14 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let absent =
         verdicts.tasks.iter().filter(|(task, (_, counts))| counts.problems() > 0 && !tasks.contains(*task));
     // If tasks are left out, an absent one may have run.
-    lines.extend(absent.take(if found.now.left_out == Some(0) { ROWS } else { 0 }).map(
-        |(task, (name, counts))| {
-            Line::of(
-                format!("/tasks/{task}"),
-                name.to_string(),
-                &ExecutionAggregates::default(),
-                None,
-                counts,
-            )
-        },
-    ));
+    let absent_max = if found.now.left_out == Some(0) { ROWS } else { 0 };
+    let left_out = match found.now.left_out {
+        Some(0) => Some(absent.clone().count().saturating_sub(absent_max)),
+        other => other,
+    };
+    lines.extend(absent.take(absent_max).map(|(task, (name, counts))| {
+        Line::of(format!("/tasks/{task}"), name.to_string(), &ExecutionAggregates::default(), None, counts)
+    }));
     lines.extend(found.now.tasks.iter().map(|(task, name, metrics)| {
         let name = name.clone().unwrap_or_else(|| task.to_string());
         let before = before_by_task.get(task).and_then(ExecutionAggregates::success_rate);
@@ -184,7 +181,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         label: found.label,
         width: format!("{:.2}%", 80.0 / found.now.steps.len().max(1) as f64),
         columns: columns(&found.now.steps, step, visitor.zone),
-        left_out: match found.now.left_out {
+        left_out: match left_out {
             Some(0) => String::new(),
             Some(1) => "One more task is in the CSV.".into(),
             Some(more) => format!("{more} more tasks are in the CSV."),

@@ -32,6 +32,7 @@ const INPUT_PREFIX: &str = "parameter.";
 const HOSTS_INPUT: &str = "parameter..on";
 const PREVIEW_BUTTON: &str = "parameter..preview";
 const HOSTS_SHOWN_MAX: usize = 100;
+const LOST_VALUE: &str = "enter it again: secret values and files are never sent back to the browser";
 /// A form with all its files.
 pub(crate) const FORM_BYTES_MAX: usize = FILE_BYTES_MAX + BODY_BYTES_MAX;
 
@@ -87,7 +88,18 @@ struct ParameterInput {
 
 /// A value as the user would type it.
 fn typed_text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value.as_str().map_or_else(|| value.to_string(), unix_lines)
+}
+
+/// Browsers send every line break as CRLF, whatever the page had.
+pub(crate) fn unix_lines(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+/// Whether a parameter needs a `textarea`. An `input` turns pasted line breaks into spaces, so only a value that cannot
+/// have any gets one.
+pub(crate) fn may_have_lines(schema: &Value) -> bool {
+    !matches!(schema["type"].as_str(), Some("integer" | "number" | "boolean"))
 }
 
 fn schema_of(parameter: &Parameter) -> Value {
@@ -116,7 +128,15 @@ impl ParameterInput {
     fn new(name: &str, parameter: &Parameter, entered: &Entries, errors: &mut Vec<ValidationError>) -> Self {
         let schema = schema_of(parameter);
         let id = format!("{INPUT_PREFIX}{name}");
-        let entered = entered.iter().find(|(input, _)| *input == id).map(|(_, text)| text.clone());
+        let private_type = match ParameterKind::of(parameter) {
+            ParameterKind::Secret => Some("password"),
+            ParameterKind::File => Some("file"),
+            ParameterKind::Plain => None,
+        };
+        let is_submitted = !entered.is_empty();
+        let entered = entered.iter().find(|(input, _)| *input == id).map(|(_, text)| unix_lines(text));
+        // A chosen file has no entry, and an input without a file has an empty one.
+        let is_lost = private_type.is_some() && is_submitted && entered.as_deref() != Some("");
         let value = entered.or_else(|| initial_text(parameter)).unwrap_or_default();
         let choices = match schema["enum"].as_array() {
             Some(allowed) => allowed.iter().map(typed_text).collect(),
@@ -141,15 +161,12 @@ impl ParameterInput {
         };
         let error = errors.iter().position(is_own).map(|at| errors.remove(at));
         let error = error.map(|error| format!("{} {}", &error.pointer[pointer.len()..], error.detail));
+        let error = error.or_else(|| is_lost.then(|| LOST_VALUE.to_owned()));
         Self {
             id,
             name: name.to_owned(),
-            is_multiline: is_json || value.contains('\n'),
-            private_type: match ParameterKind::of(parameter) {
-                ParameterKind::Secret => Some("password"),
-                ParameterKind::File => Some("file"),
-                ParameterKind::Plain => None,
-            },
+            is_multiline: may_have_lines(&schema),
+            private_type,
             value,
             choices,
             hint: hints.into_iter().flatten().collect::<Vec<_>>().join(" · "),
@@ -347,8 +364,7 @@ fn request_body(task: &TaskView, entered: &Entries, uploads: Vec<(String, Json)>
         let parameter = task.definition.parameters.get(name);
         let schema = parameter.map(schema_of).unwrap_or_default();
         let initial = parameter.and_then(initial_text);
-        // Browsers send every line break as CRLF.
-        let text = text.replace("\r\n", "\n");
+        let text = unix_lines(text);
         let is_cleared = initial.is_some() && schema["default"].is_string();
         let is_given = initial.as_ref() != Some(&text) && (!text.is_empty() || is_cleared);
         is_given.then(|| (name.to_owned(), Json::Plain(typed_value(&schema, &text))))

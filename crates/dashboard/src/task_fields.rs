@@ -130,10 +130,14 @@ impl Draft {
             }
         }
         self.typed = posted.clone();
-        self.understood = self.read_phrase(&mut posted);
+        let phrase = self.read_phrase(&mut posted).transpose();
         let retry = json!({ "max_attempts": 1 });
         let scope = Scope { base: &self.base, prefix: "", typed: &posted, context: &self.context };
         self.errors = scope.apply(&TASK, &mut self.document, &retry);
+        match phrase {
+            Ok(understood) => self.understood = understood,
+            Err(error) => self.errors.push(error),
+        }
         // The error of the cron parser would not help with a phrase.
         let expression = self.document["trigger"]["expression"].as_str().unwrap_or_default();
         if expression.chars().take_while(|letter| letter.is_alphabetic()).any(char::is_lowercase)
@@ -170,8 +174,9 @@ impl Draft {
         Self { yaml: Some(text), ..self }
     }
 
-    /// Replaces a schedule in words with the controls that it stands for, and describes the result.
-    fn read_phrase(&self, posted: &mut Fields) -> Option<String> {
+    /// Replaces a schedule in words with the controls that it stands for, and describes the result. A phrase is
+    /// refused if its kind of trigger lacks a setting that the form shows.
+    fn read_phrase(&self, posted: &mut Fields) -> Option<Result<String, ValidationError>> {
         let scope = self.scope();
         let section = TASK.iter().find(|section| section.selector == "trigger")?;
         let chosen = scope.kind(section);
@@ -187,10 +192,25 @@ impl Draft {
             "interval" => format!("an interval of `{value}`"),
             _ => format!("once, at {value}"),
         };
+
+        // The phrase replaces the expression and its syntax, and has been read in the zone.
+        let is_replaced = |path: &str| [field.path, "trigger.syntax", "trigger.timezone"].contains(&path);
+        let mut lacking = section
+            .fields()
+            .filter(|it| it.applies_to(chosen) && !it.applies_to(kind) && !is_replaced(it.path));
+        if let Some(dropped) = lacking.find(|it| scope.is_set(section, it)) {
+            posted.remove(&field.name(""));
+            let detail = format!(
+                "`{text}` means {meaning}, which cannot have the setting “{}”. Clear that setting, or write another schedule",
+                dropped.label
+            );
+            return Some(Err(ValidationError { pointer: field.pointer(), detail }));
+        }
+
         posted.insert("trigger".into(), kind.into());
         posted.insert("trigger.syntax".into(), "crontab".into());
         posted.insert((*name).into(), value);
-        Some(format!("Understood `{text}` as {meaning}."))
+        Some(Ok(format!("Understood `{text}` as {meaning}.")))
     }
 
     /// Switches the view or the open step, unless that would lose input that could not be applied.
@@ -270,6 +290,16 @@ impl Scope<'_> {
     fn edit(&self, section: &Section, field: &Field) -> Option<String> {
         let typed = field.control.normalize(self.typed.get(&field.name(self.prefix))?);
         (typed != self.initial_text(section, field)).then_some(typed)
+    }
+
+    /// The text that a control shows.
+    fn text(&self, section: &Section, field: &Field) -> String {
+        self.edit(section, field).unwrap_or_else(|| self.initial_text(section, field))
+    }
+
+    /// Whether a control shows something other than the field's default.
+    fn is_set(&self, section: &Section, field: &Field) -> bool {
+        self.text(section, field) != field.control.show(&Value::Null, self.context)
     }
 
     /// Applies the edits to a copy of the base. `retry` is the policy that holds while it has none of its own.

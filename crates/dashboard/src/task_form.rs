@@ -2,6 +2,8 @@
 
 mod original_text;
 
+use std::collections::BTreeSet;
+
 use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
@@ -21,7 +23,7 @@ use escapement_service::{ServiceError, TaskFilter, TaskView};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::confirm::Confirmation;
+use super::confirm::{Confirmation, dependent_names};
 use super::differences::{Difference, differences};
 use super::formatting::DisplayTime;
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
@@ -127,6 +129,18 @@ fn minimal(task: &Value) -> Value {
     document
 }
 
+/// Removes the values that a trigger, or each in a list, gives to parameters. They do not affect its times.
+fn remove_values(trigger: &mut Value) {
+    match trigger {
+        Value::Array(triggers) => triggers.iter_mut().for_each(remove_values),
+        Value::Object(fields) => {
+            fields.remove("parameters");
+            fields.get_mut("schedules").into_iter().for_each(remove_values);
+        }
+        _ => {}
+    }
+}
+
 /// Identifies the document whose changes the user has seen.
 fn digest(draft: &Draft) -> String {
     URL_SAFE_NO_PAD.encode(Sha256::digest(draft.document.to_string()))
@@ -215,6 +229,7 @@ impl<'a> Editor<'a> {
         for name in SCHEDULE {
             schedule[name] = draft.document[name].clone();
         }
+        remove_values(&mut schedule["trigger"]);
         let checked = self.validate(&schedule.to_string()).await?;
         let Visitor { call, caller, zone, .. } = self.visitor;
         let preview = call
@@ -422,12 +437,19 @@ pub(crate) async fn save(visitor: Visitor, form: Form<Fields>) -> Page {
 
 pub(crate) async fn confirm_deletion(visitor: Visitor) -> Page {
     let task = changeable(&visitor).await?;
+    let name = &task.definition.name;
+    let items = dependent_names(&visitor, task.id, &BTreeSet::new());
+    let (title, consequence, button) = if items.is_empty() {
+        let loss = "The task never runs again, and its open executions are cancelled. This cannot be undone.";
+        (format!("Delete {name}?"), loss, "Delete task")
+    } else {
+        (format!("{name} cannot be deleted"), "These tasks depend on it. Change or delete them first.", "")
+    };
     Ok(visitor.show(&Confirmation {
-        frame: Frame::new("Tasks", format!("Delete {}?", task.definition.name), &visitor),
-        consequence:
-            "The task never runs again, and its open executions are cancelled. This cannot be undone.".into(),
-        items: Vec::new(),
-        button: "Delete task",
+        frame: Frame::new("Tasks", title, &visitor),
+        consequence: consequence.into(),
+        items,
+        button,
         action: format!("/tasks/{}/delete", task.id),
         fields: vec![("version", task.version.to_string())],
         back: format!("/tasks/{}", task.id),

@@ -6,7 +6,7 @@ use escapement_api::handlers::find_version;
 use escapement_domain::identifier::TaskId;
 use escapement_service::{Caller, Consistency, DefinitionVersion};
 
-use super::differences::{Difference, differences};
+use super::differences::{Difference, version_differences};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor};
 use super::paging::{LIST_BYTES_MAX, count_within, cut_text, excerpt, html_bytes, shrunk};
@@ -99,7 +99,7 @@ pub(crate) async fn latest_versions(visitor: &Visitor, id: TaskId) -> Vec<Versio
         at: visitor.zone.day(one.at),
         by: one.by.to_string(),
         changes: found.get(place + 1).map(|before| {
-            let changes = differences(visitor, &before.definition, &one.definition).into_iter();
+            let changes = version_differences(visitor, before, one).into_iter();
             excerpt(changes.map(|change| change.what).collect::<Vec<_>>().join(", "))
         }),
     };
@@ -131,15 +131,13 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         at: visitor.zone.day(one.at),
         by: one.by.to_string(),
         is_cut: false,
-        changes: found
-            .get(place + 1)
-            .map(|before| differences(&visitor, &before.definition, &one.definition)),
+        changes: found.get(place + 1).map(|before| version_differences(&visitor, before, one)),
     };
     let compared = match (from, to) {
         (Some(from), Some(to)) => {
             let old = version(&visitor, from).await?;
             let new = version(&visitor, to).await?;
-            Some((from, to, differences(&visitor, &old.definition, &new.definition)))
+            Some((from, to, version_differences(&visitor, &old, &new)))
         }
         _ => None,
     };

@@ -97,6 +97,8 @@ struct TaskPage {
     pause_errors: Pause,
     /// Why no worker can start its execution.
     unserved: Option<String>,
+    /// Why it cannot run although it is active.
+    cannot_run: Option<String>,
     /// Each label, with the path of the tasks that have it.
     labels: Vec<(String, String)>,
     can_start: bool,
@@ -297,8 +299,10 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         .waits_for
         .iter()
         .partition(|wait| wait.execution.is_none() && ["held", "calendar"].contains(&wait.reason));
+    let cannot_run = service.problem_service().why_task_cannot_run(&visitor.caller, id);
     // The schedule and the upcoming fires already show these.
-    let waits = waits.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
+    let waits =
+        waits.first().filter(|wait| cannot_run.is_none() && !["instant", "due"].contains(&wait.reason));
     let waits = waits.filter(|wait| wait.reason != "trigger" || task.definition.trigger != Trigger::Manual);
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
     let results = service.alert_service().result_series(&visitor.caller, id).await?;
@@ -308,6 +312,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         .zip(summaries)
         .map(|(row, steps)| ExecutionListRow::of(visitor, row, steps.text()))
         .collect();
+    let fires = explained.next.into_iter().map(|next| fire(visitor.zone, schedule_zone.as_deref(), next));
     let late = late_runs(visitor, &last).await?;
     for (run, row) in runs.iter_mut().zip(&last) {
         if let Some(reason) = late.get(&row.id) {
@@ -338,11 +343,8 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
             None => waits.map_or_else(String::new, |wait| visitor.zone.localize(&wait.detail)),
         },
         schedule: visitor.zone.localize(&explained.schedule),
-        next: explained
-            .next
-            .into_iter()
-            .map(|next| fire(visitor.zone, schedule_zone.as_deref(), next))
-            .collect(),
+        next: if cannot_run.is_some() { Vec::new() } else { fires.collect() },
+        cannot_run,
         unserved: service.task_service().unserved(&visitor.caller, &[id]).remove(&id),
         labels: labels.map(|label| (label.clone(), format!("/tasks?label={}", encoded(&label)))).collect(),
         can_start: can_start(visitor, &task),

@@ -4,18 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
+use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow, Outcome};
 
-use super::formatting::{StatusIcon, counted, format_duration};
-use super::frame::{Frame, Page, Visitor};
+use super::execution_list::LIVE_COUNT_MAX;
+use super::formatting::{StatusIcon, counted, format_duration, grouped_count};
+use super::frame::{Frame, Page, PageError, Visitor};
 use super::week::Week;
 use super::why::OccurrenceExplanation;
 use super::zone::Zone;
 
-/// Maximum executions loaded. If the range has more, the latest are used.
+/// Maximum executions drawn, and maximum failures drawn. If the range has more, the latest are used.
 const EXECUTIONS_MAX: usize = 2_000;
 const PAGE: usize = 1_000;
 /// Maximum number of lanes.
@@ -40,6 +42,9 @@ struct TimelinePage {
     frame: Frame,
     headline: String,
     about: String,
+    /// What is not drawn.
+    omission: Option<String>,
+    is_still: bool,
     csv: String,
     earlier: String,
     later: Option<String>,
@@ -126,6 +131,52 @@ impl TimeRange {
     }
 }
 
+/// The executions of the displayed range.
+struct Period {
+    /// The executions that are drawn, newest first.
+    rows: Vec<Arc<ExecutionRow>>,
+    /// The failures of the whole range, drawn or not.
+    failed: u64,
+    omission: Option<String>,
+}
+
+impl Period {
+    async fn read(visitor: &Visitor, time: TimeRange) -> Result<Self, PageError> {
+        let executions = visitor.call.service.execution_service();
+        let mut query = ExecutionQuery::newest(PAGE);
+        query.from = Some(time.from);
+        query.to = Some(time.to());
+        let mut rows = executions.latest_executions(&visitor.caller, query, EXECUTIONS_MAX).await?;
+        if rows.len() < EXECUTIONS_MAX {
+            let failed = rows.iter().filter(|row| row.status.is_failure()).count() as u64;
+            return Ok(Self { rows, failed, omission: None });
+        }
+
+        // A frequent task must not push the failures of the others off the page.
+        let mut filter = ExecutionFilter::default();
+        filter.statuses = Status::FAILURES.into();
+        filter.from = query.from;
+        filter.to = query.to;
+        let failures = executions.search(&visitor.caller, &filter, None, EXECUTIONS_MAX).await?;
+        let (failed, drawn) = match failures.next {
+            None => (failures.items.len() as u64, "failures".to_owned()),
+            Some(_) => (
+                executions.count(&visitor.caller, &filter).await?,
+                format!("the period's latest {}", grouped_count(EXECUTIONS_MAX, "failure", "failures")),
+            ),
+        };
+
+        let oldest = rows[rows.len() - 1].clone();
+        rows.extend(failures.items.into_iter().filter(|row| row.id < oldest.id));
+        let omission = format!(
+            "This period has too many executions to draw. Before {}, only {drawn} are shown. \
+             The headline and the CSV cover the whole period.",
+            visitor.zone.day(oldest.scheduled_at).text
+        );
+        Ok(Self { rows, failed, omission: Some(omission) })
+    }
+}
+
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let now = visitor.call.service.now();
     let mut parameters = visitor.call.parameters()?;
@@ -139,15 +190,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     // Leave a margin after the current time, so that running executions visibly continue.
     let time =
         TimeRange { from: to.unwrap_or(now.plus(Span(span.0 / 40))).minus(span), span, zone: visitor.zone };
-    let mut query = ExecutionQuery::newest(PAGE);
-    query.from = Some(time.from);
-    query.to = Some(time.to());
-    let rows = visitor
-        .call
-        .service
-        .execution_service()
-        .latest_executions(&visitor.caller, query, EXECUTIONS_MAX)
-        .await?;
+    let Period { rows, failed, omission } = Period::read(&visitor, time).await?;
     let (lanes, all) = match group {
         Group::Task => {
             let (lanes, all) = lanes(by_task(&rows, now), time);
@@ -155,11 +198,10 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         }
         Group::Worker => lanes(by_worker(&visitor, &rows, now), time),
     };
-    let failed = rows.iter().filter(|row| Status::FAILURES.contains(&row.status)).count();
     let headline = match (failed, rows.len()) {
         (_, 0) => "No executions".into(),
         (0, _) => "No failures".into(),
-        (failed, _) => format!("{} failed", counted(failed, "execution", "executions")),
+        (failed, _) => format!("{} failed", grouped_count(failed, "execution", "executions")),
     };
     let by = group.word();
     let path = |to: Timestamp| format!("/timeline?range={name}&by={by}&to={to}");
@@ -176,6 +218,8 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             visitor.zone.day(time.from).text,
             visitor.zone.day(time.to()).text
         ),
+        omission,
+        is_still: failed > LIVE_COUNT_MAX,
         csv: format!("/runs/csv?from={}&to={}", time.from, time.to()),
         earlier: path(time.from),
         later: (time.to() < now).then(|| path(time.to().plus(span))),
@@ -183,7 +227,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             .map(|(key, label, ..)| (label, format!("/timeline?range={key}&by={by}"), key == name))
             .into(),
         groups: Group::WORDS.map(grouped).into(),
-        caption: caption(by, lanes.len(), all, rows.len()),
+        caption: caption(by, lanes.len(), all),
         hours: hours(time, step),
         now: Some(time.x(now)).filter(|x| (0.0..100.0).contains(x)).map(|x| format!("{x:.2}%")),
         lanes,
@@ -201,13 +245,12 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page))
 }
 
-fn caption(what: &str, shown: usize, all: usize, rows: usize) -> String {
-    let of = if shown < all {
+fn caption(what: &str, shown: usize, all: usize) -> String {
+    if shown < all {
         format!("{shown} of {all} {what}s, failures first")
     } else {
         counted(all, what, &format!("{what}s"))
-    };
-    if rows < EXECUTIONS_MAX { of } else { format!("{of}; the latest {rows} executions") }
+    }
 }
 
 /// Labels a lane with its task's name, if the task still exists.

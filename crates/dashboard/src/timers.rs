@@ -21,7 +21,8 @@ use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::paging::{ROWS_MAX, fitted};
 
 /// The feedback for each value of the parameter `done`.
-const NOTICES: [(&str, &str); 4] = [
+const NOTICES: [(&str, &str); 5] = [
+    ("changed", "The timer is changed."),
     ("set", "The timer is set."),
     ("replaced", "The timer is set. It replaced a pending timer with the same key."),
     ("cancelled", "The timer is cancelled."),

@@ -1,8 +1,8 @@
 //! The time zone in which pages show times: the one in the browser's cookie, or UTC.
 
-use actix_web::http::header::{HeaderMap, REFERER, SET_COOKIE};
+use actix_web::HttpRequest;
+use actix_web::http::header::{HeaderMap, SET_COOKIE};
 use actix_web::web::{Data, Form};
-use actix_web::{HttpRequest, HttpResponse};
 use chrono::{DateTime, FixedOffset, NaiveDateTime, TimeZone as _};
 use chrono_tz::{TZ_VARIANTS, Tz};
 use escapement_api::middleware::entry::Shared;
@@ -14,7 +14,8 @@ use escapement_formats::json::{ValidationError, unknown_name_error};
 use serde::Deserialize;
 
 use super::formatting::{DisplayTime, format_rough_duration};
-use super::frame::{Page, Visitor, see_other};
+use super::frame::{Page, see_other};
+use super::refusals::referring_page;
 
 /// The cookie's name. Scripts may write it, because it is not a secret.
 const COOKIE: &str = "zone";
@@ -145,12 +146,7 @@ pub(crate) struct ZoneForm {
 }
 
 /// Stores the time zone in a cookie and redirects back to the referring page.
-pub(crate) async fn keep(
-    visitor: Visitor,
-    request: HttpRequest,
-    shared: Data<Shared>,
-    form: Form<ZoneForm>,
-) -> Page {
+pub(crate) async fn keep(request: HttpRequest, shared: Data<Shared>, form: Form<ZoneForm>) -> Page {
     let name = form.zone.trim();
     let known = TZ_VARIANTS.iter().find(|zone| zone.name().eq_ignore_ascii_case(name));
     let Some(zone) = known else {
@@ -161,11 +157,7 @@ pub(crate) async fn keep(
         }])
         .into());
     };
-    let page = visitor.call.headers().get(REFERER).and_then(|page| page.to_str().ok());
-    // Use only the path, so that the redirect stays on this site.
-    let page = page.and_then(|page| page.split_once("://")).map_or("", |(_, rest)| rest);
-    let path = shared.site.without_base(page.find('/').map_or("/", |start| &page[start..]));
-    let mut response: HttpResponse = see_other(&format!("/{}", path.trim_start_matches('/')));
+    let mut response = see_other(referring_page(&shared, &request).as_deref().unwrap_or("/"));
     let scope = shared.site.cookie_scope(&request, "");
     let cookie =
         format!("{COOKIE}={}; {scope}; SameSite=Strict; Max-Age={COOKIE_MAX_AGE_SECONDS}", zone.name());

@@ -382,7 +382,7 @@ pub fn end_of(outcome: AttemptOutcome) -> AttemptEnd {
     };
     match outcome {
         AttemptOutcome::Succeeded(result) => AttemptEnd::Succeeded { result: text(result) },
-        AttemptOutcome::Failed(Failure { error, class, result, retry_after, failed_items }) => {
+        AttemptOutcome::Failed(Failure { error, class, result, retry_after, failed_items, .. }) => {
             AttemptEnd::Failed(AttemptFailure {
                 error: error.to_string(),
                 class,

@@ -203,7 +203,7 @@ pub fn serve_linked(
         forwarder,
         site,
         shards,
-        pages: Box::new(Dashboard),
+        pages: Box::new(Dashboard::default()),
         #[cfg(feature = "oidc")]
         identity_provider: Reloadable::new(options.identity_provider),
     });

@@ -33,7 +33,7 @@ pub(crate) struct HistoryStatus {
     /// Whether it has all events that it knows to exist.
     pub(crate) complete: bool,
     /// The log index up to which everything is synced to disk.
-    synced: u64,
+    pub(crate) synced: u64,
     /// The number of records of all tenants, counting each tenant up to its first gap.
     pub(crate) records: u64,
 }

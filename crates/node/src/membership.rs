@@ -88,6 +88,7 @@ impl From<WireClusterStatus> for ClusterStatus {
             zone_data_source: None,
             clock_offset_ms: None,
             history_complete: None,
+            history_index: None,
             disk: None,
         };
         let nodes = reported.nodes.into_iter().map(from_wire).collect();
@@ -299,14 +300,18 @@ impl Cluster for NodeCluster {
             let node = *node;
             let here = Cluster::status(&group).await;
             let mut status = leader_view(&**transport, node, here).await;
+            let has_learner = status.nodes.iter().any(|other| !other.voter);
             let query = status.nodes.iter().map(|other| {
+                // `add-node` compares the history on a learner's disk with the leader's, so both sync theirs.
+                let is_compared = has_learner && (!other.voter || Some(other.id) == status.leader);
+                let wanted = if is_compared { history_guard.machine.applied() } else { 0 };
                 let zone_data = join(
                     zone_data(&**transport, node, other.id),
                     zone_data_from(&**transport, node, other.id),
                 );
                 let ahead = clock_ahead(&**transport, &**clock, node, other.id);
                 let disk = disk(&**transport, &disk_space, node, other.id);
-                join4(zone_data, ahead, history_guard.held(other.id, 0, DETAIL_TIMEOUT), disk)
+                join4(zone_data, ahead, history_guard.held(other.id, wanted, DETAIL_TIMEOUT), disk)
             });
             let (reported, versions) =
                 join(join_all(query), versions(&**transport, node, &status.nodes)).await;
@@ -319,6 +324,7 @@ impl Cluster for NodeCluster {
                 (other.zone_data, other.zone_data_source) = zone_data;
                 other.clock_offset_ms = ahead.map(|ahead| ahead.saturating_sub(middle));
                 other.history_complete = held.map(|held| held.complete);
+                other.history_index = held.map(|held| held.synced);
                 other.disk = disk;
             }
             // A node that missed the short timeouts above gets one more query with a longer one.

@@ -90,6 +90,10 @@ pub struct Node {
     /// Whether the node has the full event history, not just the state; null if not reported.
     #[schema(required = true)]
     pub history_complete: Option<bool>,
+    /// The log index up to which the node has written the event history to its disk. Absent if not reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub history_index: Option<u64>,
     /// The worker state: `ready`, `draining` (finishing its work and accepting no more), `lost`, or
     /// `recovering` (fetching lost data from its peers); null if the node is not a worker.
     #[schema(required = true, example = "ready")]
@@ -236,6 +240,7 @@ impl Node {
             zone_data_source: node.zone_data_source,
             clock_offset_ms: node.clock_offset_ms,
             history_complete: node.history_complete,
+            history_index: node.history_index,
             work: work.state.map(|state| state.name().into()),
             running: work.running,
             drained: work.drained,

@@ -40,7 +40,8 @@ pub struct FailureGroups {
 pub struct FailureGroup {
     /// Selects them as the filter `cause`.
     pub cause: String,
-    /// The main line of their errors, with `<*>` in place of numbers and ids.
+    /// The main line of their errors, with `<*>` in place of numbers and ids. For a program, its last line on standard error
+    /// follows, if the output can be read.
     pub pattern: String,
     /// Their number.
     pub count: u64,

@@ -18,10 +18,13 @@ pub struct TaskWithHold<Task> {
     /// Only in the response to a pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_effect: Option<PauseEffect>,
-    /// Its latest verdict, if that makes it unhealthy.
+    /// The verdict of its newest open occurrence that failed or is missing.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<String>,
+    /// Why it cannot run although it is active.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cannot_run: Option<String>,
 }
 
 /// Why the executions of a task do not begin.
@@ -63,7 +66,7 @@ impl<Task> TaskWithHold<Task> {
             },
             _ => TaskHold { reason: "held".into(), calendar: None, until: None },
         });
-        Self { task, hold, pause_effect: None, verdict: None }
+        Self { task, hold, pause_effect: None, verdict: None, cannot_run: None }
     }
 
     /// Whether it is paused with a hold.

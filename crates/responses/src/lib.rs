@@ -31,6 +31,7 @@ mod list;
 pub mod monitors;
 pub mod notifications;
 mod open_enum;
+pub mod open_problems;
 pub mod problem;
 pub mod received;
 pub mod reports;

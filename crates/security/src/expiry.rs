@@ -14,9 +14,13 @@ const NOTICE_MS: i64 = 30 * 24 * 3_600_000;
 /// A warning if a certificate in a PEM file has expired or soon will.
 #[must_use]
 pub fn certificate_warning(file: &Path, now: Timestamp) -> Option<String> {
-    let certificates = crate::certificates(file).ok()?;
-    let end = certificates.iter().filter_map(|der| not_after(der)).min()?;
-    warning(&format!("a certificate in {}", file.display()), end, NOTICE_MS, now)
+    warning(&format!("a certificate in {}", file.display()), of_certificates(file)?, NOTICE_MS, now)
+}
+
+/// When the first of the certificates in a PEM file expires.
+#[must_use]
+pub fn of_certificates(file: &Path) -> Option<Timestamp> {
+    crate::certificates(file).ok()?.iter().filter_map(|der| not_after(der)).min()
 }
 
 /// When a JSON Web Token expires.

@@ -15,6 +15,7 @@
 //! | `starts` | who may start a task in each way, and the checks before an attempt |
 //! | `executions` | executions, attempts, output, artifacts, dead letters |
 //! | `ledger` | the verdicts of due occurrences, and the health that follows from them |
+//! | `problems` | the one list of what needs a person |
 //! | `dates` | joins and waits by date, and reruns |
 //! | `delays` | where the time of an execution went |
 //! | `changes` | who changed tasks and settings, and undoing it |
@@ -51,6 +52,7 @@ pub mod delays;
 pub mod error;
 pub mod executions;
 mod feature;
+mod form_commands;
 pub mod hooks;
 #[doc(hidden)]
 pub mod ledger;
@@ -60,6 +62,7 @@ mod lookups;
 pub mod monitors;
 pub mod notifications;
 mod offloading;
+pub mod problems;
 pub mod read_models;
 mod rejection_wording;
 pub mod reports;
@@ -103,9 +106,10 @@ pub use self::audit::activities::AuditedAction;
 pub use self::audit::event_feed::{EventFeed, FeedFilter};
 pub use self::audit::legal_holds::LegalHoldView;
 pub use self::caller::{Caller, Consistency, fingerprint};
-pub use self::cluster::configuration::Configuration;
+pub use self::cluster::configuration::{CertificateEnd, Configuration};
 pub use self::cluster::service::Cluster;
 pub use self::error::ServiceError;
+pub use self::form_commands::FormCommands;
 pub use self::limits::breakers::BreakerView;
 pub use self::limits::gates::{Claimant, GateKind, GateView};
 pub use self::limits::queues::{QueueDetails, QueueView};
@@ -189,9 +193,12 @@ pub struct Service {
     reconciliations: Arc<schedules::fires::ReconciliationCache>,
     schedules: Arc<parking_lot::Mutex<ScheduleIndex>>,
     tails: Arc<audit::event_tail::EventTails>,
+    listings: Arc<notifications::listing::Listings>,
     activities: Arc<audit::activities::Activities>,
     forecasts: Arc<schedules::forecast::Forecasts>,
     alert_memory: Arc<alerts::current::AlertMemory>,
+    /// When this node first listed each condition whose beginning the state does not record.
+    onsets: Arc<problems::Onsets>,
     gateway: Arc<agents::gateway::Gateway>,
     /// The URL under which users reach this node.
     site: Arc<std::sync::OnceLock<Arc<str>>>,
@@ -223,9 +230,11 @@ impl Service {
             reconciliations: Arc::default(),
             schedules: Arc::default(),
             tails: Arc::default(),
+            listings: Arc::default(),
             activities: Arc::default(),
             forecasts: Arc::default(),
             alert_memory: Arc::default(),
+            onsets: Arc::default(),
             gateway: Arc::default(),
             site: Arc::default(),
             shards: Arc::default(),

@@ -187,7 +187,7 @@ pub trait ReadModels: Send + Sync + 'static {
     fn ledger_tasks(
         &self,
         _tenant: TenantId,
-        _only_attention: bool,
+        _attention_at: Option<Timestamp>,
         _limit: usize,
     ) -> Result<BTreeSet<TaskId>, HistoryError> {
         Err(HistoryError::Incomplete)
@@ -526,10 +526,10 @@ impl ReadModels for Projections {
     fn ledger_tasks(
         &self,
         tenant: TenantId,
-        only_attention: bool,
+        attention_at: Option<Timestamp>,
         limit: usize,
     ) -> Result<BTreeSet<TaskId>, HistoryError> {
-        Projections::ledger_tasks(self, tenant, only_attention, limit).map_err(|failure| failed(&failure))
+        Projections::ledger_tasks(self, tenant, attention_at, limit).map_err(|failure| failed(&failure))
     }
 
     fn statistics(&self, tenant: TenantId) -> Statistics {

@@ -10,6 +10,7 @@ use super::Service;
 use super::caller::Caller;
 use crate::access::visibility::names_other_tasks;
 use crate::error::ServiceError;
+use crate::form_commands::number_key;
 
 /// The result of a command, and its log index.
 pub(crate) struct Committed {
@@ -59,9 +60,10 @@ impl Service {
     pub(crate) async fn execute_with_key(
         &self,
         caller: &Caller,
-        idempotency: Option<Idempotency>,
+        mut idempotency: Option<Idempotency>,
         intent: Intent,
     ) -> Result<Committed, ServiceError> {
+        number_key(&mut idempotency, &intent);
         let client = self.client(caller, idempotency);
         if self.memory_refusal(&client, &intent).is_some() {
             // This node may not yet have applied an earlier try with the same key, or the end of other work.

@@ -251,6 +251,7 @@ impl Cluster for TestCluster {
             zone_data_source: Some("the program".into()),
             clock_offset_ms: Some(0),
             history_complete: Some(true),
+            history_index: Some(7),
             disk: *self.disk.lock(),
         };
         let nodes = (1..).zip(self.apis()).map(node).collect();

@@ -14,6 +14,7 @@ mod metrics;
 mod monitors;
 mod notifications;
 mod orderly_stop;
+mod problems;
 mod queues;
 mod trace;
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use escapement_actors::ports::{DiskUse, DiskUseExtension};
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::ledger::{Counts, Verdict};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -26,6 +25,7 @@ use super::damage::DamageMetrics;
 use super::memory::MemoryMetrics;
 use super::monitors::MonitorMetrics;
 use super::notifications::NotificationMetrics;
+use super::problems::ProblemMetrics;
 
 /// The content type of [`Metrics::encode`].
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -99,13 +99,7 @@ struct BreakerLabels {
     state: &'static str,
 }
 
-/// The labels of the gauge of unhealthy tasks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct VerdictLabels {
-    verdict: &'static str,
-}
-
-/// The labels of the gauges of disk and memory usage.
+/// The labels of the gauges of disk usage, memory usage and problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct KindLabels {
     pub(crate) kind: &'static str,
@@ -191,8 +185,9 @@ pub struct Metrics {
     pub monitors: MonitorMetrics,
     /// Metrics of the memory accounts.
     pub memory: MemoryMetrics,
+    /// Metrics of the list of problems.
+    pub problems: ProblemMetrics,
     disk_used: Family<KindLabels, Gauge<u64, AtomicU64>>,
-    unhealthy_tasks: Family<VerdictLabels, Gauge<u64, AtomicU64>>,
     executions: Family<OutcomeLabels, Counter>,
     spans: Family<SpanLabels, Counter>,
     /// Failed attempts that are retried.
@@ -261,8 +256,8 @@ impl Metrics {
             agents: AgentMetrics::default(),
             monitors: MonitorMetrics::default(),
             memory: MemoryMetrics::default(),
+            problems: ProblemMetrics::default(),
             disk_used: Family::default(),
-            unhealthy_tasks: Family::default(),
             executions: Family::default(),
             spans: Family::default(),
             retries: Counter::default(),
@@ -322,11 +317,7 @@ impl Metrics {
         self.damage.register(registry);
         self.notifications.register(registry);
         self.monitors.register(registry);
-        registry.register(
-            "unhealthy_tasks",
-            "Tasks of all tenants whose latest verdict is failed or missing; absent while the ledger cannot be read",
-            self.unhealthy_tasks.clone(),
-        );
+        self.problems.register(registry);
         self.memory.register(registry);
         self.agents.register(registry);
         registry.register("spans", "Trace spans, exported or dropped", self.spans.clone());
@@ -364,17 +355,6 @@ impl Metrics {
         }
         for (state, count) in counts {
             self.breakers.get_or_create(&BreakerLabels { state }).set(count);
-        }
-    }
-
-    /// Sets the number of unhealthy tasks by their latest verdict. `None` removes the series, because 0 would mean healthy.
-    #[doc(hidden)]
-    pub fn unhealthy_tasks_are(&self, counts: Option<&Counts>) {
-        let Some(counts) = counts else { return self.unhealthy_tasks.clear() };
-        for verdict in [Verdict::Failed, Verdict::Missing] {
-            self.unhealthy_tasks
-                .get_or_create(&VerdictLabels { verdict: verdict.name() })
-                .set(counts.of(verdict));
         }
     }
 
@@ -495,9 +475,12 @@ mod tests {
     #[test]
     fn unhealthy_tasks_are_absent_while_they_are_unknown() {
         let metrics = Metrics::new(1);
-        metrics.unhealthy_tasks_are(Some(&Counts::default()));
+        metrics.problems.set_unhealthy_tasks("missing", 0);
+        metrics.problems.set_problems("waiting", 2);
+        check(&metrics, "escapement_problems{kind=\"waiting\"} 2");
         check(&metrics, "escapement_unhealthy_tasks{verdict=\"missing\"} 0");
-        metrics.unhealthy_tasks_are(None);
+        metrics.problems.clear();
+        assert!(!metrics.encode().contains("escapement_problems{"));
         assert!(!metrics.encode().contains("escapement_unhealthy_tasks{"));
     }
 

@@ -29,6 +29,7 @@ mod justified;
 mod late;
 mod leased;
 mod linearizable;
+pub(crate) mod listed;
 pub(crate) mod loans;
 mod losses;
 mod lost;
@@ -38,6 +39,7 @@ mod memory;
 pub mod monitored;
 mod names;
 pub(crate) mod notified;
+mod occurrences;
 mod opened_rules;
 mod overdue;
 mod overlap;
@@ -64,11 +66,12 @@ mod workspaces;
 use self::task_history::TaskHistories;
 pub use self::vacuity::{fires, shortfalls};
 use crate::evidence::{Evidence, Violation};
+use crate::profile::Profile;
 
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 31] = [
+const CHECKS: [(&str, Check); 32] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -100,7 +103,11 @@ const CHECKS: [(&str, Check); 31] = [
     ("per-key", rates::check_keys),
     ("expired", expired::check),
     ("verdicts", verdicts::check),
+    ("listed", listed::check),
 ];
+
+/// The invariants of the profile `problems`. The others need the operations of clients, or a cluster that is never down for long.
+const ACROSS_OUTAGES: [&str; 6] = ["lost", "duplicate", "chain", "fold", "verdicts", "listed"];
 
 /// The invariants that assume correct or monotonic time. If all clocks ran ahead together, *corrected*
 /// replaces them.
@@ -144,7 +151,9 @@ fn judge_except(evidence: &Evidence, excluded: &[&str]) -> Judgement {
     let histories = task_history::task_histories(evidence);
     let mut violations = evidence.seen.clone();
     let all_ahead = evidence.settings.ahead_ms() > 0;
-    let checks = CHECKS.into_iter().filter(|(name, _)| !excluded.contains(name));
+    let has_outages = evidence.settings.profile == Profile::Problems;
+    let applies = |name: &str| !excluded.contains(&name) && (!has_outages || ACROSS_OUTAGES.contains(&name));
+    let checks = CHECKS.into_iter().filter(|(name, _)| applies(name));
     for (invariant, check) in checks.filter(|(name, _)| !all_ahead || !CLOCK_DEPENDENT.contains(name)) {
         let found = check(evidence, &histories);
         violations.extend(found.into_iter().map(|detail| Violation { invariant, detail }));

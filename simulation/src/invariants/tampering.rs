@@ -27,7 +27,7 @@ use self::edits::{
     alter, change_definition, create_in_part, drop_all, drop_where, duplicate_where, grant_after, indexes_of,
     is_due, is_pool, is_step, later, mark_not_started, operations, read_events, set_capacity,
 };
-use super::{CHECKS, judge, task_history};
+use super::{CHECKS, judge, task_history, workflows};
 use crate::evidence::{ClientRequest, ClientResponse, Ended, Evidence, Missing, OperationOutcome};
 use crate::plants::Planted;
 use crate::profile::Profile;
@@ -437,6 +437,13 @@ fn every_invariant_detects_its_alterations_and_passes_a_good_run() {
     assert_detected(Profile::Calm, 30_000, alterations);
 }
 
+fn is_violated(invariant: &str, evidence: &Evidence) -> bool {
+    match CHECKS.into_iter().find(|(name, _)| *name == invariant) {
+        Some((_, check)) => !check(evidence, &task_history::task_histories(evidence)).is_empty(),
+        None => workflows::violations(evidence).iter().any(|violation| violation.invariant == invariant),
+    }
+}
+
 /// Alters passing runs of the profile until each alteration has been detected by its invariant.
 fn assert_detected(profile: Profile, duration_ms: u64, alterations: Vec<Alteration>) {
     let mut undetected = alterations;
@@ -448,9 +455,8 @@ fn assert_detected(profile: Profile, duration_ms: u64, alterations: Vec<Alterati
         let (evidence, _) = played.expect("a runtime");
         assert_eq!(judge(&evidence).violations.first().map(ToString::to_string), None);
         undetected.retain(|(invariant, _, tamper)| {
-            let (_, check) = CHECKS.into_iter().find(|(name, _)| name == invariant).expect("an invariant");
             let mut evidence = evidence.clone();
-            !tamper(&mut evidence) || check(&evidence, &task_history::task_histories(&evidence)).is_empty()
+            !tamper(&mut evidence) || !is_violated(invariant, &evidence)
         });
     }
     let undetected: Vec<_> =

@@ -17,15 +17,18 @@ const LONG_MS: u64 = 120_000;
 pub fn shortfalls(evidence: &Evidence, matched: u64) -> Vec<String> {
     let counts = &evidence.counts;
     let mut floors = vec![("ms", evidence.settings.active_ms, LONG_MS)];
-    // That profile has no schedules, and minimums of its own.
-    if evidence.settings.profile != Profile::Notifications {
+    // These profiles have little or no scheduled work, and minimums of their own.
+    if !matches!(evidence.settings.profile, Profile::Notifications | Profile::Problems) {
         floors.extend([
             ("fires", fires(evidence), 200),
             ("occurrences matched", matched, 50),
             ("successes", count(evidence, |event| matches!(event, Event::TaskCompleted { .. })), 100),
         ]);
     }
-    floors.extend([("acknowledged writes", acknowledged(evidence), 60), ("elections", counts.elections, 1)]);
+    if evidence.settings.profile != Profile::Problems {
+        floors.push(("acknowledged writes", acknowledged(evidence), 60));
+    }
+    floors.push(("elections", counts.elections, 1));
     if evidence.settings.fault_gap_ms > 0 {
         floors.push(("crashes", counts.crashes, 3));
         floors.push(("leader changes", counts.changes, 2));

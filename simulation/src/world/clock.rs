@@ -41,8 +41,9 @@ impl MachineClock {
         self.ahead.store(-self.drifted_ms(), Ordering::Relaxed);
     }
 
+    /// A machine sets its clock when it boots, so an outage adds no drift.
     fn drifted_ms(&self) -> i64 {
-        self.context.now().cast_signed() * self.drift_ppm / 1_000_000
+        self.context.uptime_ms().cast_signed() * self.drift_ppm / 1_000_000
     }
 }
 

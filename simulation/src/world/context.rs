@@ -4,6 +4,7 @@
 //! run. Time is tokio's paused clock, which advances only when all tasks are waiting.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use escapement_actors::ports::Entropy;
@@ -21,6 +22,7 @@ pub(super) struct SimContext(Arc<Inner>);
 struct Inner {
     begun: Instant,
     epoch: i64,
+    skipped_ms: AtomicU64,
     rng: Mutex<SimRng>,
     trace: Mutex<Trace>,
 }
@@ -30,7 +32,7 @@ impl SimContext {
     pub(super) fn new(epoch: i64, rng: SimRng, verbose: bool) -> Self {
         let rng = Mutex::new(rng);
         let trace = Mutex::new(Trace::new(verbose));
-        Self(Arc::new(Inner { begun: instant(), epoch, rng, trace }))
+        Self(Arc::new(Inner { begun: instant(), epoch, skipped_ms: AtomicU64::new(0), rng, trace }))
     }
 
     /// Simulated time in milliseconds.
@@ -41,6 +43,17 @@ impl SimContext {
     /// The same to the nanosecond.
     pub(super) fn elapsed(&self) -> Duration {
         instant() - self.0.begun
+    }
+
+    /// Moves time forward in one step, at no cost. Each timer in that span fires once, at its end.
+    pub(super) async fn skip(&self, span_ms: u64) {
+        self.0.skipped_ms.fetch_add(span_ms, Ordering::Relaxed);
+        tokio::time::advance(Duration::from_millis(span_ms)).await;
+    }
+
+    /// Simulated time without the skipped spans, in milliseconds.
+    pub(super) fn uptime_ms(&self) -> u64 {
+        self.now() - self.0.skipped_ms.load(Ordering::Relaxed)
     }
 
     /// The true wall clock.

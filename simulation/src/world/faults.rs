@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::Tree;
 use escapement_domain::identifier::NodeId;
+use escapement_domain::timestamp::Timestamp;
 
 use super::World;
 use super::damage::LogHealth;
@@ -135,6 +136,26 @@ impl World {
             self.disturb(back);
             self.crash(host, back);
         }
+    }
+
+    /// A power failure that lasts until a time. No node runs meanwhile, so the time can be skipped.
+    pub(super) async fn cut_power_until(self: &Rc<Self>, until: Timestamp) {
+        let span_ms = until.since(self.context.wall()).0;
+        let back_at = self.context.now() + span_ms;
+        self.context.note(&[37, span_ms], || format!("the power fails until {until}"));
+        self.counts.borrow_mut().outages += 1;
+        self.disturb(span_ms);
+
+        let hosts: Vec<NodeId> = self.hosts.borrow().keys().copied().collect();
+        for id in hosts {
+            self.crash(id, span_ms);
+            // A node that was down already must not come back earlier.
+            self.with_host(id, |host| host.restart_at = host.restart_at.map(|_| back_at));
+        }
+
+        // The processes are dropped before their timers fire.
+        self.pause(1).await;
+        self.context.skip(span_ms).await;
     }
 
     /// Crashes a node, and restarts it later.

@@ -26,6 +26,7 @@ pub mod monitored_jobs;
 mod network;
 mod notifications;
 mod operator;
+mod problems;
 mod process;
 mod quorum;
 pub mod repeated_work;
@@ -62,7 +63,7 @@ use self::ledger::Ledger;
 use self::network::{Network, NetworkFaultRates};
 use self::notifications::Receivers;
 use self::target::Target;
-use crate::evidence::{Counts, Evidence, HostOutage, Operation, Violation};
+use crate::evidence::{Counts, Evidence, HostOutage, Operation, ProblemList, Violation};
 use crate::notifications::NotificationEvidence;
 use crate::plants::Planted;
 use crate::profile::{Profile, Settings};
@@ -95,6 +96,7 @@ pub struct World {
     host_outages: RefCell<Vec<HostOutage>>,
     ledger: RefCell<Ledger>,
     operations: RefCell<Vec<Operation>>,
+    problem_lists: RefCell<Vec<ProblemList>>,
     disturbances: RefCell<Vec<(u64, u64)>>,
     without_quorum: RefCell<Vec<(u64, u64)>>,
     frozen: RefCell<Vec<(NodeId, u64, u64)>>,
@@ -203,6 +205,7 @@ impl World {
             host_outages: RefCell::default(),
             ledger: RefCell::default(),
             operations: RefCell::default(),
+            problem_lists: RefCell::default(),
             disturbances: RefCell::new(vec![(0, 5_000)]),
             without_quorum: RefCell::default(),
             frozen: RefCell::default(),
@@ -250,6 +253,10 @@ impl World {
                 self.heal();
             };
             futures::future::join(healing, notifications::run(self.clone())).await;
+            return watch::settle(&self).await;
+        }
+        if self.settings.profile == Profile::Problems {
+            problems::run(&self).await;
             return watch::settle(&self).await;
         }
         self.start_workload();
@@ -414,7 +421,7 @@ impl World {
         counts.short_freezes = frozen.len() as u64 - counts.freezes;
         counts.elections = self.elections.count();
         counts.changes = self.elections.changes();
-        counts.world_ms = now;
+        counts.world_ms = self.context.uptime_ms();
         let (records, committed, folded) = self.ledger.take().close();
         // Use a node's own state, so that the fold of the records is compared with something independent.
         let last = {
@@ -438,6 +445,7 @@ impl World {
             without_quorum: self.without_quorum.take(),
             frozen,
             host_outages: self.host_outages.take(),
+            problem_lists: self.problem_lists.take(),
             seen: self.seen.take(),
             counts,
         }

@@ -85,9 +85,10 @@ pub(super) async fn settle(world: &Rc<World>) {
         }
         world.pause(DRAIN_POLL_MS).await;
     }
-    // The check knows where output is stored only for a tenant that never moved.
+    // These checks know the output and the work only of a tenant that never moved.
     if world.shard.is_none() {
         world.check_host_output().await;
+        world.read_final_problems().await;
     }
     let unerased = world.erase_deleted().await;
     world.compare_states();

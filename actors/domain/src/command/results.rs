@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::artifact::Artifact;
-use crate::execution::failure::Failure;
+use crate::execution::error_line::LineDigest;
+use crate::execution::failure::{Failure, FailureClass};
 use crate::execution::usage::Usage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use crate::task::sealed::Sealed;
@@ -78,5 +79,45 @@ impl AttemptResult {
     /// Removes the symbolic links from its artifacts if a format cannot hold them. They have no content.
     pub fn drop_links_unless_known_in(&mut self, format: u8) {
         self.artifacts.retain(|artifact| artifact.link.is_none() || Capability::ArtifactLinks.is_in(format));
+    }
+
+    /// Gives the failure of a program that has exited its last line on standard error, if a format can hold it.
+    pub fn set_error_line(&mut self, line: Option<LineDigest>, format: u8) {
+        if let AttemptOutcome::Failed(failure) = &mut self.outcome {
+            let has_exited = matches!(failure.class, FailureClass::ExitCode(_));
+            failure.error_line = if has_exited && Capability::ErrorLines.is_in(format) { line } else { None };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{self, VERSION};
+    use crate::execution::error_line::ErrorLine;
+
+    #[test]
+    fn only_an_exit_gets_an_error_line_and_only_in_a_format_that_holds_it() {
+        let mut line = ErrorLine::default();
+        line.push("smtp timeout");
+        let format_needed = |class, format| {
+            let mut result = AttemptResult {
+                execution: ExecutionId(1),
+                tenant: TenantId::CLUSTER,
+                token: 1,
+                started_at: Timestamp(0),
+                finished_at: Timestamp(0),
+                outcome: AttemptOutcome::Failed(Failure { class, ..Failure::new("it failed") }),
+                usage: None,
+                artifacts: Vec::new(),
+            };
+            result.set_error_line(line.digest(), format);
+            codec::encode(&result)[0]
+        };
+
+        let since = Capability::ErrorLines.since();
+        assert_eq!(format_needed(FailureClass::ExitCode(1), VERSION), since);
+        assert!(format_needed(FailureClass::ExitCode(1), since - 1) < since);
+        assert!(format_needed(FailureClass::TimedOut, VERSION) < since);
     }
 }

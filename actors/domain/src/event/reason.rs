@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::execution::artifact::Artifact;
+use crate::execution::error_line::LineDigest;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::Status;
 use crate::execution::usage::Usage;
@@ -35,6 +36,9 @@ pub struct AttemptEnded {
     /// The files that it kept.
     #[serde(with = "Since::<19>")]
     pub artifacts: Vec<Artifact>,
+    /// The last line that its failed program wrote to standard error. For a run, that of the step that failed first.
+    #[serde(with = "Since::<26>")]
+    pub error_line: Option<LineDigest>,
 }
 
 /// Why an occurrence was not run.

@@ -7,6 +7,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::error_line::LineDigest;
+
 /// Stands for a number or an id in a pattern.
 const PLACEHOLDER: &str = "<*>";
 /// The connection errors of Python's `requests` name their reason after about 270 bytes.
@@ -30,9 +32,18 @@ impl Cause {
     /// The cause of an error: the FNV-1a hash of its pattern.
     #[must_use]
     pub fn of(error: &str) -> Self {
-        let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         Self(pattern_of(error).bytes().fold(0xcbf2_9ce4_8422_2325, mix))
     }
+
+    /// The cause of the same error after a program's last line on standard error.
+    #[must_use]
+    pub fn with_line(self, line: LineDigest) -> Self {
+        Self(line.0.get().to_be_bytes().into_iter().fold(self.0, mix))
+    }
+}
+
+fn mix(hash: u64, byte: u8) -> u64 {
+    (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
 }
 
 impl From<u64> for Cause {

@@ -31,6 +31,7 @@ pub fn report(execution: &Execution, result: &AttemptResult, now: Timestamp) -> 
         failed_items: None,
         usage: result.usage,
         artifacts: result.artifacts.clone(),
+        error_line: None,
     };
     let task = execution.task;
     let id = execution.id;
@@ -55,6 +56,7 @@ pub fn report(execution: &Execution, result: &AttemptResult, now: Timestamp) -> 
             let ended = AttemptEnded {
                 error: Some(failure.error.clone()),
                 failed_items: failure.failed_items.clone(),
+                error_line: failure.error_line,
                 ..ended(Some(failure.class))
             };
             failed(execution, ended, failure, now)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::error_line::LineDigest;
 use crate::codec::Since;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Span;
@@ -88,6 +89,9 @@ pub struct Failure {
     pub retry_after: Option<Span>,
     /// JSON text of a list: the items that failed, for the next attempt.
     pub failed_items: Option<Sealed>,
+    /// The last line that its program wrote to standard error. The node that stores the output adds it.
+    #[serde(with = "Since::<26>")]
+    pub error_line: Option<LineDigest>,
 }
 
 impl Failure {
@@ -100,6 +104,7 @@ impl Failure {
             class: FailureClass::Other,
             retry_after: None,
             failed_items: None,
+            error_line: None,
         }
     }
 }

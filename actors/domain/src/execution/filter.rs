@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::state::Status;
+use crate::codec::Since;
 use crate::identifier::TaskId;
 use crate::json::{Json, Tokens};
 use crate::timestamp::Timestamp;
@@ -31,6 +32,10 @@ pub struct ExecutionFilter {
     pub error: Option<String>,
     /// Only failed executions with this cause.
     pub cause: Option<Cause>,
+    /// Of the running executions, only the workflow runs whose open steps all wait, or only the others.
+    /// The history does not know this, so the service checks it against the state.
+    #[serde(with = "Since::<26>")]
+    pub is_blocked: Option<bool>,
 }
 
 impl ExecutionFilter {
@@ -84,11 +89,10 @@ impl ExecutionFilter {
             && (self.error.is_none() || status != Status::Succeeded)
     }
 
-    /// Whether an error meets the conditions `error` and `cause`.
+    /// Whether an error meets the condition `error`.
     #[must_use]
     pub fn matches_error(&self, error: &str) -> bool {
         self.error.as_ref().is_none_or(|part| error.to_ascii_lowercase().contains(&part.to_ascii_lowercase()))
-            && self.cause.is_none_or(|cause| cause == Cause::of(error))
     }
 
     /// Whether a JSON object has all the values in `parameters`.

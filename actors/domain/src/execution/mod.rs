@@ -7,6 +7,7 @@ pub mod artifact;
 pub mod binding;
 pub mod cause;
 pub mod decide;
+pub mod error_line;
 pub mod failure;
 pub mod filter;
 pub mod progress;

@@ -270,7 +270,7 @@ footprint! {
     }
     ExecutionFilter, 160 {
         heap: statuses, parameters, error;
-        flat: task, from, to, cause;
+        flat: task, from, to, cause, is_blocked;
     }
 }
 

@@ -45,6 +45,13 @@ impl Tracker {
         }
     }
 
+    /// How many more incidents of a kind can open.
+    #[must_use]
+    pub fn room_for(&self, kind: Kind) -> usize {
+        let reserved = if kind == Kind::Failure { 0 } else { RESERVED_INCIDENTS };
+        (PROBLEMS_MAX + reserved).saturating_sub(self.incidents.len())
+    }
+
     fn occur(
         &self,
         subject: Subject,
@@ -54,8 +61,7 @@ impl Tracker {
         now: Timestamp,
     ) -> Option<IncidentEvent> {
         let open = self.incidents.get(&subject);
-        let reserved = if subject.kind == Kind::Failure { 0 } else { RESERVED_INCIDENTS };
-        if open.is_none() && self.incidents.len() >= PROBLEMS_MAX + reserved {
+        if open.is_none() && self.room_for(subject.kind) == 0 {
             // Nothing would resolve it at a pager, which already has the tracked incidents.
             return announce.then_some(IncidentEvent::Noticed { detail, count: 1, pages: false });
         }

@@ -1,6 +1,6 @@
 //! Incidents of a notification, and the outboxes that report them.
 //!
-//! The leader translates logged events into [`Signal`]s. A [`Tracker`] turns signals and deadlines into
+//! The leader translates logged events and the list of problems into [`Signal`]s. A [`Tracker`] turns signals and deadlines into
 //! [`IncidentEvent`]s, which open, escalate and resolve incidents and queue a change in the outbox of every
 //! destination concerned. Escalation is driven by timers, never by delivery, so a dead channel cannot delay it.
 //!
@@ -30,7 +30,7 @@ use crate::words::words;
 
 pub use causes::ERROR_CHANGED;
 pub use event::{IncidentEvent, IncidentRequest, Log, Outcome, Selection};
-pub use nodes::NodeWatch;
+pub use nodes::{NODE_OFFLINE_AFTER, NodeWatch};
 pub use outbox::{Envelope, Item, Outbox, Undelivered};
 pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
 
@@ -83,12 +83,18 @@ words!(Kind {
     "shard" => Shard(Since),
     "memory" => Extension(KindExtension::Memory(Since)),
     "declined" => Extension(KindExtension::Declined(Since)),
+    "waiting" => Extension(KindExtension::Waiting(Since)),
+    "stopped" => Extension(KindExtension::Stopped(Since)),
+    "cancelled" => Extension(KindExtension::Cancelled(Since)),
+    "left_out" => Extension(KindExtension::LeftOut(Since)),
+    "expiring" => Extension(KindExtension::Expiring(Since)),
 });
 
 impl Kind {
     /// Whether the problem lasts between its events. Otherwise a reminder needs another occurrence of it.
     fn is_ongoing(self) -> bool {
-        !matches!(self, Self::Missed | Self::Late)
+        use KindExtension::{Cancelled, LeftOut};
+        !matches!(self, Self::Missed | Self::Late | Self::Extension(Cancelled(_) | LeftOut(_)))
     }
 }
 

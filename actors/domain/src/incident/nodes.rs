@@ -11,11 +11,10 @@ use crate::codec::Since;
 use crate::identifier::NodeId;
 use crate::planted::Defect;
 use crate::replica::Replica;
-use crate::replica::placement::Condition;
 use crate::timestamp::{Span, Timestamp};
 
 /// How long a node is without a lease before it has an incident. An agent has the same time.
-const OFFLINE_AFTER: Span = Span::minutes(1);
+pub const NODE_OFFLINE_AFTER: Span = Span::minutes(1);
 
 /// Compares the members of the cluster with the incidents of one notification.
 #[derive(Debug, Default)]
@@ -34,12 +33,7 @@ impl NodeWatch {
         monotonic: Span,
         now: Timestamp,
     ) -> Vec<Signal> {
-        let has_lease = |node: NodeId| {
-            replica
-                .workers()
-                .iter()
-                .any(|((id, _), worker)| *id == node && worker.condition != Condition::Lost)
-        };
+        let has_lease = |node: NodeId| replica.has_node_lease(node);
         let detail = |event: &str, name: &Arc<str>, reason: &str| Detail {
             event: event.into(),
             at: now,
@@ -52,14 +46,14 @@ impl NodeWatch {
         let mut signals = Vec::new();
         let known = std::mem::take(&mut self.silent);
         for &node in members {
-            // A drained node is expected to stop for maintenance.
-            if has_lease(node) || replica.drained().contains(&node) {
+            if has_lease(node) {
                 continue;
             }
             let since = known.iter().find(|(id, _)| *id == node).map_or(monotonic, |(_, since)| *since);
             self.silent.push((node, since));
             let subject = Subject::named(Kind::Agent(Since), node_host(node));
-            let is_dead = monotonic.0 >= since.0 + OFFLINE_AFTER.0 || Defect::EarlyNodeIncident.is_planted();
+            let is_dead =
+                monotonic.0 >= since.0 + NODE_OFFLINE_AFTER.0 || Defect::EarlyNodeIncident.is_planted();
             if is_dead && !tracker.incidents().contains_key(&subject) {
                 let reason = "the node has held no lease for a minute; see `escapement cluster status`";
                 let detail = detail("AgentOffline", &subject.name, reason);

@@ -56,7 +56,8 @@ impl Tracker {
     }
 
     /// When a held success ends its incident.
-    pub(super) fn recovery_at(&self, subject: &Subject) -> Option<Timestamp> {
+    #[must_use]
+    pub fn recovery_at(&self, subject: &Subject) -> Option<Timestamp> {
         self.recoveries.get(subject).filter(|it| it.held.is_some()).map(|it| it.at.plus(STABLE_PERIOD))
     }
 

@@ -70,7 +70,7 @@ pub enum Cause {
     OwnerDisabled,
     /// The task was paused after repeated failures.
     AutomaticPause,
-    /// No host or worker took it.
+    /// No host or worker took it, or the earlier run that it was skipped for.
     NoHost,
     /// The monitored job sent no ping.
     NoPing,
@@ -130,7 +130,7 @@ impl Cause {
             Self::Limit => "a quota or a limit was reached",
             Self::OwnerDisabled => "the task's owner was disabled",
             Self::AutomaticPause => "the task was paused after repeated failures (pause_after_failures)",
-            Self::NoHost => "no host or worker was available",
+            Self::NoHost => "no host, worker or slot was available",
             Self::NoPing => "the monitored job sent no ping",
             Self::Predecessor => "a predecessor did not succeed",
         }
@@ -243,6 +243,13 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Describes a run that has ended without success and is no occurrence, so that no ledger has it.
+    #[must_use]
+    pub fn of_run(run: ExecutionId, at: Timestamp, status: Status, resolution: Option<Resolution>) -> Self {
+        let notes = resolution.map(|it| Box::new(Notes { resolution: Some(it), ..Notes::default() }));
+        Self { at, day: Day::in_utc(at), outcome: Outcome::Ended(status), link: Link::Other(run), notes }
+    }
+
     /// Its verdict.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
@@ -362,10 +369,16 @@ impl Counts {
         self.verdicts[verdict as usize]
     }
 
+    /// The number with any verdict.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.verdicts.iter().sum()
+    }
+
     /// The number that were due, which leaves out the pending ones.
     #[must_use]
     pub fn due(&self) -> u64 {
-        self.verdicts.iter().sum::<u64>() - self.of(Verdict::Pending)
+        self.total() - self.of(Verdict::Pending)
     }
 
     /// The number of [problems](Entry::is_problem).

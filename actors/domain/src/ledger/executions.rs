@@ -195,7 +195,8 @@ impl Fold<'_> {
             (SkipReason::Missed, Some(cause)) => {
                 self.task(task).paused_at(at).unwrap_or(Outcome::NotRun(cause))
             }
-            (_, Some(cause)) => Outcome::NotRun(cause.under(self.task(task).misfire)),
+            (_, Some(Cause::Overlap)) => Outcome::NotRun(self.cause_of_overlap(task)),
+            (_, Some(cause)) => Outcome::NotRun(cause),
             (SkipReason::Forbidden { calendar }, _) => self.reader().excuse_of_calendar(calendar),
             (SkipReason::ByHand, _) => {
                 Excuse::outcome("skipped", &self.task(task).skipped.remove(&at).unwrap_or_default(), None)
@@ -247,7 +248,7 @@ impl Fold<'_> {
 
     fn cancel(&mut self, task: TaskId, execution: ExecutionId, cause: CancelCause) {
         let cause = match cause {
-            CancelCause::Superseded => Some(Cause::Overlap.under(self.task(task).misfire)),
+            CancelCause::Superseded => Some(self.cause_of_overlap(task)),
             CancelCause::OwnerDisabled { .. } => Some(Cause::OwnerDisabled),
             CancelCause::HostUnavailable { .. } => Some(Cause::NoHost),
             CancelCause::MonitorReset { .. } if let Some(outcome) = self.task(task).current_pause() => {

@@ -74,8 +74,18 @@ impl Ledger {
     pub fn fold(&mut self, record: &Record, source: &dyn Source) {
         let header = &record.header;
         self.folded = header.sequence;
+        let mut fold = Fold { rows: &mut self.rows, source, at: header.at, actor: &header.actor };
+
+        // Only an execution without an open entry is followed as a wait, so the entry opens first and closes last.
+        let is_fire = matches!(record.event, Event::TaskScheduled { .. });
+        if !is_fire {
+            fold.follow_wait(&record.event);
+        }
         if !record.event.is_of_step() {
-            Fold { rows: &mut self.rows, source, at: header.at, actor: &header.actor }.apply(&record.event);
+            fold.apply(&record.event);
+        }
+        if is_fire {
+            fold.follow_wait(&record.event);
         }
     }
 
@@ -122,6 +132,9 @@ impl Fold<'_> {
         let row = self.task(task);
         row.note(&entry);
         let unsettled = row.next.unwrap_or(Timestamp::MAX);
+        if entry.is_problem() {
+            self.rows.mark_problem(task, entry.at);
+        }
         self.rows.block_mut(self.source, task, entry.at).put(entry, unsettled);
     }
 

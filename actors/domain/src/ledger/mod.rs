@@ -16,14 +16,19 @@ mod gaps;
 mod monitors;
 mod reruns;
 mod rows;
+mod standing;
 mod successors;
 mod task;
 mod view;
+mod waits;
 
 pub use self::entry::{Cause, Counts, Day, Entry, Excuse, Outcome, Resolution, Verdict};
 pub use self::fold::Ledger;
 pub use self::rows::{Changes, Key, NoRows, Source};
-pub use self::view::{Reader, Standing, TaskDays};
+pub use self::standing::Standing;
+pub use self::view::{Reader, TaskDays};
+pub use self::waits::{LeftOut, Place};
+use crate::timestamp::Span;
 
 /// A task with more occurrences on a day keeps only counts and exceptions for that day.
 pub const LISTED_PER_DAY_MAX: usize = 24;
@@ -31,3 +36,9 @@ pub const LISTED_PER_DAY_MAX: usize = 24;
 pub const EXCEPTIONS_MAX: usize = 100;
 /// Bytes of the reason for resolving an occurrence.
 pub const REASON_BYTES_MAX: usize = 1_024;
+/// A task with at most this many occurrences on each day stays unhealthy for its earlier problems too.
+pub const RARE_PER_DAY_MAX: u64 = 4;
+/// How long such an earlier problem, a host that was left out, or cancelled work needs a person.
+pub const PROBLEM_LISTED_FOR: Span = Span::hours(7 * 24);
+/// How long a run may wait to start before that is a problem.
+pub const START_GRACE: Span = Span::minutes(15);

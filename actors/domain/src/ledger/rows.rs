@@ -7,8 +7,11 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
+use super::PROBLEM_LISTED_FOR;
 use super::block::{Block, number_of};
+use super::entry::Day;
 use super::task::TaskRow;
+use super::waits::WaitRow;
 use crate::codec::{self, CodecError};
 use crate::identifier::TaskId;
 use crate::schedule::calendar::Calendar;
@@ -36,6 +39,10 @@ pub enum Key {
     Deleted(u32, TaskId),
     /// The creation time of a task that is not in the ledger. It anchors an interval that the task may get later.
     Created(TaskId),
+    /// Marks a task that had a problem on a day in UTC.
+    Problem(u32, TaskId),
+    /// A task's waiting steps, and the hosts that it has left out.
+    Waits(TaskId),
 }
 
 impl Key {
@@ -44,10 +51,19 @@ impl Key {
     /// The keys of all marks for attention.
     pub const ATTENTION: Range<Self> = Self::Attention(TaskId(0))..Self::Block(0, TaskId(0));
 
-    /// The keys of the blocks that end before an instant, and the marks of the tasks that were deleted in them.
+    /// The keys of the tasks that had a problem in the week before an instant, and of those that may have left out hosts.
     #[must_use]
-    pub fn before(at: Timestamp) -> [Range<Self>; 2] {
-        [Self::Block, Self::Deleted].map(|key| key(0, TaskId(0))..key(number_of(at), TaskId(0)))
+    pub fn troubles(now: Timestamp) -> [Range<Self>; 2] {
+        let problems = Self::Problem(first_listed_day(now), TaskId(0))..Self::Waits(TaskId(0));
+        [problems, Self::Waits(TaskId(0))..Self::Waits(TaskId(u128::MAX))]
+    }
+
+    /// The keys of the blocks that end before an instant, and the marks of the tasks that were deleted or had a problem in them.
+    #[must_use]
+    pub fn before(at: Timestamp) -> [Range<Self>; 3] {
+        let [blocks, deleted] =
+            [Self::Block, Self::Deleted].map(|key| key(0, TaskId(0))..key(number_of(at), TaskId(0)));
+        [blocks, deleted, Self::Problem(0, TaskId(0))..Self::Problem(day_number(at), TaskId(0))]
     }
 
     /// Its bytes, which end with those of its task.
@@ -61,6 +77,8 @@ impl Key {
             Self::Block(number, task) => (4, Some(number), Some(task)),
             Self::Deleted(number, task) => (5, Some(number), Some(task)),
             Self::Created(task) => (6, None, Some(task)),
+            Self::Problem(day, task) => (7, Some(day), Some(task)),
+            Self::Waits(task) => (8, None, Some(task)),
         };
         let mut bytes = Vec::with_capacity(1 + size_of::<u32>() + size_of::<u128>());
         bytes.push(kind);
@@ -68,6 +86,14 @@ impl Key {
         task.into_iter().for_each(|task| bytes.extend_from_slice(&task.0.to_be_bytes()));
         bytes
     }
+}
+
+fn day_number(at: Timestamp) -> u32 {
+    u32::try_from(Day::in_utc(at).0).unwrap_or(0)
+}
+
+fn first_listed_day(now: Timestamp) -> u32 {
+    day_number(now.minus(PROBLEM_LISTED_FOR))
 }
 
 /// The stored rows of one tenant. An implementation that can fail remembers its error, and returns nothing.
@@ -125,11 +151,16 @@ pub(super) struct Rows {
     calendars: Option<Calendars>,
     /// The rows of [`Key::Created`]; `None` for a removed one.
     created: BTreeMap<TaskId, Option<Timestamp>>,
+    /// The rows of [`Key::Problem`].
+    problems: BTreeSet<(u32, TaskId)>,
+    /// The rows of [`Key::Waits`], each with whether the source has it.
+    waits: BTreeMap<TaskId, (WaitRow, bool)>,
 }
 
 impl Rows {
     pub(super) fn len(&self) -> usize {
-        self.tasks.len() + self.absent.len() + self.blocks.len() + self.created.len()
+        let marks = self.absent.len() + self.created.len() + self.problems.len();
+        self.tasks.len() + self.blocks.len() + self.waits.len() + marks
     }
 
     pub(super) fn cached_tasks(&self) -> impl Iterator<Item = (TaskId, &TaskRow)> {
@@ -191,6 +222,27 @@ impl Rows {
         self.calendars.get_or_insert_with(|| load(source, Key::Calendars).unwrap_or_default())
     }
 
+    pub(super) fn mark_problem(&mut self, task: TaskId, at: Timestamp) {
+        self.problems.insert((day_number(at), task));
+    }
+
+    pub(super) fn cached_troubles(&self, now: Timestamp) -> impl Iterator<Item = TaskId> {
+        let problems = self.problems.range((first_listed_day(now), TaskId(0))..).map(|(_, task)| *task);
+        problems.chain(self.waits.iter().filter(|(_, (row, _))| !row.is_empty()).map(|(task, _)| *task))
+    }
+
+    pub(super) fn waits(&self, source: &dyn Source, task: TaskId) -> Cow<'_, WaitRow> {
+        match self.waits.get(&task) {
+            Some((row, _)) => Cow::Borrowed(row),
+            None => Cow::Owned(load(source, Key::Waits(task)).unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn waits_mut(&mut self, source: &dyn Source, task: TaskId) -> &mut WaitRow {
+        let stored = || load(source, Key::Waits(task)).map_or_else(Default::default, |row| (row, true));
+        &mut self.waits.entry(task).or_insert_with(stored).0
+    }
+
     pub(super) fn put_created(&mut self, task: TaskId, at: Timestamp) {
         self.created.insert(task, Some(at));
     }
@@ -218,6 +270,14 @@ impl Rows {
         }
         for (task, at) in self.created {
             changes.push((Key::Created(task), at.as_ref().map(codec::encode)));
+        }
+        for (day, task) in self.problems {
+            changes.push((Key::Problem(day, task), Some(Vec::new())));
+        }
+        for (task, (row, is_stored)) in self.waits {
+            if is_stored || !row.is_empty() {
+                changes.push((Key::Waits(task), (!row.is_empty()).then(|| codec::encode(&row))));
+            }
         }
         if let Some(calendars) = self.calendars {
             changes.push((Key::Calendars, (!calendars.is_empty()).then(|| codec::encode(&calendars))));

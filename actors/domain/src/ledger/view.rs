@@ -1,4 +1,4 @@
-//! Reads a ledger: the occurrences of a range of dates, and the health of a task.
+//! Reads a ledger: the occurrences of a range of dates.
 //!
 //! The occurrences of a pause are settled only when it ends. Until then, a reader derives them from the schedule.
 
@@ -8,15 +8,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::block::{number_of, numbers_of};
-use super::entry::{Counts, Day, Entry, Outcome, Verdict};
+use super::entry::{Counts, Day, Entry};
 use super::gaps::Stretch;
 use super::rows::{Rows, Source};
-use super::task::{RECENT, TaskRow};
+use super::task::TaskRow;
 use crate::identifier::TaskId;
-use crate::timestamp::{Span, Timestamp};
-
-/// How far back a task's health looks for occurrences that have not started.
-const OVERDUE_LOOKBACK: Span = Span::hours(32 * 24);
+use crate::timestamp::Timestamp;
 
 /// A ledger at one moment.
 #[derive(Clone, Copy)]
@@ -62,26 +59,6 @@ impl TaskDays {
     }
 }
 
-/// The health of a task.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
-    /// Its latest occurrence, apart from excused and pending ones and tolerated overlaps. A failure stays while it is retried.
-    pub latest: Option<Entry>,
-    /// An occurrence that is still pending after its deadline, or else one that has succeeded late within the last day.
-    pub late: Option<Entry>,
-}
-
-impl Standing {
-    /// Why a pending occurrence is late.
-    pub const OVERDUE: &str = "its deadline has passed, and it has not succeeded yet";
-
-    /// The occurrence that makes the task unhealthy.
-    #[must_use]
-    pub fn problem(&self) -> Option<&Entry> {
-        self.latest.as_ref().filter(|latest| latest.is_problem())
-    }
-}
-
 impl Reader<'_> {
     pub(super) fn row(&self, task: TaskId) -> Option<Cow<'_, TaskRow>> {
         self.rows.task(self.source, task)
@@ -100,7 +77,12 @@ impl Reader<'_> {
         times
     }
 
-    fn all_unsettled(&self, task: TaskId, row: &TaskRow, range: RangeInclusive<Timestamp>) -> Vec<Stretch> {
+    pub(super) fn all_unsettled(
+        &self,
+        task: TaskId,
+        row: &TaskRow,
+        range: RangeInclusive<Timestamp>,
+    ) -> Vec<Stretch> {
         match row.after {
             Some(_) => self.awaiting_predecessors(task, row, range),
             None => self.unsettled(task, row, range),
@@ -116,6 +98,12 @@ impl Reader<'_> {
     pub fn cached_tasks(&self, only_attention: bool) -> BTreeSet<TaskId> {
         let tasks = self.rows.cached_tasks().filter(|(_, row)| !only_attention || row.needs_attention());
         tasks.map(|(task, _)| task).collect()
+    }
+
+    /// The tasks whose rows of [`Key::troubles`](super::Key::troubles) are in memory.
+    #[must_use]
+    pub fn cached_troubles(&self) -> BTreeSet<TaskId> {
+        self.rows.cached_troubles(self.now).collect()
     }
 
     /// A task's latest name, even if it was deleted.
@@ -178,7 +166,7 @@ impl Reader<'_> {
         Some(self.stored_days(task, &*self.row(task)?, &days))
     }
 
-    fn stored_days(&self, task: TaskId, row: &TaskRow, days: &RangeInclusive<Day>) -> TaskDays {
+    pub(super) fn stored_days(&self, task: TaskId, row: &TaskRow, days: &RangeInclusive<Day>) -> TaskDays {
         let mut entries = Vec::new();
         let mut counted = BTreeMap::<Day, Counts>::new();
         for number in numbers_of(days, row.reach) {
@@ -191,39 +179,5 @@ impl Reader<'_> {
 
         let is_deleted = row.deleted_at.is_some();
         TaskDays { task, name: row.name.clone(), labels: row.labels.clone(), is_deleted, entries, counted }
-    }
-
-    /// The health of a task.
-    #[must_use]
-    pub fn standing(&self, task: TaskId) -> Standing {
-        let Some(row) = self.row(task).filter(|row| row.deleted_at.is_none()) else {
-            return Standing::default();
-        };
-        let late = row.late.clone().filter(|(succeeded_at, _)| self.now.since(*succeeded_at) <= RECENT);
-
-        let mut latest = row.latest.clone();
-        if matches!(row.current_pause(), Some(Outcome::NotRun(_))) {
-            let after = latest.as_ref().map_or(Timestamp::MIN, |latest| latest.at);
-            let unsettled = self.unsettled(task, &row, after..=self.now).into_iter().map(|(entry, _)| entry);
-            latest = unsettled
-                .filter(|entry| entry.at > after && entry.is_problem())
-                .max_by_key(|entry| entry.at)
-                .or(latest);
-        }
-        Standing { latest, late: self.overdue(task, &row).or(late.map(|(_, entry)| entry)) }
-    }
-
-    /// The oldest occurrence that is pending after its deadline, whether or not it has started.
-    fn overdue(&self, task: TaskId, row: &TaskRow) -> Option<Entry> {
-        let mut pending = Vec::from_iter(row.open.values().filter_map(|run| self.listed(task, run.at)));
-        if row.may_be_overdue_unstarted() {
-            let unsettled = self.all_unsettled(task, row, self.now.minus(OVERDUE_LOOKBACK)..=self.now);
-            let unstarted = unsettled.into_iter().map(|(entry, _)| entry);
-            pending.extend(unstarted.filter(|entry| self.listed(task, entry.at).is_none()));
-        }
-
-        let is_overdue =
-            |it: &Entry| it.verdict() == Verdict::Pending && it.deadline().is_some_and(|due| due < self.now);
-        pending.into_iter().filter(is_overdue).min_by_key(|entry| entry.at)
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Invariants: only a task with a deadline has an entry; every watch has exactly one timer.
 
+mod overdue;
 mod reaching_back;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -149,8 +149,7 @@ impl Replica {
                 self.queue.set_members(header.tenant, pool, members)
             }
             EventExtension::MembersAssigned(_, id, members, _) => self.evolve_members(*id, members),
-            // Only the ledger and notifications read it.
-            EventExtension::Resolved(..) => {}
+            EventExtension::Resolved(task, at, ..) => self.acknowledge_failures(header.tenant, *task, *at),
             EventExtension::DrainTerms(name, terms, _) => {
                 self.agents.set_drain_terms((header.tenant, name.clone()), terms);
             }

@@ -132,6 +132,11 @@ impl Replica {
         self.accounts.marked.has(tenant, Mark::Declined(task))
     }
 
+    /// The open jobs of a tenant that workers kept handing back.
+    pub fn declined_jobs(&self, tenant: TenantId) -> impl Iterator<Item = ExecutionId> {
+        self.accounts.marked.between(tenant, Mark::Declined(TaskId(0)), Mark::Declined(TaskId(u128::MAX)))
+    }
+
     /// Whether a worker gets nothing now, because it runs a job alone or drains for one.
     #[must_use]
     pub fn withholds_from(&self, tenant: TenantId, queue: &Arc<str>, worker: &str, now: Timestamp) -> bool {

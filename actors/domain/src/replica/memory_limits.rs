@@ -154,6 +154,13 @@ impl Replica {
         self.pressure(tenant, HIGH_PERCENT)
     }
 
+    /// As [`Replica::high_account`], and until a reported account has recovered.
+    #[must_use]
+    pub fn reported_pressure(&self, tenant: TenantId) -> Option<MemoryPressure> {
+        let is_reported = self.memory.high.contains(&tenant);
+        self.pressure(Some(tenant), if is_reported { RECOVERED_PERCENT } else { HIGH_PERCENT })
+    }
+
     /// Whether an arriving tenant fits beside the others.
     pub(super) fn has_memory_for(&self, arriving: &Self) -> bool {
         let total = self.memory_usage(None).total() + arriving.memory_usage(None).total();
@@ -216,6 +223,7 @@ impl Replica {
                 TaskChange::Update { task, definition, .. } => enlarges(task, definition),
                 TaskChange::Delete { .. } => false,
             }),
+            Request::Timer(TimerRequest::Change { .. }, _) => is_overdrawn,
             Request::Timer(TimerRequest::Set { task, timers }, _) => {
                 let pending = self.pending_timers(tenant, *task);
                 is_overdrawn

@@ -26,6 +26,12 @@ use crate::timestamp::{Span, Timestamp};
 const INITIAL_NODE_LEASE: Span = Span::seconds(3);
 
 impl Replica {
+    /// Whether a node has a worker that is not lost.
+    #[must_use]
+    pub fn has_node_lease(&self, node: NodeId) -> bool {
+        self.workers.iter().any(|((id, _), worker)| *id == node && worker.condition != Condition::Lost)
+    }
+
     /// Whether a worker's slots and capabilities can change while it runs.
     #[must_use]
     pub fn can_reconfigure_workers(&self) -> bool {

@@ -86,6 +86,17 @@ pub enum TimerRequest {
         /// The leader's clock, which may be behind logged time.
         until: Timestamp,
     },
+    /// Replaces one particular timer. It is rejected if that timer has ended, so that its work is not done twice.
+    Change {
+        /// Its task.
+        task: TaskId,
+        /// The [sequence](TimerId::sequence) of the pending timer.
+        replaces: u64,
+        /// The new timer, which has the same key.
+        timer: NewTimer,
+        /// The format that introduced it.
+        since: Since<26>,
+    },
 }
 
 /// A change of a timer. Its fire is a `TaskScheduled` with [`Occurrence::Timer`].
@@ -148,7 +159,7 @@ pub enum TimerRejection {
     /// The task has another trigger.
     #[error("the task's trigger is not of type `timer`")]
     WrongTrigger,
-    /// No timer with the key is pending.
+    /// No timer with the key is pending, or not the one that a change names.
     #[error("the task has no pending timer with this key")]
     NotPending {
         /// The tenant's last record at that moment. Every timer that was set up to it under the key has ended.

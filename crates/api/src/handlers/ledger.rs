@@ -171,12 +171,12 @@ async fn evidence(call: &Call, caller: &Caller) -> Result<Evidence, Problem> {
     Ok(Evidence::Checkpoint(document))
 }
 
-fn item(call: &Call, caller: &Caller, task: TaskId, entry: &Entry) -> LedgerItem {
+pub(super) fn item(call: &Call, caller: &Caller, task: TaskId, entry: &Entry) -> LedgerItem {
     let name = call.service.access_service().visible_name(caller, task).unwrap_or_else(|| task.to_string());
     LedgerItem::of(task, &name, entry, call.service.ledger_service().reason(caller, entry))
 }
 
-/// Lists the tasks whose latest verdict is `failed` or `missing`, those that were late within the last day, and those that missed an earlier occurrence.
+/// Lists the tasks with a failed or missing occurrence that is open, and those that were late within the last day. `GET /api/problems` has all problems.
 #[utoipa::path(
     get, path = "/api/ledger/health", operation_id = "get_ledger_health", tag = "audit",
     params(ReadConsistency),
@@ -191,15 +191,21 @@ pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
     parameters.finish()?;
 
     let found = call.service.ledger_service().health(&caller).await?;
-    let missing = call.service.ledger_service().recently_missing(&caller).await?.map(|missing| {
-        let is_healthy = |task| found.tasks.get(task).and_then(Standing::problem).is_none();
-        let hidden = missing.iter().filter(|(task, _)| is_healthy(task));
-        hidden.map(|(task, entry)| item(&call, &caller, *task, entry)).collect()
-    });
-    let mut health =
-        LedgerHealth { unhealthy: Vec::new(), late: Vec::new(), missing, is_partial: found.is_partial };
+    let mut health = LedgerHealth {
+        unhealthy: Vec::new(),
+        late: Vec::new(),
+        missing: Some(Vec::new()),
+        is_partial: found.is_partial,
+    };
     for (task, standing) in &found.tasks {
-        health.unhealthy.extend(standing.problem().map(|entry| item(&call, &caller, *task, entry)));
+        let listed = |entry| item(&call, &caller, *task, entry);
+        if let Some(entry) = standing.problem().filter(|_| !standing.is_recovered) {
+            health.unhealthy.push(listed(entry));
+        } else {
+            let mut earlier = standing.open.iter().chain(&standing.recent_failure);
+            let missing = earlier.rfind(|entry| entry.verdict() == Verdict::Missing);
+            health.missing.get_or_insert_default().extend(missing.map(listed));
+        }
         health.late.extend(standing.late.iter().map(|entry| {
             let mut late = item(&call, &caller, *task, entry);
             late.reason.get_or_insert_with(|| Standing::OVERDUE.into());

@@ -14,6 +14,7 @@ pub mod ledger;
 pub(crate) mod limits;
 pub(crate) mod monitors;
 pub(crate) mod notifications;
+pub(crate) mod problems;
 pub(crate) mod reports;
 pub(crate) mod schedules;
 pub(crate) mod secrets;

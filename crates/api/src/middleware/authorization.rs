@@ -35,7 +35,8 @@ pub(crate) async fn guard(
     let mut routes = resource.routes.iter().zip(handlers);
     let Some((route, next)) = routes.find(|(route, _)| route.method == *request.method()) else {
         return Ok(match unknown_method(resource, request.request(), &shared).await {
-            Ok(response) => request.into_response(response),
+            // `into_response` would drop the error from which a page is made.
+            Ok(response) => ServiceResponse::new(request.into_parts().0, response),
             Err(problem) => request.error_response(problem),
         });
     };
@@ -63,6 +64,9 @@ async fn serve_here(
     };
     let serve = async |request: ServiceRequest| {
         let response = match authorize(route, principal, request.request(), shared).await {
+            Ok(()) if access.is_page() && !request.method().is_safe() => {
+                shared.pages.submit(shared, request, next).await?
+            }
             Ok(()) => next.call(request).await?,
             Err(problem) => request.error_response(refusal(shared, access, problem)),
         };
@@ -76,20 +80,32 @@ async fn serve_here(
     }
 }
 
+/// The response to a browser that has navigated to an address without a page; `None` for any other client.
+async fn missing_page(request: &HttpRequest, shared: &Data<Shared>) -> Option<HttpResponse> {
+    let headers = request.headers();
+    let wants_page =
+        headers.get(ACCEPT).is_some_and(|accepted| accepted.as_bytes().starts_with(b"text/html"));
+    if !wants_page || headers.contains_key(AUTHORIZATION) || request.path().contains("/api/") {
+        return None;
+    }
+
+    // A signed-in user gets the menu. Boxed, so that no other request pays for the size of this future.
+    let refusal = match Box::pin(session(Access::OptionalSession, request, shared)).await {
+        Ok(_) => shared.pages.refusal(Problem::not_found("There is no page at this address.")),
+        Err(refusal) => refusal,
+    };
+    Some(HttpResponse::from_error(refusal))
+}
+
 /// Responds to a path that is not in the table.
 pub(crate) async fn unknown_path(
     request: HttpRequest,
     shared: Data<Shared>,
 ) -> Result<HttpResponse, Problem> {
-    let headers = request.headers();
-    let wants_page =
-        headers.get(ACCEPT).is_some_and(|accepted| accepted.as_bytes().starts_with(b"text/html"));
-    if wants_page && !headers.contains_key(AUTHORIZATION) && !request.path().contains("/api/") {
-        return Ok(shared
-            .pages
-            .refusal(Problem::not_found("There is no page at this address."))
-            .error_response());
+    if let Some(page) = missing_page(&request, &shared).await {
+        return Ok(page);
     }
+    let headers = request.headers();
     // A browser has no bearer token to send. Its cookie is not checked, so that `/favicon.ico` counts against
     // no limit.
     if headers.contains_key(AUTHORIZATION) || token_in(headers).is_none() {
@@ -103,6 +119,12 @@ async fn unknown_method(
     request: &HttpRequest,
     shared: &Data<Shared>,
 ) -> Result<HttpResponse, Problem> {
+    if request.method().is_safe()
+        && resource.routes.iter().all(|route| route.entry.access.is_page())
+        && let Some(page) = missing_page(request, shared).await
+    {
+        return Ok(page);
+    }
     let reads_token =
         |route: &Route| matches!(route.entry.access, Access::Token(..) | Access::TokenOrLeaseToken(..));
     if resource.routes.iter().any(reads_token) {
@@ -158,6 +180,10 @@ async fn session(
         }
         Err(problem) => return Err(refusal(shared, access, problem)),
     };
+    // This comes first, so that the page which reports the rate limit has the user's menu.
+    if principal.limits.is_none() {
+        request.extensions_mut().insert(principal.clone());
+    }
     shared
         .admission
         .count_request(&principal, request)
@@ -165,7 +191,6 @@ async fn session(
     if principal.limits.is_some() {
         return Ok(None);
     }
-    request.extensions_mut().insert(principal.clone());
     let credential = Credential::new(shared, token).held_by(&principal);
     Ok(Some((principal, credential)))
 }

@@ -22,6 +22,7 @@ use escapement_service::Service;
 use escapement_service::agents::gateway::AuthenticatedAgent;
 use escapement_service::changes::UNDO_PREFIX;
 use escapement_telemetry::{CorrelationId, HttpLabels, Metrics, RequestSpan, Spans, StatusClass};
+use futures::TryFutureExt as _;
 
 use super::authentication::Admission;
 use super::forwarding::{self, Forwarder};
@@ -108,7 +109,8 @@ pub async fn handle_request(
     }
     normalize_path(&mut request, &shared.site);
     request.extensions_mut().insert(correlation.clone());
-    let handling = shared.site.scope(RequestSpan::during(traced.as_ref(), next.call(request)));
+    let handling = RequestSpan::during(traced.as_ref(), next.call(request));
+    let handling = shared.site.scope(handling.map_ok(|response| shared.pages.finish(&shared, response)));
     let mut response = handling.await?;
     if !forwarding::is_relayed(&response) {
         shared.site.add_base_to_location(response.headers_mut());

@@ -17,7 +17,7 @@ use crate::middleware::authorization;
 use crate::problem::Problem;
 
 /// A handler with its extractors.
-pub(crate) type HandlerService = <actix_web::Route as ServiceFactory<ServiceRequest>>::Service;
+pub type HandlerService = <actix_web::Route as ServiceFactory<ServiceRequest>>::Service;
 
 /// Registers every route.
 pub fn configure(config: &mut ServiceConfig, resources: &'static [Resource]) {

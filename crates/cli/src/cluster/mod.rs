@@ -5,6 +5,7 @@
 
 pub mod download;
 mod handover;
+mod history_pace;
 
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ use escapement_responses::cluster::{Cluster, Disk, DiskExtension, Node};
 use escapement_service::cluster::input::{NewNode, Successor};
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+use self::history_pace::HistoryPace;
 
 /// Interval for polling a new node while it catches up.
 const POLL: Duration = Duration::from_millis(250);
@@ -248,7 +251,7 @@ impl AddOptions {
                 progress.show(applied, target);
                 if applied.saturating_add(CAUGHT_UP_LAG) >= target {
                     progress.show(target, target);
-                    return self.await_history(client, status).await;
+                    return self.await_history(client).await;
                 }
             }
             let applied = behind.map(|(applied, _)| applied);
@@ -266,22 +269,28 @@ impl AddOptions {
         }
     }
 
-    /// Waits, without a time limit, until the learner also has the event history.
-    async fn await_history(&self, client: &Client, mut status: Cluster) -> Result<(), Failure> {
+    /// Waits, without a time limit, until the learner also has the event history on its disk, as `promote` requires.
+    async fn await_history(&self, client: &Client) -> Result<(), Failure> {
+        let mut pace = HistoryPace::default();
         let mut notified = false;
         let mut unreported = Stopwatch::start();
         let mut unshown = Stopwatch::start();
         let mut shown = Vec::new();
         loop {
+            // The pause comes first, so that the sync that the previous request began can end.
+            tokio::time::sleep(POLL).await;
+            let status = leaders_status(client).await?;
+            let keeps_up = pace.keeps_up(&status, self.node.id);
+
             match has_history(&status, self.node.id) {
-                Some(true) => return Ok(()),
+                Some(true) if keeps_up => return Ok(()),
                 // No node can provide it, so there is no reason to wait.
                 Some(false) if no_node_has_history(&status) => {
                     note("no member has the complete event history any more");
                     return Ok(());
                 }
-                Some(false) => {
-                    if !std::mem::replace(&mut notified, true) {
+                Some(is_complete) => {
+                    if !is_complete && !std::mem::replace(&mut notified, true) {
                         note(&format!(
                             "node {} has the state and is fetching the event history",
                             self.node.id
@@ -289,6 +298,9 @@ impl AddOptions {
                     }
                     // The warnings say how far it has come, or what holds it up.
                     if unshown.elapsed() > PROGRESS_INTERVAL {
+                        if is_complete {
+                            note(&format!("node {} has received the log and is applying it", self.node.id));
+                        }
                         let news = status.warnings.iter().filter(|warning| !shown.contains(*warning));
                         news.for_each(|warning| note(warning));
                         shown.clone_from(&status.warnings);
@@ -305,8 +317,6 @@ impl AddOptions {
                 }
                 None => {}
             }
-            tokio::time::sleep(POLL).await;
-            status = leaders_status(client).await?;
         }
     }
 }

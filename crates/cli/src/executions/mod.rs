@@ -16,6 +16,7 @@ mod list_reason;
 pub(crate) mod log_renderer;
 pub(crate) mod logs;
 pub(crate) mod overview;
+mod problems;
 pub(crate) mod retry;
 pub(crate) mod step_logs;
 pub(crate) mod text_style;

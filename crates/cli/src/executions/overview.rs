@@ -1,7 +1,8 @@
-//! `status`: an overview of unhealthy tasks, failing destinations, running executions, recent failures and skips, and upcoming fires.
+//! `status`: the open problems, and then running executions, recent failures and skips, and upcoming fires.
 
 use std::collections::BTreeSet;
 
+use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::colour::coloured;
 use escapement_client::connection::Output;
@@ -15,16 +16,14 @@ use escapement_responses::List;
 use escapement_responses::cluster::Cluster;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Counts, Execution};
-use escapement_responses::ledger::LedgerHealth;
 use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::received::Notification;
 use escapement_responses::tasks::task::UpcomingFire;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::ledger::view::health_sections;
+use super::problems::Health;
 use crate::limits::memory;
-use crate::notifications::notification_view::{FailingDestination, failing_destinations, failing_section};
-use crate::schedules::ending_calendars;
+use crate::notifications::notification_view::{FailingDestination, failing_destinations};
 use crate::workflows::approval::blocking_approvals;
 
 /// Rows per section.
@@ -38,92 +37,157 @@ const SKIPS: u32 = 500;
 /// Number of successes searched for runs whose steps did not all succeed.
 const SUCCESSES: u32 = 100;
 
-/// Fetches and prints the overview.
-pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    let list = |path: &[&str]| Request::get(path).query("limit", Some(ROWS));
-    let cluster: WithJson<Cluster> = client.fetch(&Request::get(["api", "cluster", "status"])).await?;
-    let counts: WithJson<Counts> = client.fetch(&Request::get(["api", "executions", "status"])).await?;
-    let running = list(&["api", "executions", ""]).query("status", Some("running"));
-    let running: List<WithJson<Execution>> = client.fetch(&running).await?;
-    let failed: List<WithJson<Execution>> = client.fetch(&list(&["api", "dead-letters", ""])).await?;
-    let next = Request::get(["api", "scheduled-tasks", "upcoming"]).query("limit", Some(FIRES));
-    let next = first_of_each(client.fetch::<List<_>>(&next).await?.items);
-    if screen.style.is_terse {
-        let executions = running.items.iter().chain(&failed.items);
-        let named =
-            executions.map(|it| json!({ "id": it.id, "name": it.task_name.as_deref().or(deleted_name(it)) }));
-        return screen.line(&json!({ "items": named.collect::<Vec<_>>() }).to_string());
-    }
-    let skipped =
-        Request::get(["api", "executions", ""]).query("status", Some("skipped")).query("limit", Some(SKIPS));
-    let skipped = latest_skips(client.fetch::<List<_>>(&skipped).await?.items);
-    let succeeded = Request::get(["api", "executions", ""])
-        .query("status", Some("succeeded"))
-        .query("limit", Some(SUCCESSES));
-    let partial = partial_successes(client.fetch::<List<_>>(&succeeded).await?.items);
-    let failing = fetch_failing_destinations(client).await?;
-    let memory: Option<WithJson<MemoryStatus>> = match client.fetch(&Request::get(memory::PATH)).await {
-        // An older node has no such route.
-        Err(Failure::Refused(problem)) if problem.status == 404 => None,
-        fetched => Some(fetched?),
-    };
-    let (health, health_text) = fetch_health(client).await?;
-    let (approvals, blocking): (Vec<_>, String) =
-        blocking_approvals(client, screen.zone).await.into_iter().unzip();
-    if screen.output == Output::Json {
-        let output = json!({
-            "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
-            "failing_destinations": failing, "memory": memory, "skipped": skipped,
-            "partial_successes": partial, "health": health, "blocking_approvals": approvals,
-        });
-        return screen.line(&output.to_string());
-    }
-    cluster.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
-    ending_calendars::fetch_warnings(client)
-        .await?
-        .iter()
-        .for_each(|warning| note(&format!("warning: {warning}")));
-    let causes = latest_causes(&failed.items, client).await;
-    let parts = [
-        summary_line(&cluster, &counts) + &memory.as_deref().map(memory::summary).unwrap_or_default(),
-        health_text,
-        failing_section(&failing, screen.zone),
-        if blocking.is_empty() { blocking } else { format!("approvals that block later runs\n{blocking}") },
-        table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
-        table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
-        causes,
-        table("recent skips", &skipped, screen.zone, "AT", |execution| &execution.finished_at),
-        table("succeeded with exceptions", &partial, screen.zone, "ENDED", |execution| {
-            &execution.finished_at
-        }),
-        match counts.pending_timers {
-            0 => String::new(),
-            count => format!("pending timers: {count}; `escapement task list` shows their tasks\n"),
-        },
-        if next.is_empty() && counts.pending_timers > 0 {
-            String::new()
-        } else {
-            upcoming(&next, screen.zone)
-        },
-    ];
-    let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-    let page = parts.join("\n");
-    if screen.style.has_colours { screen.styled(&in_colours(&escaped(&page))) } else { screen.text(&page) }
+const EXAMPLES: &str = "Examples:
+  escapement status --watch
+  escapement status --check      exits with 1 if something needs attention";
+
+/// Show what needs attention, running executions, recent failures and upcoming fires
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) struct StatusCommand {
+    /// Exit with 1 if there is a problem, or if the health is unknown
+    #[arg(long)]
+    check: bool,
 }
 
-/// The health of scheduled tasks if it is known, and the text about it.
-async fn fetch_health(client: &Client) -> Result<(Option<WithJson<LedgerHealth>>, String), Failure> {
-    match client.fetch::<WithJson<LedgerHealth>>(&Request::get(["api", "ledger", "health"])).await {
-        Ok(health) => {
-            let text = health_sections(&health);
-            Ok((Some(health), text))
+impl StatusCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let overview = Overview::fetch(client).await?;
+        let printed = match screen.output {
+            _ if screen.style.is_terse => screen.line(&overview.names().to_string()),
+            Output::Json => screen.line(&overview.document(client, screen.zone).await?.to_string()),
+            Output::Table => overview.print(client, screen).await,
+        };
+
+        // A closed pipe counts as a success, so it must not hide the verdict.
+        if self.check && !overview.health.is_healthy() {
+            return Err(Failure::Reported);
         }
-        // An older node has no ledger.
-        Err(Failure::Refused(problem)) if problem.status == 404 => Ok((None, String::new())),
-        Err(Failure::Refused(problem)) => {
-            Ok((None, format!("the health of scheduled tasks is unknown: {}\n", visible(&problem.detail))))
+        printed
+    }
+}
+
+/// What every form of the output shows. A part is `None` if the caller may not read it.
+struct Overview {
+    health: Health,
+    cluster: Option<WithJson<Cluster>>,
+    counts: Option<WithJson<Counts>>,
+    memory: Option<WithJson<MemoryStatus>>,
+    running: Vec<WithJson<Execution>>,
+    failed: Vec<WithJson<Execution>>,
+    skipped: Vec<WithJson<Execution>>,
+    partial: Vec<WithJson<Execution>>,
+    next: Option<Vec<WithJson<UpcomingFire>>>,
+}
+
+/// `None` if the caller may not read it, or if an older node has no such route.
+fn if_readable<T>(fetched: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match fetched {
+        Err(Failure::Refused(problem)) if matches!(problem.status, 403 | 404) => Ok(None),
+        fetched => fetched.map(Some),
+    }
+}
+
+async fn fetch_executions(
+    request: Request,
+    limit: u32,
+    client: &Client,
+) -> Result<Vec<WithJson<Execution>>, Failure> {
+    let list = if_readable(client.fetch::<List<_>>(&request.query("limit", Some(limit))).await)?;
+    Ok(list.map(|list| list.items).unwrap_or_default())
+}
+
+impl Overview {
+    async fn fetch(client: &Client) -> Result<Self, Failure> {
+        let with_status =
+            |status: &str| Request::get(["api", "executions", ""]).query("status", Some(status));
+        let next = Request::get(["api", "scheduled-tasks", "upcoming"]).query("limit", Some(FIRES));
+        Ok(Self {
+            cluster: if_readable(client.fetch(&Request::get(["api", "cluster", "status"])).await)?,
+            counts: if_readable(client.fetch(&Request::get(["api", "executions", "status"])).await)?,
+            health: Health::fetch(client).await?,
+            memory: if_readable(client.fetch(&Request::get(memory::PATH)).await)?,
+            running: fetch_executions(with_status("running"), ROWS, client).await?,
+            failed: fetch_executions(Request::get(["api", "dead-letters", ""]), ROWS, client).await?,
+            skipped: latest_skips(fetch_executions(with_status("skipped"), SKIPS, client).await?),
+            partial: partial_successes(fetch_executions(with_status("succeeded"), SUCCESSES, client).await?),
+            next: if_readable(client.fetch::<List<_>>(&next).await)?.map(|list| first_of_each(list.items)),
+        })
+    }
+
+    /// The executions that `-o name` lists.
+    fn names(&self) -> Value {
+        let executions = self.running.iter().chain(&self.failed);
+        let named =
+            executions.map(|it| json!({ "id": it.id, "name": it.task_name.as_deref().or(deleted_name(it)) }));
+        json!({ "items": named.collect::<Vec<_>>() })
+    }
+
+    /// The JSON output. `problems` covers `health` and `failing_destinations`, but scripts may read those.
+    async fn document(&self, client: &Client, zone: Zone) -> Result<Value, Failure> {
+        let health = match client.fetch::<Value>(&Request::get(["api", "ledger", "health"])).await {
+            Err(Failure::Refused(_)) => Value::Null,
+            fetched => fetched?,
+        };
+        let notifications =
+            client.fetch_all::<Notification>(&Request::get(["api", "notifications", ""])).await;
+        let failing: Vec<FailingDestination> =
+            if_readable(notifications)?.iter().flatten().flat_map(failing_destinations).collect();
+        let approvals = Vec::from_iter(blocking_approvals(client, zone).await.into_iter().map(|(id, _)| id));
+        Ok(json!({
+            "problems": self.health.page(), "cluster": self.cluster, "executions": self.counts, "running": self.running,
+            "failed": self.failed, "next": self.next, "failing_destinations": failing, "memory": self.memory,
+            "skipped": self.skipped, "partial_successes": self.partial, "health": health, "blocking_approvals": approvals,
+        }))
+    }
+
+    async fn print(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let zone = screen.zone;
+        let warnings = self.cluster.iter().flat_map(|cluster| &cluster.warnings);
+        for warning in warnings.filter(|warning| !self.health.repeats(warning)) {
+            note(&format!("warning: {warning}"));
         }
-        Err(failure) => Err(failure),
+
+        let summary = self.cluster.as_ref().zip(self.counts.as_ref());
+        let summary = summary.map(|(cluster, counts)| summary_line(cluster, counts)).unwrap_or_default();
+        let blocking: String =
+            blocking_approvals(client, zone).await.into_iter().map(|(_, line)| line).collect();
+        let timers = self.counts.as_ref().map_or(0, |counts| counts.pending_timers);
+        let [recovered, late] = self.health.last_day();
+        let parts = [
+            self.health.problems(zone),
+            summary + &self.memory.as_deref().map(memory::summary).unwrap_or_default(),
+            if blocking.is_empty() {
+                blocking
+            } else {
+                format!("approvals that block later runs\n{blocking}")
+            },
+            recovered,
+            late,
+            table("running", &self.running, zone, "SINCE", |execution| &execution.started_at),
+            table("recent failures", &self.failed, zone, "ENDED", |execution| &execution.finished_at),
+            latest_causes(&self.failed, client).await,
+            table("recent skips", &self.skipped, zone, "AT", |execution| &execution.finished_at),
+            table("succeeded with exceptions", &self.partial, zone, "ENDED", |execution| {
+                &execution.finished_at
+            }),
+            match timers {
+                0 => String::new(),
+                count => format!("pending timers: {count}; `escapement task list` shows their tasks\n"),
+            },
+            match &self.next {
+                Some(next) if !next.is_empty() || timers == 0 => upcoming(next, zone),
+                _ => String::new(),
+            },
+        ];
+
+        let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        let page = parts.join("\n");
+        if screen.style.has_colours {
+            screen.styled(&in_colours(&escaped(&page)))
+        } else {
+            screen.text(&page)
+        }
     }
 }
 
@@ -140,15 +204,6 @@ async fn latest_causes(failed: &[WithJson<Execution>], client: &Client) -> Strin
         }
     }
     text
-}
-
-/// The tenant's failing destinations; none if the caller may not read notifications or the node has none.
-async fn fetch_failing_destinations(client: &Client) -> Result<Vec<FailingDestination>, Failure> {
-    match client.fetch_all::<Notification>(&Request::get(["api", "notifications", ""])).await {
-        Ok(notifications) => Ok(notifications.iter().flat_map(failing_destinations).collect()),
-        Err(Failure::Refused(problem)) if matches!(problem.status, 403 | 404) => Ok(Vec::new()),
-        Err(failure) => Err(failure),
-    }
 }
 
 /// Colours the titles, and the count of failures unless it is 0.

@@ -27,7 +27,8 @@ const EXAMPLES: &str = "Examples:
   escapement resolve backup --from 2026-03-02 --to 2026-03-06 --reason 'the host was retired'
   escapement resolve prices --at 2026-03-02 --reason 'the exchange was closed' --continue
 
-The occurrence becomes `resolved`, and its incident is closed. Its own work is not started: to do that, retry its execution or backfill it.";
+The occurrence becomes `resolved`, and its incident is closed. Its own work is not started: to do that, retry its execution or backfill it.
+If a task's last run has failed and was not scheduled, --at with the exact time of that run closes the failure. `escapement status` prints the command.";
 
 /// Close a failed or missing occurrence with a reason
 #[derive(Debug, Args)]

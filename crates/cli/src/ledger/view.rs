@@ -6,7 +6,7 @@ use escapement_client::screen::{or_dash, or_empty};
 use escapement_client::table::{Narrow, Table, shortened};
 use escapement_domain::ledger::{Day, Verdict};
 use escapement_domain::timestamp::Timestamp;
-use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, LedgerTask, legend, mark};
+use escapement_responses::ledger::{LedgerItem, LedgerPage, LedgerTask, legend, mark};
 
 /// Rows of each section of `status`.
 const STATUS_ROWS: usize = 20;
@@ -87,24 +87,11 @@ fn occurrences<'a>(items: impl IntoIterator<Item = &'a LedgerItem>) -> String {
     table.to_string()
 }
 
-/// The sections of `status` on unhealthy and late tasks, and on missing occurrences; empty if there are none.
-pub(crate) fn health_sections(health: &LedgerHealth) -> String {
-    let mut sections = Vec::new();
-    for (title, items) in [
-        ("unhealthy tasks", &health.unhealthy[..]),
-        ("late in the last day", &health.late),
-        ("still missing from the last 7 days", health.missing.as_deref().unwrap_or_default()),
-    ] {
-        if items.is_empty() {
-            continue;
-        }
-        let (shown, rest) = items.split_at(items.len().min(STATUS_ROWS));
-        let mut section = format!("{title}\n{}", occurrences(shown));
-        if !rest.is_empty() {
-            let bound = if health.is_partial { "at least " } else { "" };
-            section += &format!("and {bound}{} more; `escapement ledger` lists them\n", rest.len());
-        }
-        sections.push(section);
+/// A section of `status` that lists occurrences; empty if there are none.
+pub(crate) fn status_section(title: &str, items: &[LedgerItem]) -> String {
+    if items.is_empty() {
+        return String::new();
     }
-    sections.join("\n")
+    let more = if items.len() > STATUS_ROWS { "`escapement ledger` lists more\n" } else { "" };
+    format!("{title}\n{}{more}", occurrences(items.iter().take(STATUS_ROWS)))
 }

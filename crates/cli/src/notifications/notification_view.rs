@@ -10,7 +10,7 @@ use escapement_responses::notifications::{Destination, FailingTask, Incident, Un
 use escapement_responses::received::{ChannelFields, Notification};
 use serde::Serialize;
 
-/// A failing destination in the output of `status`.
+/// A failing destination in the JSON output of `status`.
 #[derive(Debug, Serialize)]
 pub(crate) struct FailingDestination {
     notification: String,
@@ -65,23 +65,6 @@ pub(crate) fn failing_destinations(notification: &Notification) -> Vec<FailingDe
         });
     }
     failing
-}
-
-/// The section of `status`; empty if no destination is failing.
-pub(crate) fn failing_section(failing: &[FailingDestination], zone: Zone) -> String {
-    let Some(first) = failing.first() else { return String::new() };
-    let mut table = Table::new(["NOTIFICATION", "DESTINATION", "SINCE", ">UNDELIVERED", "ERROR"])
-        .narrowing(&[Narrow::Below("ERROR"), Narrow::NoYear("SINCE"), Narrow::Cut("DESTINATION")]);
-    for one in failing {
-        table.row([
-            one.notification.clone(),
-            shortened(&one.destination),
-            short_time(&one.since, zone),
-            one.undelivered.to_string(),
-            shortened(&one.error),
-        ]);
-    }
-    format!("failing destinations\n{table}next: escapement notification show {}\n", first.notification)
 }
 
 pub(crate) fn undelivered_count(notification: &Notification) -> u64 {
@@ -273,11 +256,10 @@ mod tests {
         });
         let older: Notification = serde_json::from_value(older).expect("readable");
         let zone = Zone(Tz::UTC);
-        let expected = "failing destinations\n\
-            NOTIFICATION  DESTINATION  SINCE                UNDELIVERED  ERROR\n\
-            ops           slack        2026-03-01 02:00:00            0  status 503\n\
-            next: escapement notification show ops\n";
-        assert_eq!(failing_section(&failing_destinations(&older), zone), expected);
+        let expected = json!([
+            { "notification": "ops", "destination": "slack", "since": at, "error": "status 503", "undelivered": 0 },
+        ]);
+        assert_eq!(json!(failing_destinations(&older)), expected);
         assert!(show(&older, zone).contains("\nnightly "));
         let listed = table(&[older], zone);
         assert!(listed.contains(" 1  failing "), "{listed}");

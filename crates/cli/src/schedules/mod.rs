@@ -2,7 +2,6 @@
 
 pub(crate) mod backfill;
 pub(crate) mod calendar;
-pub(crate) mod ending_calendars;
 pub(crate) mod explanation;
 pub(crate) mod forecast;
 pub(crate) mod occurrence;

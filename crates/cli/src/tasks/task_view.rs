@@ -84,9 +84,9 @@ pub(crate) async fn periodic_monitor(task_id: &str, client: &Client) -> Result<O
     }
 }
 
-/// A task whose `state` includes its hold, and the verdict that makes it unhealthy. With a zone, it also says which calendar freezes it, and until when.
+/// A task whose `state` includes its hold, the verdict that makes it unhealthy, and whether it cannot run. With a zone, it also gives the details.
 pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) -> Task {
-    let TaskWithHold { mut task, hold, verdict, .. } = shown;
+    let TaskWithHold { mut task, hold, verdict, cannot_run, .. } = shown;
     task.definition.state.extend(hold.map(|hold| match (hold.calendar, zone) {
         (None, _) => ", held".to_owned(),
         (Some(_), None) => ", frozen".to_owned(),
@@ -95,6 +95,12 @@ pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) 
         }
     }));
     task.definition.state.extend(verdict.map(|verdict| format!(", unhealthy ({verdict})")));
+    if let Some(obstacle) = cannot_run {
+        task.definition.state += ", cannot run";
+        task.definition.state.extend(zone.map(|_| format!(": {obstacle}")));
+        task.next_fire_at = None;
+        task.next_timer_at = None;
+    }
     task
 }
 

@@ -9,7 +9,7 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, exact_time, note, short_time};
-use escapement_client::table::{Narrow, Sheet, Table, visible};
+use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
 use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
@@ -178,7 +178,9 @@ impl ApprovalName {
             }
             several => {
                 let line = |approval: &Approval| {
-                    format!("\n  {}  {}  since {}", approval.id, approval.step, approval.requested_at)
+                    let run = visible(&format!("{} {}", run_name(approval), subject(approval)));
+                    let Approval { id, step, requested_at, .. } = approval;
+                    format!("\n  {id}  {step}  since {requested_at}  {}", run.trim_end())
                 };
                 let lines: String = several.iter().map(line).collect();
                 Err(Failure::stopped(format!("several approvals of `{target}` are waiting:{lines}"))
@@ -324,26 +326,49 @@ pub(crate) async fn blocking_approvals(client: &Client, zone: Zone) -> Vec<(Stri
     blocking
 }
 
+/// Such as `release#7`, which other commands accept.
+fn run_name(approval: &Approval) -> String {
+    let number = approval.run_number.map(|number| format!("#{number}"));
+    format!("{}{}", approval.task_name, number.unwrap_or_default())
+}
+
+fn parameters(approval: &Approval) -> BTreeMap<String, &RawValue> {
+    serde_json::from_str(approval.parameters.get()).unwrap_or_default()
+}
+
+/// What tells a run from others: its title, or else its values.
+fn subject(approval: &Approval) -> String {
+    let values = parameters(approval).into_iter().map(|(name, value)| format!("{name}={value}"));
+    shortened(&approval.title.clone().unwrap_or_else(|| values.collect::<Vec<_>>().join(" ")))
+}
+
 fn table(approvals: &[Approval], zone: Zone) -> String {
     if approvals.is_empty() {
         return "no approval is waiting\n".into();
     }
     let since = format!("SINCE ({})", zone.name());
-    let mut table = Table::new(["TASK", "STEP", "REQUESTED BY", &since, "EXPIRES", "ID"]).narrowing(&[
+    let headers = ["RUN", "TITLE OR VALUES", "STEP", "REQUESTED BY", &since, "EXPIRES", "ID", "DESCRIPTION"];
+    let mut table = Table::new(headers).narrowing(&[
+        Narrow::Below("DESCRIPTION"),
         Narrow::Below("ID"),
         Narrow::NoYear("SINCE"),
         Narrow::NoYear("EXPIRES"),
         Narrow::Cut("REQUESTED BY"),
-        Narrow::Cut("TASK"),
+        Narrow::Cut("TITLE OR VALUES"),
+        Narrow::Cut("RUN"),
     ]);
+    let or_dash = |text: String| if text.is_empty() { "-".into() } else { text };
     for approval in approvals {
+        let description = approval.description.as_deref().and_then(|text| text.lines().next());
         table.row([
-            approval.task_name.clone(),
+            run_name(approval),
+            or_dash(subject(approval)),
             approval.step.clone(),
-            if approval.requesters.is_empty() { "-".into() } else { approval.requesters.join(", ") },
+            or_dash(approval.requesters.join(", ")),
             short_time(&approval.requested_at, zone),
             short_time(&approval.expires_at, zone),
             approval.id.clone(),
+            shortened(description.unwrap_or_default()),
         ]);
     }
     table.to_string()
@@ -410,8 +435,11 @@ fn sheet(approval: &Approval, tests: &str, hosts: &str, zone: Zone) -> String {
     sheet.line("id", &approval.id);
     sheet.line("task", format!("{} (version {})", approval.task_name, approval.task_version));
     sheet.line("run", &approval.run_id);
+    sheet.line("number", approval.run_number.map(|number| format!("#{number}")).unwrap_or_default());
+    sheet.line("title", approval.title.clone().unwrap_or_default());
     sheet.line("narrowed to", hosts);
     sheet.line("step", &approval.step);
+    sheet.text("description", approval.description.as_deref().unwrap_or_default());
     sheet.line("later steps", approval.later_steps.join(", "));
     sheet.line("requested", exact_time(&approval.requested_at, zone));
     sheet.line("requested by", approval.requesters.join(", "));
@@ -423,9 +451,7 @@ fn sheet(approval: &Approval, tests: &str, hosts: &str, zone: Zone) -> String {
         "approvers",
         format!("{who}{}", if approval.not_requester { ", except requesters" } else { "" }),
     );
-    let parameters: BTreeMap<String, &RawValue> =
-        serde_json::from_str(approval.parameters.get()).unwrap_or_default();
-    for (name, value) in parameters {
+    for (name, value) in parameters(approval) {
         sheet.line("parameter", format!("{name} = {value}"));
     }
     sheet.line("tests", tests);

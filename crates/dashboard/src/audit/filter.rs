@@ -1,43 +1,76 @@
 //! The filters of the audit page and its CSV.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_api::request::Parameters;
+use escapement_audit::json::AuditEvent;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
-use escapement_service::{Caller, Service};
+use escapement_service::audit::task_names::TaskNames;
+use escapement_service::{Caller, Service, ServiceError};
 
+use super::sentence::{actor_of, is_program, may_be_action, sentence, task_in};
 use crate::frame::encoded;
 use crate::ledger::date;
 use crate::zone::Zone;
 
+/// Whose events are listed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum View {
+    People,
+    /// API keys, hooks, agents and the node's own services.
+    Programs,
+    /// Every event, whether or not it is an action.
+    All,
+}
+
+/// The value of `view`, and the heading.
+pub(super) const VIEWS: [(&str, &str, View); 3] = [
+    ("people", "What people did", View::People),
+    ("programs", "What programs did", View::Programs),
+    ("all", "All events", View::All),
+];
+
 /// An empty field selects everything.
 #[derive(Clone)]
 pub(super) struct AuditFilter {
+    pub(super) view: View,
     pub(super) kind: String,
     pub(super) person: String,
-    /// A name or an id.
+    /// An id, or a name that the task has or once had.
     pub(super) task: String,
     pub(super) from: String,
     pub(super) to: String,
     /// The start of the first date and the end of the last, in the user's zone.
     pub(super) start: Option<Timestamp>,
     pub(super) end: Option<Timestamp>,
-    names: BTreeMap<TaskId, String>,
+    names: BTreeMap<TaskId, TaskNames>,
 }
 
 impl AuditFilter {
-    pub(super) fn read(parameters: &mut Parameters, zone: Zone) -> Self {
+    pub(super) fn read(parameters: &mut Parameters, zone: Zone, default: View) -> Self {
+        let chosen = parameters.choice("view", &VIEWS.map(|(name, _, view)| (name, view)));
+        let is_all = parameters.flag("all");
         let from = date(parameters, "from");
         let to = date(parameters, "to");
         // Where clocks change at midnight, a day begins at one o'clock.
         let start_of = |day: Day| ["00", "01"].iter().find_map(|hour| zone.read(&format!("{day}T{hour}:00")));
         let mut text = |name| parameters.text(name).unwrap_or_default().trim().to_owned();
+        let kind = text("type");
+        let person = text("person");
+        let view = match chosen.unwrap_or(default) {
+            _ if is_all || !kind.is_empty() => View::All,
+            View::All => View::All,
+            _ if is_program(&person) => View::Programs,
+            _ if !person.is_empty() => View::People,
+            view => view,
+        };
         Self {
-            kind: text("type"),
-            person: text("person"),
+            view,
+            kind,
+            person,
             task: text("task"),
             from: from.map(|day| day.to_string()).unwrap_or_default(),
             to: to.map(|day| day.to_string()).unwrap_or_default(),
@@ -47,41 +80,95 @@ impl AuditFilter {
         }
     }
 
-    pub(super) fn without_type(&self) -> Self {
-        Self { kind: String::new(), ..self.clone() }
+    /// The value of `view` and the heading.
+    pub(super) fn view_names(&self) -> (&'static str, &'static str) {
+        let found = VIEWS.into_iter().find(|(.., view)| *view == self.view);
+        found.map(|(name, heading, _)| (name, heading)).unwrap_or_default()
+    }
+
+    /// The same filter in another view, without the fields that would lead back to this one.
+    pub(super) fn in_view(&self, view: View) -> Self {
+        let mut other = Self { view, ..self.clone() };
+        if view != View::All {
+            other.kind.clear();
+            if is_program(&self.person) != (view == View::Programs) {
+                other.person.clear();
+            }
+        }
+        other
     }
 
     pub(super) fn query(&self) -> String {
         let fields = [
-            ("type", &self.kind),
-            ("person", &self.person),
-            ("task", &self.task),
-            ("from", &self.from),
-            ("to", &self.to),
+            ("view", self.view_names().0),
+            ("type", self.kind.as_str()),
+            ("person", self.person.as_str()),
+            ("task", self.task.as_str()),
+            ("from", self.from.as_str()),
+            ("to", self.to.as_str()),
         ];
         let given = fields.into_iter().filter(|(_, value)| !value.is_empty());
         given.map(|(name, value)| format!("{name}={}", encoded(value))).collect::<Vec<_>>().join("&")
     }
 
-    /// A task's name, also after it was deleted, or else its id.
-    pub(super) fn name_of(&mut self, service: &Service, caller: &Caller, task: TaskId) -> String {
-        let find = || {
-            let name = service.workflow_service().task_name(caller.tenant(), task);
-            name.or_else(|| service.task_service().visible_name_of_deleted(caller, task))
-                .unwrap_or_else(|| task.to_string())
-        };
-        self.names.entry(task).or_insert_with(find).clone()
+    /// The names of a task, once [`Self::read_names`] has had one of its events.
+    pub(super) fn names_of(&self, task: TaskId) -> Option<&TaskNames> {
+        self.names.get(&task)
     }
 
-    pub(super) fn admits(&mut self, service: &Service, caller: &Caller, record: &Record) -> bool {
+    pub(super) async fn read_names(
+        &mut self,
+        service: &Service,
+        caller: &Caller,
+        records: &[Record],
+    ) -> Result<(), ServiceError> {
+        let tasks = records.iter().filter_map(task_of);
+        let unknown: BTreeSet<TaskId> = tasks.filter(|task| !self.names.contains_key(task)).collect();
+        if !unknown.is_empty() {
+            self.names.extend(service.audit_service().task_names(caller, unknown).await?);
+        }
+        Ok(())
+    }
+
+    /// Keeps the records that match, in their order.
+    pub(super) async fn select(
+        &mut self,
+        service: &Service,
+        caller: &Caller,
+        mut records: Vec<Record>,
+    ) -> Result<Vec<Record>, ServiceError> {
+        records.retain(|record| self.admits(record));
+        if !self.task.is_empty() {
+            self.read_names(service, caller, &records).await?;
+            let matches = |task: TaskId| {
+                task.to_string() == self.task || self.names_of(task).is_some_and(|it| it.contains(&self.task))
+            };
+            records.retain(|record| task_of(record).is_some_and(matches));
+        }
+        Ok(records)
+    }
+
+    /// Whether a record matches all fields but `task`.
+    fn admits(&self, record: &Record) -> bool {
         let at = record.header.at;
+        let is_action = || may_be_action(record) && sentence(record, &data_of(record)).is_some();
         (self.kind.is_empty() || record.event.name() == self.kind)
-            && (self.person.is_empty() || *record.header.actor == *self.person)
+            && (self.person.is_empty() || actor_of(record) == self.person)
             && self.start.is_none_or(|start| start <= at)
             && self.end.is_none_or(|end| at < end)
-            && (self.task.is_empty()
-                || record.event.task().is_some_and(|task| {
-                    task.to_string() == self.task || self.name_of(service, caller, task) == self.task
-                }))
+            && match self.view {
+                View::People => !is_program(actor_of(record)) && is_action(),
+                View::Programs => is_program(actor_of(record)) && is_action(),
+                View::All => true,
+            }
     }
+}
+
+fn data_of(record: &Record) -> serde_json::Value {
+    AuditEvent::of(record, "").data
+}
+
+/// The task that an event is about. Reads of output, incidents and legal holds name one without being in its stream.
+pub(super) fn task_of(record: &Record) -> Option<TaskId> {
+    record.event.task().or_else(|| task_in(&data_of(record))?.parse().ok())
 }

@@ -1,123 +1,314 @@
-//! Says in words what a person did.
+//! Says in words what somebody did.
 //!
-//! An event without a phrase of its own is worded from its type, so a new type is never left out.
+//! An event carries the name of whoever sent its command, even if it is only a consequence, such as the pause after a
+//! worker's report. So only the events in [`ACTIONS`] are actions of their actor, and a test requires a decision for each type.
 
+use escapement_domain::event::Event;
 use escapement_domain::record::Record;
 use serde_json::Value;
 
-/// Types that carry a person's name, but only accompany another event or request.
-const BOOKKEEPING: [&str; 13] = [
-    "ApiKeyUsed",
-    "AwaitedEventReceived",
-    "BackfillEnded",
-    "BackfillValuesGiven",
-    "CommandAnswered",
-    "DateGivenUp",
-    "EventOfferedToWaits",
-    "HoldsApplied",
-    "PreviousValueKept",
-    "SuccessesRecalled",
-    "TenantAdded",
-    "TestResultsRecorded",
-    "WindowAdvanced",
-];
-/// The fields that a sentence ends with, each after its introduction.
-const DETAILS: [(&str, &str); 7] = [
-    ("subject", ""),
-    ("business_date", "for "),
-    ("at", "at "),
-    ("from", "from "),
-    ("to", "to "),
-    ("until", "until "),
-    ("reason", "with the reason "),
-];
+/// Each line has an event type, an optional condition `FIELD=VALUE` on its data, a colon and a phrase. The first line of a
+/// type whose condition holds and whose fields have values applies.
+///
+/// `{FIELD}` is a value of the data, and a part in brackets is left out if one of its fields has none. `{task}` and `{run}`
+/// are links, and a phrase has at most one of them.
+const ACTIONS: &str = "\
+AccessGranted: gave {subject} the grant `{grant}`[ with the role {role}][ on the labels {labels}]
+AccessRevoked: revoked the grant `{grant}` of {subject}
+AgentDrainTermsSet: set the terms of the drain of the agent `{agent}`[ until {until}][ with the reason “{reason}”]
+AgentDrained: drained the agent `{agent}`
+AgentJoined: joined as the agent `{agent}`
+AgentLabelled: changed the labels of the agent `{agent}`[ to {labels}]
+AgentRevoked: revoked the agent `{agent}`
+AgentTokenCreated: created the join token `{join_token}`
+AgentTokenRevoked: revoked the join token `{join_token}`
+AgentUndrained: undrained the agent `{agent}`
+AlertDeleted: deleted the alert rule `{alert}`
+AlertPut: saved the alert rule `{alert}`
+ApiKeyCreated: created the API key `{api_key}`[ with the roles {roles}]
+ApiKeyRevoked: revoked the API key `{api_key}`
+ApprovalGranted: approved the step `{step}` of {run}[ with the comment “{comment}”]
+ApprovalRejected: rejected the step `{step}` of {run}[ with the comment “{comment}”]
+ArtifactRead: downloaded an artifact of {run}
+ArtifactRead: downloaded artifacts of further executions
+AuditRead: read the audit log
+BackfillStarted: started a backfill of {task}[ from {from} to {to}]
+BackupRestored: restored the cluster to its state at {state_at}
+BackupTaken: took a backup of the cluster
+BreakerClosed: closed the breaker of `{breaker}`
+BreakerOpened: opened the breaker of `{breaker}`[ until {until}]
+BulkOperationStarted: started to {action} {total} executions[ of {task}]
+CalendarDeleted: deleted the calendar `{calendar}`
+CalendarOverridden: overrode the calendars for {run}[ with the reason “{reason}”]
+CalendarPut: saved the calendar `{calendar}`
+DateContinued: released the joins and waits after {task} for {business_date}
+EventPublished: published the event `{name}`
+ExecutionRedefined: gave {run} version {task_version} of its task
+HookDeleted: deleted the hook `{hook}`
+HookPut: saved the hook `{hook}`
+LeadershipTransferred: transferred the leadership[ to node {to}]
+LegalHoldPlaced: placed the legal hold `{legal_hold}`[ on {task}][ with the reason “{reason}”]
+LegalHoldReleased: released the legal hold `{legal_hold}`
+LimitDeleted: deleted the limit of the {kind}[ `{name}`]
+LimitPut: saved the limit of the {kind}[ `{name}`]
+MasterKeyRotated: had the state encrypted with the master key `{master_key}`
+NodeAdded: added node {node}
+NodeDrained: drained node {node}
+NodePromoted: promoted node {node}
+NodeRemoved: removed node {node}
+NodeUndrained: undrained node {node}
+NotificationDeleted: deleted the notification `{notification}`
+NotificationDiscarded: discarded undelivered messages of the notification `{notification}`
+NotificationPut: saved the notification `{notification}`
+NotificationReplayed: replayed the notification `{notification}`
+NotificationResent: resent undelivered messages of the notification `{notification}`
+OccurrenceResolved: resolved an occurrence of {task} due {scheduled_at}[ with the reason “{reason}”]
+OutputRead: read the output of {run}
+OutputRead: read the output of further executions
+PingKeysIssued: issued a ping URL for {task}
+PingKeysIssued: issued the ping key of the tenant
+PoolDeleted: deleted the pool `{pool}`
+PoolMembersSet: set the members of the pool `{pool}`[ to {members}]
+PoolPut: saved the pool `{pool}` with the capacity {capacity}
+ProblemAcknowledged: acknowledged an incident[ of {task}][ about `{subject}`] in the notification `{notification}`[ until {until}]
+QueuePaused: paused the queue `{queue}`
+QueueResumed: resumed the queue `{queue}`
+QuotaDeleted: deleted the quota of the tenant
+QuotaPut: set the quota of the tenant
+RequestsRefused: was refused[ `{call}`] with the status {status}
+RerunStarted: started a rerun of {task} for {business_date}
+RunCancelled: cancelled all that follows from {run}
+SecretDeleted: deleted the secret `{secret}`
+SecretPut: saved the secret `{secret}`
+SecretScopeChanged: changed the scope of the secret `{secret}`
+SignedIn: signed in[ from {address}]
+StepSkipped: skipped the step `{step}` of {run}[ with the reason “{reason}”]
+TaskCancelRequested cause=requested: asked to cancel {run}
+TaskCancelled cause=requested: cancelled {run}
+TaskCreated: created the task {task}
+TaskDeleted: deleted the task {task}
+TaskHeld: held the jobs of {task}
+TaskOccurrenceChanged do=move: moved the occurrence of {task} at {at} to {to}
+TaskOccurrenceChanged do=restore: restored the occurrence of {task} at {at}
+TaskOccurrenceChanged do=skip: skipped the occurrence of {task} at {at}
+TaskOwnerChanged: changed the owner of {task} from {from} to {to}
+TaskPaused cause=requested: paused the task {task}[ until {until}][ with the reason “{reason}”]
+TaskPriorityChanged: changed the priority of {run} to {priority}
+TaskReopened is_corrected=true: corrected and retried {run}
+TaskReopened: retried {run}
+TaskRestored: restored the deleted task {task}
+TaskResumed: resumed the task {task}
+TaskScheduled trigger=manual: started {run}[ for {business_date}][ with a delay of {delay}]
+TaskSkipped trigger=manual: tried to start {run}, but the start was skipped: {explanation}
+TaskStartJoined: tried to start a job, and joined {run}, which was waiting with the same key
+TaskUpdated: changed the task {task}
+TenantDeleted: deleted the tenant `{tenant}`
+TenantImported: imported the tenant
+TenantMoveAborted: aborted the move of the tenant
+TenantMoveForced: forced the move of the tenant
+TenantMoveStarted: started to move the tenant
+TenantResumed: resumed the tenant after its import
+TestQuarantineEnded: ended the quarantine of the test case `{case}` of {task}
+TestQuarantined: quarantined the test case `{case}` of {task}[ until {until}][ with the reason “{reason}”]
+TestRunExcluded: excluded {run} from flakiness[ with the reason “{reason}”]
+TestRunIncluded: included {run} in flakiness again
+TimerCancelled: cancelled the timer `{timer_key}` of {task}
+TimerSet: set the timer `{timer_key}` of {task} for {scheduled_at}
+TokenRevoked: revoked the token `{jti}`
+UserDisabled: disabled the user {subject}
+UserEnabled: enabled the user {subject}";
 
-/// The words between the person and the task, and those after the task.
-#[derive(Default)]
-pub(super) struct Sentence {
-    pub(super) action: String,
-    pub(super) details: String,
+/// The actors that are not people: the beginnings of their names, and the whole names of the node's own services.
+const PROGRAM_PREFIXES: [&str; 6] = ["key:", "hook:", "agent:", "node ", "shard ", "escapement "];
+const SERVICES: [&str; 6] = ["alerts", "callback", "history", "notifications", "ping", "test-history"];
+
+/// What the link in a sentence leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Object {
+    Task,
+    Run,
 }
 
-/// What people do to executions. Their other events are consequences, or the reports of workers.
-fn execution_phrase(record: &Record, data: &Value) -> Option<&'static str> {
-    let is_step = record.event.execution().is_some_and(|execution| execution.is_step());
-    Some(match record.event.name() {
-        "ApprovalGranted" => "approved a step of",
-        "ApprovalRejected" => "rejected a step of",
-        "StepSkipped" => "skipped a step of",
-        "OutputRead" => "read the output of",
-        "ArtifactRead" => "downloaded an artifact of",
-        _ if is_step => return None,
-        "TaskScheduled" | "TaskSkipped" if data["trigger"] == "manual" => "started",
-        "TaskStartJoined" => "started",
-        "TaskReopened" if data["is_corrected"] == true => "corrected and retried a run of",
-        "TaskReopened" => "retried a run of",
-        "ExecutionRedefined" => "gave the current version to a waiting job of",
-        "TaskCancelRequested" => "asked to cancel a run of",
-        "TaskCancelled" if data["ended"].is_null() => "cancelled a run of",
-        "TaskPriorityChanged" => "changed the priority of a run of",
-        "CalendarOverridden" => "overrode the calendars of a run of",
-        _ => return None,
+/// The words after the actor.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Sentence {
+    pub(super) before: String,
+    pub(super) object: Option<Object>,
+    pub(super) after: String,
+}
+
+impl Sentence {
+    fn push(&mut self, text: &str) {
+        let end = if self.object.is_some() { &mut self.after } else { &mut self.before };
+        end.push_str(text);
+    }
+
+    /// Appends a part of a phrase, unless one of its fields has no value.
+    fn append(&mut self, mut part: &str, data: &Value) -> Option<()> {
+        let mut filled = Self::default();
+        while let Some((text, rest)) = part.split_once('{') {
+            let (field, rest) = rest.split_once('}')?;
+            filled.push(text);
+            match field {
+                "task" | "run" if task_in(data).is_none() => return None,
+                "task" => filled.object = Some(Object::Task),
+                "run" => filled.object = Some(Object::Run),
+                _ => filled.push(&text_of(&data[field])?),
+            }
+            part = rest;
+        }
+        filled.push(part);
+
+        self.push(&filled.before);
+        self.object = self.object.or(filled.object);
+        self.push(&filled.after);
+        Some(())
+    }
+
+    fn of(mut phrase: &str, data: &Value) -> Option<Self> {
+        let mut sentence = Self::default();
+        while let Some((required, rest)) = phrase.split_once('[') {
+            let (optional, rest) = rest.split_once(']')?;
+            sentence.append(required, data)?;
+            sentence.append(optional, data);
+            phrase = rest;
+        }
+        sentence.append(phrase, data)?;
+        Some(sentence)
+    }
+}
+
+fn text_of(value: &Value) -> Option<String> {
+    let text = match value {
+        Value::Null => return None,
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().filter_map(text_of).collect::<Vec<_>>().join(", "),
+        Value::Object(fields) => {
+            let pairs =
+                fields.iter().map(|(name, value)| format!("{name}={}", text_of(value).unwrap_or_default()));
+            pairs.collect::<Vec<_>>().join(", ")
+        }
+        other => other.to_string(),
+    };
+    (!text.is_empty()).then_some(text)
+}
+
+/// The id of the task that an event's data name.
+pub(super) fn task_in(data: &Value) -> Option<&str> {
+    data["task_id"].as_str().or(data["filter"]["task_id"].as_str())
+}
+
+/// Who is responsible for an event; empty for the scheduler.
+pub(super) fn actor_of(record: &Record) -> &str {
+    match &record.event {
+        // The scheduler creates the later tasks of a bulk request.
+        Event::TaskCreated { owner, .. } if record.header.actor.is_empty() => owner,
+        _ => &record.header.actor,
+    }
+}
+
+pub(super) fn is_program(actor: &str) -> bool {
+    PROGRAM_PREFIXES.iter().any(|prefix| actor.starts_with(prefix)) || SERVICES.contains(&actor)
+}
+
+/// The conditions, which may be empty, and the phrases of an event type.
+fn phrases(kind: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    ACTIONS.lines().filter_map(move |line| {
+        let (condition, phrase) = line.strip_prefix(kind)?.split_once(": ")?;
+        Some((if condition.is_empty() { condition } else { condition.strip_prefix(' ')? }, phrase))
     })
 }
 
-/// Such as "saved the pool" and its name, for a `PoolPut`.
-fn from_type(kind: &str, data: &Value) -> String {
-    let mut spaced = String::new();
-    for letter in kind.chars() {
-        spaced.extend((letter.is_ascii_uppercase() && !spaced.is_empty()).then_some(' '));
-        spaced.push(letter.to_ascii_lowercase());
-    }
-    let (noun, verb) = match spaced.rsplit_once(' ') {
-        Some((noun, "put")) => (noun, "saved"),
-        Some((noun, "taken")) => (noun, "took"),
-        Some((noun, verb)) if verb.ends_with("ed") || verb == "set" => (noun, verb),
-        _ => return format!("caused the event `{kind}`"),
-    };
-    let name = data[noun.replace(' ', "_")].as_str().or(data["name"].as_str());
-    format!(
-        "{verb} the {}{}",
-        noun.replace("api", "API"),
-        name.map(|name| format!(" `{name}`")).unwrap_or_default()
-    )
+/// Whether an event can have a sentence. This needs no data, which are costly to render.
+pub(super) fn may_be_action(record: &Record) -> bool {
+    !actor_of(record).is_empty() && phrases(record.event.name()).next().is_some()
 }
 
 /// `None` unless the event is an action of its actor.
 pub(super) fn sentence(record: &Record, data: &Value) -> Option<Sentence> {
-    let kind = record.event.name();
-    if record.header.actor.is_empty() || BOOKKEEPING.contains(&kind) {
-        return None;
+    match &record.event {
+        // The worker's report ends an attempt that somebody else has cancelled.
+        Event::TaskCancelled { ended: Some(_), .. } => None,
+        // A run starts, retries and cancels its own steps.
+        event
+            if !matches!(event, Event::Workflow(..)) && event.execution().is_some_and(|it| it.is_step()) =>
+        {
+            None
+        }
+        event => worded(event.name(), data),
     }
-    let action = match kind {
-        "PoolMembersSet" => format!("set the members of the pool `{}`", data["pool"].as_str()?),
-        _ if record.event.execution().is_some() => execution_phrase(record, data)?.to_owned(),
-        "OccurrenceResolved" => "resolved an occurrence of".to_owned(),
-        "DateContinued" => "released the joins and waits after".to_owned(),
-        "RerunStarted" => "started a rerun of".to_owned(),
-        "TaskOwnerChanged" => "changed the owner of".to_owned(),
-        "TaskOccurrenceChanged" if data["do"] == "skip" => "skipped an occurrence of".to_owned(),
-        "TaskOccurrenceChanged" => format!("{}d an occurrence of", data["do"].as_str().unwrap_or("change")),
-        "TaskHeld" => "held the jobs of".to_owned(),
-        "BackfillStarted" => "started a backfill of".to_owned(),
-        "AccessGranted" => "granted access to".to_owned(),
-        "ProblemAcknowledged" => "acknowledged an incident".to_owned(),
-        "SignedIn" => "signed in".to_owned(),
-        "AuditRead" => "read the audit log".to_owned(),
-        "RequestsRefused" => "made requests that were refused".to_owned(),
-        _ if record.event.task().is_some() && !kind.starts_with("Task") => from_type(kind, data) + " of",
-        _ => from_type(kind, data),
-    };
+}
 
-    let due =
-        data["scheduled_at"].as_str().filter(|_| kind == "OccurrenceResolved").map(|at| format!(" due {at}"));
-    let details = DETAILS.iter().filter_map(|(field, introduction)| {
-        let value = data[*field].as_str()?;
-        Some(if *field == "reason" {
-            format!(" {introduction}“{value}”")
-        } else {
-            format!(" {introduction}{value}")
-        })
-    });
-    Some(Sentence { action, details: due.into_iter().chain(details).collect() })
+fn worded(kind: &str, data: &Value) -> Option<Sentence> {
+    let holds = |condition: &str| {
+        condition.split_once('=').is_none_or(|(field, value)| text_of(&data[field]).as_deref() == Some(value))
+    };
+    phrases(kind).filter(|(condition, _)| holds(condition)).find_map(|(_, phrase)| Sentence::of(phrase, data))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The types that the system records by itself, or that only accompany an action.
+    const NOT_ACTIONS: &str = "AgentBlocked AgentClaimed AgentDuplicated AgentOffline AgentOnline AgentReported AgentResponded
+        AgentStarted AgentStopped AgentUnblocked AgentUnique AgentUnresponsive AlertRaised AlertSettled ApiKeyUsed
+        ApprovalRequested AttemptAccepted AttemptDeferred AttemptHandedBack AttemptOutputStored AttemptOverdue AttemptOverran
+        AttemptReachable AttemptUnreachable AwaitedEventReceived BackfillEnded BackfillValuesGiven BreakerHalfOpened
+        BulkCommitted BulkContinued BulkEnded BulkOperationAdvanced BulkOperationEnded BusinessDatePlanned CalendarClosed
+        CalendarOpened CatchUpStarted ChannelReencrypted ClockCorrected CommandAnswered DataRepaired DateGivenUp
+        DeadlinePlanned DepartedAttemptEnded DepartedAttemptStopped Erased EventHandedOut EventOfferedToWaits FormatAdopted
+        HashChainRenamed HoldsApplied HookDelivered HookReencrypted LoanEnded LoanRecalled MatrixExpanded MembersAssigned
+        MemoryHigh MemoryLimitsSet MemoryRecovered MonitorConfigured MonitorDue MonitorExpecting MonitorPinged MonitorRemoved
+        MonitorStateChanged NodeConfigured NodeLeaseChanged NotificationBegun NotificationDelayed NotificationGivenUp
+        NotificationPassed NotificationSent OccurrencesLeftToHost OccurrencesLent PreviousValueKept ProblemEscalated
+        QueueAttendanceExpired QueueAttended QueueUnattended QuotaRenewed RatesRenewed RunHeld RunTakenUp SecretReencrypted
+        ShardConfirmed ShardUnconfirmed StateRestored StepPolled SuccessesRecalled TaskCompleted TaskDeclined TaskDelayEnded
+        TaskFailed TaskLost TaskMissed TaskMoved TaskOffered TaskOverdue TaskPreviousResultRead TaskProgress TaskReleased
+        TaskReplanned TaskRequeued TaskResultRefused TaskRetry TaskSetBack TaskStarted TaskTimedOut TaskYielded TasksStaged
+        TenantAdded TenantArrivalEnded TenantArrivalRefused TenantArrivalStarted TenantAssigned TenantEmptied TenantFrozen
+        TenantHandedOver TenantHistoryReceived TenantInstalled TenantMoveConfirmed TenantMoveContinued TenantMoveEnded
+        TenantMoveStalled TenantRelocated TenantStateReceived TenantTakenBack TenantTakenOver TestResultsRecorded
+        TokenKeysChanged TokensRefused WaitNoted WindowAdvanced WorkerDraining WorkerJoined WorkerLost WorkerReconfigured
+        WorkerReported WorkflowResumed ZoneDataAdopted";
+
+    fn words(kind: &str, data: &Value) -> Option<String> {
+        let Sentence { before, object, after } = worded(kind, data)?;
+        Some(format!("{before}{}{after}", object.map(|it| format!("<{it:?}>")).unwrap_or_default()))
+    }
+
+    #[test]
+    fn every_event_type_is_an_action_or_is_known_to_be_none() {
+        let reference = include_str!("../../../../docs/reference/events.md");
+        let (_, table) = reference.split_once("## Types").expect("the table of types");
+        for kind in table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()) {
+            let is_action = phrases(kind).next().is_some();
+            let is_none = NOT_ACTIONS.split_whitespace().any(|known| known == kind);
+            assert_ne!(is_action, is_none, "{kind} must be either in ACTIONS or in NOT_ACTIONS");
+        }
+    }
+
+    #[test]
+    fn a_phrase_leaves_out_what_the_event_lacks() {
+        let hold = json!({ "legal_hold": "case-7", "task_id": "7", "reason": "[a] {b}" });
+        let expected = "placed the legal hold `case-7` on <Task> with the reason “[a] {b}”";
+        assert_eq!(words("LegalHoldPlaced", &hold).as_deref(), Some(expected));
+        let hold = json!({ "legal_hold": "case-7", "task_id": null, "reason": "" });
+        assert_eq!(words("LegalHoldPlaced", &hold).as_deref(), Some("placed the legal hold `case-7`"));
+        assert_eq!(words("PingKeysIssued", &json!({})).as_deref(), Some("issued the ping key of the tenant"));
+    }
+
+    #[test]
+    fn a_consequence_of_a_command_is_no_action() {
+        for (kind, field, value) in [
+            ("TaskPaused", "cause", "failures"),
+            ("TaskCancelled", "cause", "superseded"),
+            ("TaskScheduled", "trigger", "event"),
+            ("TaskStarted", "attempt", "1"),
+        ] {
+            assert_eq!(words(kind, &json!({ "task_id": "7", field: value })), None, "{kind}");
+        }
+    }
 }

@@ -135,6 +135,16 @@ impl Filters {
             Some(choice) => filter.statuses = choice.statuses,
             None => errors.status = format!("There is no status “{}”.", self.status),
         }
+        // A run whose open steps all wait has the status `running`, but the dashboard shows it as waiting.
+        if filter.statuses.contains(&Status::Running) {
+            let wants_waiting = self.status == "waiting";
+            if visitor.call.service.execution_service().supports_blocked_filter() {
+                filter.is_blocked = Some(wants_waiting);
+            } else if wants_waiting {
+                // The list must not select what its bulk operation cannot.
+                filter.statuses.retain(|status| *status != Status::Running);
+            }
+        }
         for condition in self.param.split(" & ").filter(|condition| !condition.is_empty()) {
             if let Err(error) = filter.add_parameter(condition) {
                 errors.param = error;

@@ -27,7 +27,7 @@ pub(super) static PAGES: &[Entry] = &[
     page!(GET "/alerts/csv", alerts::csv, session(Read)),
     page!(GET "/hooks", hooks::show, session(Read)),
     page!(GET "/notifications", notifications::show, session(Read)),
-    page!(GET "/notifications/csv", notifications::csv, session(Read)),
+    page!(GET "/notifications/csv", notifications::export::csv, session(Read)),
     page!(POST "/notifications/{name}/test", notifications::test, session(ManageNotifications)),
     page!(POST "/notifications/{name}/{id}/acknowledge", notifications::acknowledge, session(OperateTasks)),
     page!(POST "/notifications/{name}/incidents/{number}/acknowledge", notifications::acknowledge_incident, session(OperateTasks)),

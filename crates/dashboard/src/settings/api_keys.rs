@@ -59,6 +59,10 @@ impl Setting for ApiKeys {
 
     async fn save(visitor: &Visitor, mut change: Change<'_>) -> Result<Option<Outcome>, Problem> {
         change.document["name"] = change.name.into();
+        // The API requires the list, which is empty for a key that has only grants.
+        if change.document["roles"].is_null() {
+            change.document["roles"] = json!([]);
+        }
         let input = parse(&change.document, |node| api_key(node, &custom_roles(visitor)))?;
         check_names(&input.limits.calls).map_err(|(_, detail)| invalid("/calls", detail))?;
         let (_, key) = visitor.call.service.access_service().create_api_key(&visitor.caller, &input).await?;
@@ -95,7 +99,7 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
         let limits: Vec<String> =
             limits.map(|(kind, names)| format!("{kind}: {}", names.join(", "))).collect();
         let cells = vec![
-            Cell::text("Roles", view.roles.join(", ")),
+            Cell::text("Roles", view.roles.join(", ")).or("none"),
             Cell::text("Limited to", limits.join("; ")).or("not limited"),
             Cell::text("Created by", &*view.created_by),
             Cell::time("Last used", view.last_used_at.map(relative)),

@@ -58,7 +58,9 @@ impl Field {
     /// `name` is the path in the document, separated by dots.
     pub(super) fn new(control: Control, name: &str, label: &'static str) -> Self {
         let pointer = format!("/{}", name.replace('.', "/"));
-        Self { name: name.into(), label, control, pointer, ..Self::default() }
+        // The template draws a box for each choice, and a flag without its box would be saved as false.
+        let choices = if control == Control::Flag { vec![("true".into(), "Yes".into())] } else { Vec::new() };
+        Self { name: name.into(), label, control, pointer, choices, ..Self::default() }
     }
 
     /// The field for a setting's name.
@@ -101,8 +103,14 @@ impl Field {
         matches!(self.control, Control::Checkboxes | Control::Flag)
     }
 
+    /// Whether the browser must not store what is typed into it.
+    pub(super) fn is_secret(&self) -> bool {
+        matches!(self.control, Control::Secret | Control::Credential)
+    }
+
     pub(super) fn is_multiline(&self) -> bool {
         matches!(self.control, Control::Paragraph | Control::Lines | Control::Labels | Control::Secret)
+            || self.text.contains('\n')
     }
 
     pub(super) fn rows(&self) -> usize {
@@ -112,7 +120,7 @@ impl Field {
     fn load(&mut self, document: &Value) {
         self.stored = document.pointer(&self.pointer).cloned();
         self.text = self.stored.as_ref().map(text_of).unwrap_or_default();
-        if self.control == Control::Checkboxes {
+        if matches!(self.control, Control::Checkboxes | Control::Select) {
             // A stored value that is not offered to this user must not vanish unnoticed.
             for value in self.text.lines() {
                 if !self.choices.iter().any(|(offered, _)| offered == value) {
@@ -131,14 +139,27 @@ impl Field {
         if self.stored.as_ref().is_some_and(|stored| text_of(stored).trim() == text) {
             return Ok(self.stored.clone());
         }
+        // Editing one line must not alter another.
+        if matches!(self.control, Control::Lines | Control::Labels)
+            && let Some(stored) = self.stored.as_ref().filter(|stored| !stored.is_null())
+            && self.read(&text_of(stored)).ok().as_ref() != Some(stored)
+        {
+            let detail = "a stored item is empty, or has a line break or outer spaces, which this field would not keep: \
+                          change it through the API, or save the field empty first";
+            return Err(invalid(&self.pointer, detail));
+        }
+        self.read(text).map(Some)
+    }
+
+    fn read(&self, text: &str) -> Result<Value, Problem> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-        Ok(Some(match self.control {
+        Ok(match self.control {
             Control::Number => text.parse().map_or_else(|_| text.into(), Value::Number),
             Control::Lines | Control::Checkboxes => lines.collect(),
             Control::Labels => labels(lines).map_err(|detail| invalid(&self.pointer, detail))?,
             Control::Flag => (text == "true").into(),
             _ => text.into(),
-        }))
+        })
     }
 
     fn holds_credential(&self) -> bool {

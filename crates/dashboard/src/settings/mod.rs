@@ -13,7 +13,6 @@ pub(crate) mod hooks;
 pub(crate) mod listing;
 pub(crate) mod notifications;
 pub(crate) mod secrets;
-mod submitted;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
@@ -29,6 +28,7 @@ use serde_json::Value;
 use self::form::{Form, Section};
 use super::confirm::Confirmation;
 use super::frame::{Frame, Page, Visitor, see_other};
+use super::notice::Notice;
 
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -124,8 +124,6 @@ struct FormPage {
     kind: Kind,
     form: Form,
     edited: Option<Edited>,
-    /// Identifies this copy of a form that issues a credential.
-    form_id: Option<String>,
 }
 
 /// The stored setting behind a form.
@@ -139,8 +137,7 @@ struct Edited {
 impl FormPage {
     fn empty<S: Setting>(visitor: &Visitor) -> Self {
         let frame = Frame::new(S::KIND.screen, format!("New {}", S::KIND.noun), visitor);
-        let form_id = S::KIND.is_credential.then(|| visitor.caller.correlation_id.to_string());
-        Self { frame, kind: S::KIND, form: Form::new(S::sections(visitor)), edited: None, form_id }
+        Self { frame, kind: S::KIND, form: Form::new(S::sections(visitor)), edited: None }
     }
 
     fn filled<S: Setting>(visitor: &Visitor, name: &str, stored: &Value) -> Self {
@@ -152,7 +149,7 @@ impl FormPage {
             revision: form.revision(&stored["version"]),
             url: stored["url"].as_str().map(str::to_owned),
         };
-        Self { frame, kind: S::KIND, form, edited: Some(edited), form_id: None }
+        Self { frame, kind: S::KIND, form, edited: Some(edited) }
     }
 
     fn action(&self) -> String {
@@ -165,10 +162,12 @@ impl FormPage {
     fn respond(mut self, visitor: &Visitor, saved: Result<Option<Outcome>, Problem>) -> HttpResponse {
         match saved {
             Ok(None) => see_other(&format!("{}?saved={}", self.kind.list, self.kind.slug)),
-            Ok(Some(outcome)) => {
-                let predicate = if outcome.values.is_empty() { "was saved" } else { "was created" };
-                visitor.show(&OutcomePage::new(visitor, self.kind, predicate, outcome))
+            Ok(Some(Outcome { message, values })) if values.is_empty() => {
+                let notice = Notice::new(format!("The {} was saved", self.kind.noun), vec![message]);
+                notice.show_on(self.kind.list, visitor.call.request())
             }
+            // A redirect would have to store the credential in the browser, or on every node.
+            Ok(Some(outcome)) => visitor.show(&OutcomePage::new(visitor, self.kind, "was created", outcome)),
             Err(problem) => {
                 self.form.reject(&problem);
                 visitor.render_with_status(problem.status, &self)
@@ -199,12 +198,7 @@ pub(crate) async fn new<S: Setting>(visitor: Visitor) -> Page {
 pub(crate) async fn create<S: Setting>(visitor: Visitor, submission: Submission) -> Page {
     let mut page = FormPage::empty::<S>(&visitor);
     page.form.enter(&submission);
-    let saved = match submission.iter().find(|(field, _)| field == "form_id") {
-        Some((_, id)) if !submitted::record(visitor.caller.tenant(), id) => {
-            Err(invalid("", "This form was already submitted. Submit it again only to create another one."))
-        }
-        _ => save_new::<S>(&visitor, &page.form).await,
-    };
+    let saved = save_new::<S>(&visitor, &page.form).await;
     Ok(page.respond(&visitor, saved))
 }
 

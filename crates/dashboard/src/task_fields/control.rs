@@ -43,7 +43,7 @@ impl Control {
     /// Removes the differences that a browser introduces when it submits an untouched control.
     pub(super) fn normalize(self, text: &str) -> String {
         let text = text.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "\u{fffd}");
-        if self.is_multiline() { text } else { text.replace('\n', "").trim().to_owned() }
+        if self.is_multiline() { text } else { text.trim().to_owned() }
     }
 
     pub(super) fn show(self, value: &Value, context: &Context) -> String {

@@ -81,9 +81,14 @@ impl SectionView {
 }
 
 impl ControlView {
+    /// An `input` would drop the line breaks of a stored text.
+    fn is_multiline(&self) -> bool {
+        self.field.control.is_multiline() || self.text.contains('\n')
+    }
+
     fn classes(&self) -> String {
-        let is_wide = self.field.control.is_multiline()
-            || ["name", "action.url", "action.program"].contains(&self.field.path);
+        let is_wide =
+            self.is_multiline() || ["name", "action.url", "action.program"].contains(&self.field.path);
         kind_classes([self.field.kinds].into_iter()) + if is_wide { " w6" } else { "" }
     }
 
@@ -124,20 +129,17 @@ impl ControlView {
 impl Scope<'_> {
     fn view(&self, section: &'static Section, root: &str) -> SectionView {
         let chosen = self.kind(section);
-        let control = |field: &'static Field| {
-            let text = self.edit(section, field).unwrap_or_else(|| self.initial_text(section, field));
-            ControlView {
-                field,
-                name: field.name(self.prefix),
-                note: match field.control {
-                    Control::Time => format!("{} ({})", field.hint, self.context.zone),
-                    _ => field.hint.into(),
-                },
-                is_invalid: false,
-                is_set: text != field.control.show(&serde_json::Value::Null, self.context),
-                pointer: field.applies_to(chosen).then(|| format!("{root}{}", field.pointer())),
-                text,
-            }
+        let control = |field: &'static Field| ControlView {
+            field,
+            name: field.name(self.prefix),
+            text: self.text(section, field),
+            note: match field.control {
+                Control::Time => format!("{} ({})", field.hint, self.context.zone),
+                _ => field.hint.into(),
+            },
+            is_invalid: false,
+            is_set: self.is_set(section, field),
+            pointer: field.applies_to(chosen).then(|| format!("{root}{}", field.pointer())),
         };
         let is_main =
             |control: &ControlView| section.main.iter().any(|field| field.path == control.field.path);

@@ -190,3 +190,33 @@ fn short_forms_from_the_yaml_view_reach_their_controls() {
     assert_eq!(edited["retry"], json!({ "max_attempts": 3, "max_delay": "1m" }));
     assert_eq!(edited["steps"]["b"]["needs"], json!(["c"]));
 }
+
+#[test]
+fn a_phrase_is_refused_if_it_would_drop_a_setting_of_the_trigger() {
+    let business_days = json!({ "calendar": "bank", "offset": 2 });
+    let trigger = json!({ "type": "cron", "expression": "0 2 1 * *", "business_days": business_days });
+    let task = || draft(json!({ "trigger": trigger }));
+    for phrase in ["every 2 days", "tomorrow at 9:00"] {
+        let refused = edit(task(), &[("when", phrase)]);
+        assert_eq!(Vec::from_iter(refused.errors.iter().map(|it| &*it.pointer)), ["/trigger/expression"]);
+        assert_eq!(refused.document["trigger"], trigger);
+    }
+
+    let monthly = edit(task(), &[("when", "monthly on the 15th at 8:00")]).document;
+    assert_eq!(monthly["trigger"]["expression"], "0 8 15 * *");
+    assert_eq!(monthly["trigger"]["business_days"], business_days);
+
+    let cleared = [
+        ("when", "every 2 days"),
+        ("trigger.business_days.calendar", ""),
+        ("trigger.business_days.offset", ""),
+    ];
+    assert_eq!(edit(task(), &cleared).document["trigger"], json!({ "type": "interval", "every": "2d" }));
+}
+
+#[test]
+fn an_edit_keeps_the_line_breaks_of_a_field_that_usually_has_one_line() {
+    let task = draft(json!({ "steps": { "a": { "wait": { "event": "e", "expression": "a // b\n&& c" } } } }));
+    let edited = edit(task.navigate("open:a"), &[("step.wait.expression", "a // b\r\n&& d")]);
+    assert_eq!(edited.document["steps"]["a"]["wait"]["expression"], "a // b\n&& d");
+}

@@ -310,6 +310,9 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
         unserved,
         marks: Marks::of(&runs, &late_runs(visitor, &runs).await?),
         next: match (task.next_fire_at, &task.definition.trigger) {
+            _ if service.problem_service().why_task_cannot_run(&visitor.caller, task.id).is_some() => {
+                Err("cannot run")
+            }
             _ if let Some(hold) = service.task_service().hold(&task) => {
                 Err(if hold == Hold::Paused { "held" } else { "frozen" })
             }

@@ -2,11 +2,9 @@
 //!
 //! Each task is its own service call, so one rejection does not stop the others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use actix_web::http::StatusCode;
 use actix_web::web::Form;
-use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
 use escapement_domain::identifier::TaskId;
@@ -16,9 +14,12 @@ use escapement_service::ServiceError;
 
 use super::can_start;
 use super::list::ROWS;
-use crate::confirm::Confirmation;
+use crate::confirm::{Confirmation, dependent_names};
 use crate::formatting::counted;
 use crate::frame::{Frame, Page, Visitor, see_other};
+use crate::notice::Notice;
+use crate::paging::excerpt;
+use crate::refusals::reworded;
 
 type Fields = Form<Vec<(String, String)>>;
 
@@ -48,15 +49,6 @@ impl Action {
 struct Selection {
     tasks: BTreeSet<TaskId>,
     /// The query string of the list, without its `?`.
-    query: String,
-}
-
-#[derive(Template)]
-#[template(path = "task_selection.html")]
-struct PartialResult {
-    frame: Frame,
-    /// The id and name of each task that was rejected, and the reason.
-    rejected: Vec<(TaskId, String, String)>,
     query: String,
 }
 
@@ -110,14 +102,22 @@ pub(crate) async fn delete(visitor: Visitor, form: Fields) -> Page {
         return apply_to_all(&visitor, selection, Action::Delete).await;
     }
     let mut fields = vec![("confirmed", "yes".to_owned()), ("query", selection.query.clone())];
+    let mut consequence = String::from("Deleting a task cancels its open executions and cannot be undone.");
     let mut items = Vec::new();
     for id in &selection.tasks {
         fields.push(("task", id.to_string()));
-        items.push(name_of(&visitor, *id).await);
+        let name = name_of(&visitor, *id).await;
+        let dependents = dependent_names(&visitor, *id, &selection.tasks);
+        if !dependents.is_empty() {
+            let dependents = excerpt(dependents.join(", "));
+            consequence +=
+                &format!(" `{name}` will not be deleted, because these depend on it: {dependents}.");
+        }
+        items.push(name);
     }
     Ok(visitor.show(&Confirmation {
         frame: Frame::new("Tasks", format!("Delete {}?", counted(items.len(), "task", "tasks")), &visitor),
-        consequence: "Deleting a task cancels its open executions and cannot be undone.".into(),
+        consequence,
         button: if items.len() == 1 { "Delete task" } else { "Delete tasks" },
         items,
         action: "/task-selection/delete".into(),
@@ -133,11 +133,13 @@ async fn name_of(visitor: &Visitor, id: TaskId) -> String {
 
 async fn apply_to_all(visitor: &Visitor, selection: Selection, action: Action) -> Page {
     let Selection { tasks, query } = selection;
-    let mut rejected = Vec::new();
+    // The names of the rejected tasks, by reason.
+    let mut rejected = BTreeMap::<String, Vec<String>>::new();
     // Newest first, because a task in a chain is created after its predecessors.
     for id in tasks.iter().rev().copied() {
         if let Err(problem) = apply(visitor, id, action).await {
-            rejected.push((id, name_of(visitor, id).await, visitor.zone.localize(problem.detail())));
+            let name = format!("`{}`", name_of(visitor, id).await);
+            rejected.entry(reworded(visitor, problem.detail())).or_default().push(name);
         }
     }
     let done = action.participle();
@@ -145,10 +147,10 @@ async fn apply_to_all(visitor: &Visitor, selection: Selection, action: Action) -
         let separator = if query.is_empty() { "" } else { "&" };
         return Ok(see_other(&format!("/tasks?{query}{separator}{done}={}", tasks.len())));
     }
-    let title =
-        format!("{} of {} {done}", tasks.len() - rejected.len(), counted(tasks.len(), "task", "tasks"));
-    let page = PartialResult { frame: Frame::new("Tasks", title, visitor), rejected, query };
-    Ok(visitor.render_with_status(StatusCode::CONFLICT, &page))
+    let accepted = tasks.len() - rejected.values().map(Vec::len).sum::<usize>();
+    let title = format!("{accepted} of {} {done}", counted(tasks.len(), "task", "tasks"));
+    let lines = rejected.iter().map(|(reason, names)| format!("{}: {reason}", excerpt(names.join(", "))));
+    Ok(Notice::new(title, lines.collect()).show_on(&format!("/tasks?{query}"), visitor.call.request()))
 }
 
 async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Problem> {

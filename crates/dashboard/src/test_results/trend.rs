@@ -30,6 +30,8 @@ struct TrendPage<'a> {
     headline: String,
     trend: &'a TestTrend,
     executions: usize,
+    /// The name of the group, if the page lists only one.
+    only: Option<&'static str>,
     /// The latest run with results.
     latest: Option<(RunLink, StatusIcon, String)>,
     retry: Option<&'a (ExecutionId, String)>,
@@ -241,7 +243,7 @@ fn quarantined<'t>(visitor: &Visitor, trend: &'t TestTrend) -> Vec<(&'t Quaranti
     cases
 }
 
-fn as_csv(trend: &TestTrend) -> String {
+fn as_csv(trend: &TestTrend, only: Option<CaseGroup>) -> String {
     let dates = trend.runs.iter().map(|run| run.scheduled_at.to_string());
     let header: Vec<String> = ["case", "step", "group"].map(str::to_owned).into_iter().chain(dates).collect();
     let row = |case: &CaseTrend| {
@@ -249,7 +251,8 @@ fn as_csv(trend: &TestTrend) -> String {
         let results = case.results.iter().map(|status| status.map_or("", CaseStatus::name).to_owned());
         csv::line(&own.into_iter().chain(results).collect::<Vec<_>>(), Quoting::Text)
     };
-    std::iter::once(csv::line(&header, Quoting::Text)).chain(trend.cases.iter().map(row)).collect()
+    let cases = trend.cases.iter().filter(|case| only.is_none_or(|only| only == case.group));
+    std::iter::once(csv::line(&header, Quoting::Text)).chain(cases.map(row)).collect()
 }
 
 pub(super) async fn show(
@@ -263,7 +266,9 @@ pub(super) async fn show(
     let (service, caller, task) = (&visitor.call.service, &visitor.caller, visitor.call.task()?);
     let trend = service.test_result_service().trend(caller, task, executions).await?;
     if is_csv {
-        return Ok(crate::csv::file("tests").body(service.compute(caller, move || as_csv(&trend)).await));
+        return Ok(
+            crate::csv::file("tests").body(service.compute(caller, move || as_csv(&trend, only)).await)
+        );
     }
     let name = service.access_service().visible_name(caller, task).unwrap_or_else(|| DELETED_TASK.into());
     let latest = trend.runs.iter().rfind(|run| run.counts.is_some());
@@ -321,6 +326,7 @@ pub(super) async fn show(
             headline: headline(&trend, latest),
             trend: &trend,
             executions,
+            only: only.map(CaseGroup::name),
             latest: latest.map(|run| (RunLink::of(visitor, run), StatusIcon::of(run.status), sentence(run))),
             retry: retry.as_ref(),
             charts: &charts,

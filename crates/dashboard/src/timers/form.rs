@@ -1,4 +1,6 @@
 //! The form that sets a timer, or changes a pending one.
+//!
+//! Invariant: a change replaces a timer that is still pending, so it never adds a run.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +10,9 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_documents::tasks::{is_required_parameter, typed_value};
 use escapement_domain::json::Json;
+use escapement_domain::response::Rejection;
 use escapement_domain::task::parameters::Parameter;
-use escapement_domain::timer::Timer;
+use escapement_domain::timer::{Timer, TimerRejection};
 use escapement_formats::json::{self, ValidationError};
 use escapement_service::{ServiceError, TaskView};
 use serde_json::Value;
@@ -17,7 +20,11 @@ use serde_json::value::RawValue;
 
 use super::timer_task;
 use crate::frame::{Frame, Page, Visitor, encoded, see_other};
+use crate::run_form::{may_have_lines, unix_lines};
 use crate::zone::Zone;
+
+/// The hidden input with the sequence of the timer that the form changes.
+const REPLACES_INPUT: &str = "replaces";
 
 /// The text of each input, by name.
 type TimerEntries = BTreeMap<String, String>;
@@ -27,6 +34,8 @@ type TimerEntries = BTreeMap<String, String>;
 struct TimerFormPage<'a> {
     frame: Frame,
     task: &'a TaskView,
+    /// The sequence of the timer that is changed; `None` for a new timer.
+    replaces: Option<u64>,
     /// The legend and the inputs of each group.
     groups: [(&'static str, Vec<TimerInput>); 2],
     /// The errors that belong to no input.
@@ -37,8 +46,14 @@ struct TimerInput {
     name: String,
     label: String,
     value: String,
+    is_multiline: bool,
+    is_read_only: bool,
     hint: String,
     error: String,
+}
+
+fn replaced_sequence(entered: &TimerEntries) -> Option<u64> {
+    entered.get(REPLACES_INPUT)?.parse().ok()
 }
 
 fn schema_of(parameter: &Parameter) -> Value {
@@ -87,14 +102,21 @@ fn page(
             name: name.into(),
             label: label.into(),
             value: entered.get(name).cloned().unwrap_or_default(),
+            is_multiline: false,
+            is_read_only: false,
             hint: hint.into(),
             error: own.map(|at| errors.remove(at).detail).unwrap_or_default(),
         }
     };
     let now = visitor.zone.field(visitor.call.service.now()).replace('T', " ");
     let when = format!("A delay such as `in 30m`, or a time in {} such as `{now}`.", visitor.zone.name());
+    let replaces = replaced_sequence(entered);
+    let key = match replaces {
+        Some(_) => "The key cannot be changed. For another key, cancel this timer and set a new one.",
+        None => "Such as `order-17`. A pending timer with the same key is replaced.",
+    };
     let timer = vec![
-        input("key", "/key", "Key", "Such as `order-17`. A pending timer with the same key is replaced."),
+        TimerInput { is_read_only: replaces.is_some(), ..input("key", "/key", "Key", key) },
         input("when", "/in", "When", &when),
         input(
             "max_delay",
@@ -103,12 +125,14 @@ fn page(
             "Optional. It fires at most this long after its key was first set.",
         ),
     ];
-    let parameters = task.definition.parameters.iter().map(|(name, parameter)| {
-        input(&format!("parameter.{name}"), &format!("/parameters/{name}"), name, &hint_of(parameter))
+    let parameters = task.definition.parameters.iter().map(|(name, parameter)| TimerInput {
+        is_multiline: may_have_lines(&schema_of(parameter)),
+        ..input(&format!("parameter.{name}"), &format!("/parameters/{name}"), name, &hint_of(parameter))
     });
     let groups = [("Timer", timer), ("Parameters", parameters.collect())];
-    let frame = Frame::new("Timers", format!("Set a timer for {}", task.definition.name), visitor);
-    Ok(visitor.render_with_status(status, &TimerFormPage { frame, task, groups, errors }))
+    let action = if replaces.is_some() { "Change a timer of" } else { "Set a timer for" };
+    let frame = Frame::new("Timers", format!("{action} {}", task.definition.name), visitor);
+    Ok(visitor.render_with_status(status, &TimerFormPage { frame, task, replaces, groups, errors }))
 }
 
 fn values_of(timer: &Timer) -> BTreeMap<String, &RawValue> {
@@ -117,7 +141,7 @@ fn values_of(timer: &Timer) -> BTreeMap<String, &RawValue> {
 
 /// A value as a browser returns it from the form, with LF for each line break.
 fn text_of(value: &RawValue) -> String {
-    serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()).replace("\r\n", "\n")
+    unix_lines(&serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()))
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
@@ -126,7 +150,13 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     parameters.finish()?;
     let (task, _) = timer_task(&visitor).await?;
     let mut entered = TimerEntries::new();
-    if let Some(timer) = visitor.call.service.timer_service().timer(&visitor.caller, task.id, &key).await? {
+    if !key.is_empty() {
+        // The list that led here may be outdated.
+        let Some(timer) = visitor.call.service.timer_service().timer(&visitor.caller, task.id, &key).await?
+        else {
+            return Ok(see_other(&format!("/tasks/{}/timers?key={}&done=missing", task.id, encoded(&key))));
+        };
+        entered.insert(REPLACES_INPUT.into(), timer.id().sequence.to_string());
         entered.insert("when".into(), visitor.zone.field(timer.id().at).replace('T', " "));
         entered.extend(
             values_of(&timer).into_iter().map(|(name, value)| (format!("parameter.{name}"), text_of(value))),
@@ -148,7 +178,7 @@ fn request_body(task: &TaskView, entered: &TimerEntries, pending: Option<&Timer>
     };
     let stored = pending.map(values_of).unwrap_or_default();
     let values = task.definition.parameters.iter().filter_map(|(name, parameter)| {
-        let text = entered.get(&format!("parameter.{name}"))?.replace("\r\n", "\n");
+        let text = unix_lines(entered.get(&format!("parameter.{name}"))?);
         let value = match stored.get(name) {
             Some(value) if text_of(value) == text => value.get().to_owned(),
             _ if text.is_empty() => return None,
@@ -174,12 +204,44 @@ pub(crate) async fn set(visitor: Visitor, form: Form<TimerEntries>) -> Page {
         .compute(&visitor.caller, move || request_body(&own_task, &entered, pending.as_ref(), zone))
         .await;
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
-    match service.set_timer(&visitor.caller, task.id, key, node).await {
-        Ok((is_new, _)) => {
-            let done = if is_new { "set" } else { "replaced" };
-            Ok(see_other(&format!("/tasks/{}/timers?key={}&done={done}", task.id, encoded(key))))
+    let done = match replaced_sequence(&form) {
+        Some(replaces) => {
+            service.change_timer(&visitor.caller, task.id, key, replaces, node).await.map(|()| "changed")
         }
+        None => {
+            let set = service.set_timer(&visitor.caller, task.id, key, node).await;
+            set.map(|(is_new, _)| if is_new { "set" } else { "replaced" })
+        }
+    };
+    match done {
+        Ok(done) => Ok(see_other(&format!("/tasks/{}/timers?key={}&done={done}", task.id, encoded(key)))),
         Err(ServiceError::Invalid { faults }) => page(&visitor, &task, &form, faults),
+        Err(ServiceError::Rejected(Rejection::Timer(TimerRejection::NotPending { .. }, _))) => {
+            let current = service.timer(&visitor.caller, task.id, key).await?;
+            outdated_page(&visitor, &task, form.0.clone(), current.as_ref())
+        }
         Err(error) => Err(error.into()),
     }
+}
+
+/// Shows a change again whose timer has ended. `current` is the timer that has its key now.
+fn outdated_page(
+    visitor: &Visitor,
+    task: &TaskView,
+    mut entered: TimerEntries,
+    current: Option<&Timer>,
+) -> Page {
+    let detail = match current {
+        Some(timer) => {
+            entered.insert(REPLACES_INPUT.into(), timer.id().sequence.to_string());
+            format!(
+                "{} set this timer again after you opened the form. Saving again overwrites that change.",
+                timer.set_by()
+            )
+        }
+        None => "Nothing was saved, because the timer has fired or was cancelled after you opened the form. \
+                 To run the task again, set a new timer."
+            .into(),
+    };
+    page(visitor, task, &entered, vec![ValidationError { pointer: String::new(), detail }])
 }

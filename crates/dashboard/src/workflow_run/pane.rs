@@ -82,6 +82,10 @@ impl Pane {
         let detail = Some(explain(run, &row)).filter(|it| !it.is_empty()).map(|it| format!(": {it}"));
         let icon = icon_of(run, &row);
         let inner = step_heading(&row).filter(|_| row.id != selected.id).map(|inner| format!(" / {inner}"));
+        let mut repetition = None;
+        if may_retry && run.hosts_step().is_none() {
+            repetition = Repetition::of(visitor, &run.view, run.plan.as_deref(), step).await?;
+        }
         Ok(Some(Self {
             id: row.id,
             heading: excerpt(step_heading(selected).into_iter().chain(inner).collect()),
@@ -94,8 +98,7 @@ impl Pane {
             files: files.items.iter().map(FileLink::within_step).collect(),
             has_more_files: files.next.is_some(),
             host: run.hosts_step().and_then(|_| HostSummary::of(run, &row, hosts)),
-            repetition: Repetition::of(visitor, &run.view, run.plan.as_deref(), step)
-                .filter(|_| may_retry && run.hosts_step().is_none()),
+            repetition,
         }))
     }
 }

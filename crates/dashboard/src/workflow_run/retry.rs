@@ -2,7 +2,7 @@
 
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::workflow::{Plan, PlannedStep};
+use escapement_domain::workflow::Plan;
 use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::workflows::steps::WorkflowView;
 
@@ -16,32 +16,49 @@ pub(super) struct Repetition {
     pub(super) action: String,
     /// The names of the steps that are decided again.
     pub(super) steps: String,
-    /// The names of the granted approvals among them, and of the calls that may have one; empty if there is none.
+    /// The names of the granted approvals that it asks for again, and of the calls that may have one; empty if there is none.
     pub(super) approvals: String,
 }
 
 impl Repetition {
     /// `None` if the run cannot be retried from a step.
-    pub(super) fn of(visitor: &Visitor, run: &WorkflowView, plan: Option<&Plan>, from: u16) -> Option<Self> {
-        let from = usize::from(from);
-        let steps = plan?.steps.iter().zip(&run.steps).enumerate();
-        let repeated =
-            steps.filter(|(position, (planned, _))| *position == from || planned.ancestors.contains(&from));
-        let repeated: Vec<_> = repeated.map(|(_, step)| step).collect();
-        let tasks = visitor.call.service.task_service();
-        let granted = repeated.iter().filter(|(planned, step)| {
+    pub(super) async fn of(
+        visitor: &Visitor,
+        run: &WorkflowView,
+        plan: Option<&Plan>,
+        from: u16,
+    ) -> Result<Option<Self>, PageError> {
+        let Some(plan) = plan.filter(|_| run.row.status.is_final()) else { return Ok(None) };
+        let Some(first) = plan.steps.get(usize::from(from)) else { return Ok(None) };
+        let service = &visitor.call.service;
+        let preview = service.workflow_service().preview_retry(run, plan, from).await?;
+
+        let mut steps = Vec::new();
+        let mut approvals = Vec::new();
+        for (position, (planned, step)) in plan.steps.iter().zip(&run.steps).enumerate() {
+            let is_repeated = preview.repeated.contains(&position) || step.position == from;
+            if is_repeated {
+                steps.push(format!(
+                    "{}{}",
+                    planned.name,
+                    planned.step.call().map_or("", |_| " (the whole call)")
+                ));
+            }
             let has_passed =
                 step.status == Some(Status::Succeeded) || step.rows().any(|row| row.callee().is_some());
-            has_passed && tasks.leads_to_approval(&visitor.caller, &planned.step, |_| true)
-        });
-        let name = |planned: &PlannedStep| {
-            format!("{}{}", planned.name, planned.step.call().map_or("", |_| " (the whole call)"))
-        };
-        Some(Self {
-            action: format!("/executions/{}/steps/{}/retry", run.row.id, encoded(&repeated.first()?.0.name)),
-            steps: excerpt(repeated.iter().map(|(planned, _)| name(planned)).collect::<Vec<_>>().join(", ")),
-            approvals: excerpt(granted.map(|(planned, _)| &*planned.name).collect::<Vec<_>>().join(", ")),
-        })
+            let repeats_approval = is_repeated
+                && has_passed
+                && service.task_service().leads_to_approval(&visitor.caller, &planned.step, |_| true);
+            if repeats_approval || preview.overtaken.contains(&step.position) {
+                approvals.push(&*planned.name);
+            }
+        }
+
+        Ok(Some(Self {
+            action: format!("/executions/{}/steps/{}/retry", run.row.id, encoded(&first.name)),
+            steps: excerpt(steps.join(", ")),
+            approvals: excerpt(approvals.join(", ")),
+        }))
     }
 }
 
@@ -70,7 +87,7 @@ async fn confirmation(
     let Some(step) = run.step(name) else { return Ok(None) };
     let plan = workflows.plan_of(&run.row).await?;
     let Some(Repetition { action, steps, approvals }) =
-        Repetition::of(visitor, &run, plan.as_deref(), step.position)
+        Repetition::of(visitor, &run, plan.as_deref(), step.position).await?
     else {
         return Ok(None);
     };

@@ -131,7 +131,7 @@ use escapement_formats::json::{Node, ValidationError};
 pub use program_limits::memory_size;
 
 /// Response fields that are ignored when a client sends them back.
-pub(crate) const READ_ONLY: [&str; 19] = [
+pub(crate) const READ_ONLY: [&str; 20] = [
     "id",
     "tenant",
     "owner",
@@ -150,6 +150,7 @@ pub(crate) const READ_ONLY: [&str; 19] = [
     "hold",
     "pause_effect",
     "verdict",
+    "cannot_run",
     "warnings",
 ];
 

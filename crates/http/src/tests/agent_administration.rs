@@ -179,8 +179,6 @@ async fn an_offline_agent_has_an_incident_until_it_is_online_or_revoked() {
         await_incidents(&api, &[]).await;
         call(&api, Method::POST, "/api/agents/web-1/drain").await.expect(200);
         set_online(false);
-        await_incidents(&api, &[]).await;
-        call(&api, Method::POST, "/api/agents/web-1/undrain").await.expect(200);
         await_incidents(&api, &["agent web-1"]).await;
         call(&api, Method::DELETE, "/api/agents/web-1").await.expect(204);
         await_incidents(&api, &[]).await;
@@ -192,7 +190,7 @@ async fn an_offline_agent_has_an_incident_until_it_is_online_or_revoked() {
 }
 
 #[actix_web::test]
-async fn a_job_that_is_skipped_for_its_host_is_missed_unless_that_is_drained_and_the_job_was_not_due() {
+async fn a_job_that_is_skipped_for_a_drained_or_unknown_host_has_an_incident() {
     for host in ["web-1", "gone"] {
         let api = start().await;
         let rule =
@@ -215,10 +213,8 @@ async fn a_job_that_is_skipped_for_its_host_is_missed_unless_that_is_drained_and
         let task = api.create(on("due", host)).await;
         api.node.advance(3_600_000);
         api.node.fire(text(&task, "id").parse().expect("a UUID"), None);
-        tokio::select! {
-            () = await_incidents(&api, &["missed due"]) => {}
-            ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
-        }
+        api.node.service.notification_service().observe_now("acme", "ops").await.expect("observed");
+        await_incidents(&api, &["missed due", "cancelled manual"]).await;
     }
 }
 

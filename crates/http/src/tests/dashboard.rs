@@ -2,12 +2,16 @@
 
 mod editing;
 mod executions;
+mod facts;
 mod features;
+mod forms;
+mod inputs;
 mod jobs;
 mod ledger;
 mod lists;
 mod settings;
 mod sizes;
+mod totals;
 
 use actix_web::http::Method;
 use escapement_domain::command::Programs;
@@ -16,7 +20,7 @@ use escapement_security::Role;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
-use super::{Api, ApiRequest, Reply, interval, manual, text, with};
+use super::{Api, ApiRequest, Reply, interval, manual, text, unique, with};
 
 /// Gets a page as a signed-in user.
 async fn get_page(api: &Api, path: &str, role: Role) -> Reply {
@@ -31,17 +35,30 @@ async fn post_form(api: &Api, path: &str, origin: &str) -> Reply {
     api.send(ask.header("Origin", origin)).await
 }
 
-/// Submits a form with these fields as `ada`.
+/// Submits a form with these fields as `ada`. Unless they have a key, it is the form of a new page.
 pub(super) async fn submit(api: &Api, path: &str, role: Role, fields: &[(&str, &str)]) -> Reply {
     let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
-    let body: Vec<_> =
+    let mut body: Vec<_> =
         fields.iter().map(|(name, value)| format!("{}={}", encoded(name), encoded(value))).collect();
+    if fields.iter().all(|(name, _)| *name != "form_key") {
+        body.push(format!("form_key={}", unique("page")));
+    }
     let request = ApiRequest::of(Method::POST, path)
         .header("Cookie", &format!("escapement={}", api.token("ada", "acme", &[role])))
         .header("Host", "node.example")
         .header("Origin", "http://node.example")
         .header("Content-Type", "application/x-www-form-urlencoded");
     api.send(request.bytes(body.join("&").into_bytes())).await
+}
+
+/// Follows a redirect with the cookie that it has set, and returns the page.
+async fn follow(api: &Api, redirect: &Reply) -> String {
+    let session = api.token("ada", "acme", &[Role::Admin]);
+    let stored = redirect.header("set-cookie").and_then(|cookie| cookie.split(';').next());
+    let page = ApiRequest::of(Method::GET, redirect.header("location").expect("a redirect"));
+    api.send(page.header("Cookie", &format!("escapement={session}; {}", stored.unwrap_or_default())))
+        .await
+        .text
 }
 
 #[actix_web::test]
@@ -60,7 +77,7 @@ async fn an_anonymous_user_is_redirected_to_the_sign_in_page() {
         "/live",
     ] {
         let led = api.send(ApiRequest::of(Method::GET, path)).await;
-        assert_eq!((led.status, led.header("location")), (303, Some("/")), "{path}");
+        assert_eq!((led.status, led.header("location")), (303, Some(&*format!("/sign-in?next={path}"))));
     }
     let sign_in = |token: &str| {
         let ask = ApiRequest::of(Method::POST, "/sign-in")
@@ -130,7 +147,7 @@ async fn a_failed_execution_needs_attention_and_an_operator_can_retry_it() {
     let execution: ExecutionId = page.rsplit('/').next().and_then(|id| id.parse().ok()).expect("an id");
     api.node.fail(execution);
     let now = get_page(&api, "/", Role::Viewer).await.text;
-    assert!(now.contains("One task needs attention") && now.contains("exit code 1"), "{now}");
+    assert!(now.contains("One problem needs attention") && now.contains("exit code 1"), "{now}");
     assert!(!now.contains("/retry"), "a viewer is not offered what it may not do");
     assert!(get_page(&api, "/", Role::Operator).await.text.contains(&format!("formaction=\"{page}/retry\"")));
     post_form(&api, &format!("{page}/retry"), "https://evil.example").await.problem(400, "invalid_header");
@@ -295,7 +312,7 @@ async fn an_active_alert_is_on_the_alerts_page_and_the_home_page() {
     let raised = get_page(&api, "/alerts", Role::Viewer).await.text;
     assert!(raised.contains("1 of 1 alert raised") && raised.contains(reason), "{raised}");
     let now = get_page(&api, "/", Role::Viewer).await.text;
-    assert!(now.contains("<h1>1 alert is raised</h1>") && now.contains(reason), "{now}");
+    assert!(now.contains("<h1>One problem needs attention</h1>") && now.contains(reason), "{now}");
     assert!(get_page(&api, "/alerts/csv", Role::Viewer).await.text.contains(reason));
 }
 
@@ -347,7 +364,7 @@ async fn a_browser_gets_a_page_for_an_unknown_address() {
     let get =
         |path| ApiRequest::of(Method::GET, path).header("Cookie", &cookie).header("Accept", "text/html,*/*");
     let page = api.send(get("/taks")).await;
-    assert!(page.status == 404 && page.text.contains("Back to the overview"), "{}", page.text);
+    assert!(page.status == 404 && page.text.contains("There is no page at this address"), "{}", page.text);
     api.send(get("/api/taks")).await.problem(404, "not_found");
 }
 

@@ -68,7 +68,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Bearer, "tasks.read", NoReach, "list_hooks get_hook list_changes get_change undo_change"),
     (Bearer, "hooks.manage", NoReach, "put_hook delete_hook rotate_hook_url"),
     (Bearer, "tasks.read", AnyLabel, "list_monitors"),
-    (Bearer, "tasks.read", AnyLabel, "get_ledger get_ledger_health"),
+    (Bearer, "tasks.read", AnyLabel, "get_ledger get_ledger_health list_problems"),
     (Bearer, OPERATE, LabelOfTask, "resolve_occurrence rerun_task"),
     (Bearer, "tasks.read", LabelOfTask, "get_monitor"),
     (Bearer, OPERATE, LabelOfTask, "rotate_ping_address"),

@@ -126,12 +126,31 @@ async fn a_key_gets_no_grant_that_its_creator_or_its_limits_exclude() {
 }
 
 #[actix_web::test]
+async fn a_grant_shows_the_problems_of_its_tasks_and_no_others() {
+    let api = Api::start_with(None);
+    api.node.worker(escapement_domain::command::Programs::Any);
+    let admin = api.token("ada", "acme", &[Role::Admin]);
+    for (name, job) in [("patch-web", "patch"), ("payroll", "pay")] {
+        let run = start(&api, &admin, &api.create(labelled(name, job)).await).await.expect(202);
+        api.node.fail(text(&run, "id").parse().expect("an id"));
+    }
+
+    let viewer = member(&api, "viewer").await;
+    for (path, count) in [("/", "One problem needs attention"), ("/api/problems", "\"total\":1")] {
+        let shown = send(&api, &viewer, Method::GET, path).await.text;
+        assert!(
+            shown.contains(count) && shown.contains("patch-web") && !shown.contains("payroll"),
+            "{shown}"
+        );
+    }
+}
+
+#[actix_web::test]
 async fn a_runner_gets_a_dashboard_with_their_tasks_and_a_button_to_run_them() {
     let api = Api::start_with(None);
     let id = text(&api.create(labelled("patch", "patch")).await, "id");
     let runner = member(&api, "runner").await;
-    assert_eq!(send(&api, &runner, Method::GET, "/").await.header("location"), Some("/tasks"));
-    for path in ["/tasks", "/executions", "/approvals", "/monitors", "/timers"] {
+    for path in ["/", "/tasks", "/executions", "/approvals", "/monitors", "/timers"] {
         assert_eq!(send(&api, &runner, Method::GET, path).await.status, 200, "{path}");
     }
     let page = send(&api, &runner, Method::GET, &format!("/tasks/{id}")).await.text;

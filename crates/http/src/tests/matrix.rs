@@ -120,8 +120,8 @@ impl Route {
 
     fn agrees(&self, decision: Decision, response: &ServiceResponse) -> bool {
         let status = response.status().as_u16();
-        let leads_to_sign_in =
-            status == 303 && response.headers().get("location").is_some_and(|to| to == "/");
+        let leads_to_sign_in = status == 303
+            && response.headers().get("location").is_some_and(|to| to.as_bytes().starts_with(b"/sign-in"));
         match (decision, self.reads) {
             (Decision::Unauthenticated, Reads::Cookie) => leads_to_sign_in,
             (Decision::Unauthenticated, _) => status == 401,

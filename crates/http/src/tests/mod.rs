@@ -73,6 +73,8 @@ pub(crate) struct Api {
     shared: web::Data<Shared>,
     /// Built once, because compiling the routes takes longer than a request.
     app: OnceCell<RcService<actix_http::Request, ServiceResponse, actix_web::Error>>,
+    /// An app with the same state machine that remembers no request to the first, like another node of the cluster.
+    other_app: OnceCell<RcService<actix_http::Request, ServiceResponse, actix_web::Error>>,
 }
 
 /// The router with its middleware.
@@ -92,6 +94,7 @@ pub(crate) struct ApiRequest<'a> {
     body: Option<Vec<u8>>,
     /// Whether a response that is a stream has an end.
     is_finite: bool,
+    is_for_other_node: bool,
 }
 
 /// A response.
@@ -143,10 +146,20 @@ impl Api {
     }
 
     fn on(node: TestNode, keys: Keys, requests_per_second: Option<NonZeroU32>, site: Site) -> Self {
-        let shared = Shared {
+        let shared = Self::shared(&node, &keys, requests_per_second, site);
+        Self { node, keys, shared, app: OnceCell::new(), other_app: OnceCell::new() }
+    }
+
+    fn shared(
+        node: &TestNode,
+        keys: &Keys,
+        requests_per_second: Option<NonZeroU32>,
+        site: Site,
+    ) -> web::Data<Shared> {
+        web::Data::new(Shared {
             shards: None,
             spans: Spans::default(),
-            pages: Box::new(Dashboard),
+            pages: Box::new(Dashboard::default()),
             service: node.service.clone(),
             admission: Admission::new(&node.service, keys.clone(), requests_per_second, None),
             metrics: Metrics::new(1),
@@ -154,8 +167,7 @@ impl Api {
             site,
             #[cfg(feature = "oidc")]
             identity_provider: Default::default(),
-        };
-        Self { node, keys, shared: web::Data::new(shared), app: OnceCell::new() }
+        })
     }
 
     /// Mints a token.
@@ -183,17 +195,26 @@ impl Api {
 
     /// The app, for tests that build their own requests or keep them open.
     pub(crate) async fn app(&self) -> impl App + use<> {
+        self.app_of(false).await
+    }
+
+    async fn app_of(&self, is_other_node: bool) -> impl App + use<> {
         // An actor that was never polled cannot be dropped.
         tokio::task::yield_now().await;
         let build = async || {
-            rc_service(test::init_service(application(self.shared.clone(), web::Data::default())).await)
+            let shared = match is_other_node {
+                true => Self::shared(&self.node, &self.keys, None, Site::default()),
+                false => self.shared.clone(),
+            };
+            rc_service(test::init_service(application(shared, web::Data::default())).await)
         };
-        self.app.get_or_init(build).await.clone()
+        let app = if is_other_node { &self.other_app } else { &self.app };
+        app.get_or_init(build).await.clone()
     }
 
     /// Sends a request as it is.
     pub(crate) async fn send(&self, send_as_admin: ApiRequest<'_>) -> Reply {
-        let app = self.app().await;
+        let app = self.app_of(send_as_admin.is_for_other_node).await;
         let mut request = test::TestRequest::with_uri(send_as_admin.path).method(send_as_admin.method);
         for (name, value) in &send_as_admin.headers {
             request = request.append_header((*name, value.as_str()));
@@ -236,12 +257,16 @@ impl Api {
 
 impl<'a> ApiRequest<'a> {
     pub(crate) fn of(method: Method, path: &'a str) -> Self {
-        Self { method, path, headers: Vec::new(), body: None, is_finite: false }
+        Self { method, path, headers: Vec::new(), body: None, is_finite: false, is_for_other_node: false }
     }
 
     pub(crate) fn header(mut self, name: &'a str, value: &str) -> Self {
         self.headers.push((name, value.to_owned()));
         self
+    }
+
+    pub(crate) fn via_other_node(self) -> Self {
+        Self { is_for_other_node: true, ..self }
     }
 
     pub(crate) fn token(self, token: &str) -> Self {

@@ -72,6 +72,7 @@ async fn a_task_has_the_fields_that_are_described() {
         "hold",
         "pause_effect",
         "verdict",
+        "cannot_run",
     ]
     .map(str::to_owned);
     assert!(omitted.iter().all(|name| answered.insert(name)));

@@ -117,11 +117,12 @@ pub struct LedgerDay {
 /// The scheduled tasks that need attention.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LedgerHealth {
-    /// The latest occurrence of each task for which it failed or is missing. Excused and pending ones do not count.
+    /// For each task that has not succeeded since, its newest open occurrence that failed or is missing.
     pub unhealthy: Vec<LedgerItem>,
     /// For each task, an occurrence that is still pending after its deadline, or that has succeeded late within the last day.
     pub late: Vec<LedgerItem>,
-    /// For each healthy task, its latest occurrence of the last 7 days that is missing. Absent if the tenant has more than 1,000 scheduled tasks.
+    /// For each other task, its latest occurrence of the last 7 days that is missing. For a task that is due more than four times a day,
+    /// only the last day counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Vec<LedgerItem>>,
     /// Whether there may be more tasks than are listed.

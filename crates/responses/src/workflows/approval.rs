@@ -16,6 +16,12 @@ pub struct Approval {
     /// Its run.
     #[schema(format = "uuid")]
     pub run_id: String,
+    /// The run's number among the runs of its task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_number: Option<u64>,
+    /// The run's title, if its task has `title`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     /// The workflow's task.
     #[schema(format = "uuid")]
     pub task_id: String,
@@ -25,6 +31,9 @@ pub struct Approval {
     pub task_version: u32,
     /// The step's name.
     pub step: String,
+    /// The step's description, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
     /// The steps that run only if it is granted.
     pub later_steps: Vec<String>,
     /// The role that the approver needs; null if anyone who may operate the task decides.
@@ -101,10 +110,12 @@ pub struct ApprovalDecision {
 }
 
 impl From<ApprovalReview> for Approval {
-    fn from(ApprovalReview { approval, artifacts, subject }: ApprovalReview) -> Self {
+    fn from(ApprovalReview { approval, run_number, artifacts, subject }: ApprovalReview) -> Self {
         Self {
             id: approval.id.to_string(),
             run_id: approval.run.to_string(),
+            run_number,
+            title: approval.title.as_deref().map(str::to_owned),
             task_id: approval.task.to_string(),
             task_version: approval.task_version,
             step: approval.step.to_string(),
@@ -114,6 +125,7 @@ impl From<ApprovalReview> for Approval {
             requested_at: approval.requested_at.to_string(),
             expires_at: approval.expires_at.map(|at| at.to_string()),
             task_name: approval.task_name,
+            description: Some(approval.description).filter(|text| !text.is_empty()),
             role: approval.rules.role,
             parameters: RawValue::from_string(concealed(&approval.parameters).into_owned())
                 .unwrap_or_default(),

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::host_samples::{HostSample, PROGRAMS_MAX, ProgramSample, SampleQuery};
+use escapement_actors::host_samples::{
+    HostSample, PROGRAMS_MAX, ProgramSample, SAMPLE_INTERVAL, SampleQuery,
+};
 use escapement_boxed::boxed;
 use escapement_domain::agent::{AgentId, agent_id, node_host};
 use escapement_domain::identifier::TenantId;
@@ -22,6 +24,20 @@ const ADDRESSES_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 264;
 /// The agents that one warning names.
 const NAMES_SHOWN_MAX: usize = 10;
+/// How long the removal of a node waits for online agents to report that they know another member.
+const NEXT_SAMPLE_TIMEOUT: Duration = SAMPLE_INTERVAL.saturating_add(Duration::from_secs(1));
+const NEXT_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The names of the agents that may need a node in order to find the cluster.
+#[derive(Default)]
+struct DependentAgents {
+    /// They know this node, and no other member.
+    stranded: Vec<String>,
+    /// They have no recent sample, or know no member by its address.
+    unknown: Vec<String>,
+    /// Whether the next sample of one of them could name another member.
+    may_be_outdated: bool,
+}
 
 impl<'a> AgentService<'a> {
     /// Keeps a host's sample, and returns the time until the next one is wanted.
@@ -80,26 +96,48 @@ impl<'a> AgentService<'a> {
         sample.programs.into_iter().find(|program| program.execution == row.id.to_string())
     }
 
-    /// Warnings about the agents that would not find the cluster without the node at `leaving`.
-    pub(crate) async fn stranded_without(self, leaving: &str) -> Vec<String> {
+    /// Sorts out the agents whose last sample names no member besides the node at `leaving`.
+    async fn dependent_agents(self, leaving: &str) -> DependentAgents {
         let staying = Vec::from_iter(self.deps.cluster.apis().into_iter().filter(|api| api != leaving));
         let samples = self.deps.cluster.samples(SampleQuery::All).await;
 
-        let mut stranded = Vec::new();
-        let mut unknown = Vec::new();
+        let mut found = DependentAgents::default();
         self.deps.machine.read(|replica| {
-            for (id, _) in
+            for (id, agent) in
                 replica.agents().iter().filter(|(id, it)| id.0 != TenantId::CLUSTER && !it.is_revoked)
             {
                 let name = || format!("{}/{}", replica.tenant_name(id.0).map_or("", |it| it), id.1);
                 match samples.get(id).map(|(_, sample)| &sample.addresses) {
                     Some(known) if known.iter().any(|address| staying.contains(address)) => {}
-                    Some(known) if known.iter().any(|address| address == leaving) => stranded.push(name()),
-                    _ => unknown.push(name()),
+                    Some(known) if known.iter().any(|address| address == leaving) => {
+                        found.stranded.push(name());
+                        found.may_be_outdated |= agent.is_online;
+                    }
+                    // An agent that knows no member by its address does not learn any.
+                    Some(_) => found.unknown.push(name()),
+                    None => {
+                        found.unknown.push(name());
+                        found.may_be_outdated |= agent.is_online;
+                    }
                 }
             }
         });
+        found
+    }
 
+    /// Warnings about the agents that would not find the cluster without the node at `leaving`.
+    pub(crate) async fn stranded_without(self, leaving: &str) -> Vec<String> {
+        // A member may have been added a moment ago, or the node that had an agent's sample may have died.
+        let mut found = self.dependent_agents(leaving).await;
+        let up_to_date = async {
+            while found.may_be_outdated {
+                tokio::time::sleep(NEXT_SAMPLE_POLL_INTERVAL).await;
+                found = self.dependent_agents(leaving).await;
+            }
+        };
+        let _ = tokio::time::timeout(NEXT_SAMPLE_TIMEOUT, up_to_date).await;
+
+        let DependentAgents { stranded, unknown, .. } = found;
         let stranded = listed(&stranded).map(|names| {
             format!(
                 "these agents know no other member, and will be offline: {names}. Add a member to their `addresses`, and \

@@ -60,7 +60,7 @@ impl AlertService<'_> {
 
     /// Measures a raised alert again. If this node cannot, or the rule is on results, it returns
     /// the text from when it was raised.
-    pub(super) async fn current_text(
+    pub(crate) async fn current_text(
         self,
         tenant: &str,
         name: &str,

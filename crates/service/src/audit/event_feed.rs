@@ -68,33 +68,17 @@ impl<'a> AuditService<'a> {
         Ok(EventFeed { service: self.0.clone(), caller: caller.clone(), filter, receives_all, after, tail })
     }
 
-    /// Waits until the caller's tenant has an event after sequence number `seen`, for at most `longest`.
+    /// Sleeps between two messages of a stream, which must end when the node shuts down.
     ///
     /// # Errors
     /// [`ServiceError`] if this node can no longer serve events. Another node may.
     #[boxed('a)]
-    pub async fn await_event(
-        self,
-        caller: &Caller,
-        seen: u64,
-        longest: Duration,
-    ) -> Result<(), ServiceError> {
-        caller.may_on_some_tasks(Permission::Read)?;
-        let mut applied = self.deps.machine.watch_applied();
+    pub async fn sleep_while_running(self, duration: Duration) -> Result<(), ServiceError> {
         let mut leadership = self.deps.log.leadership();
-        let mut over = Box::pin(tokio::time::sleep(longest));
-        loop {
-            applied.mark_unchanged();
-            if self.last_event(caller.tenant()) > seen {
-                return Ok(());
-            }
-            let log_ended = async { while leadership.changed().await.is_ok() {} };
-            tokio::select! {
-                biased;
-                () = &mut over => return Ok(()),
-                () = log_ended => return Err(ServiceError::Stopped { reason: "the Raft log has shut down".into() }),
-                _ = applied.changed() => {}
-            }
+        let log_ended = async { while leadership.changed().await.is_ok() {} };
+        match tokio::time::timeout(duration, log_ended).await {
+            Ok(()) => Err(ServiceError::Stopped { reason: "the Raft log has shut down".into() }),
+            Err(_elapsed) => Ok(()),
         }
     }
 

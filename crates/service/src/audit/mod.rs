@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub mod legal_hold_input;
 pub(crate) mod legal_holds;
 pub mod service;
+pub mod task_names;
 
 crate::feature::feature_service! {
     /// The audit log: events, hash chains and legal holds.

@@ -7,6 +7,7 @@ use escapement_domain::command::Request;
 use escapement_domain::configuration::{NodeSettings, Settings};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use escapement_security::{Permission, Principal};
 
@@ -38,6 +39,22 @@ pub trait Configuration: Send + Sync + 'static {
     fn certificate_warning(&self) -> Option<String> {
         None
     }
+
+    /// When the certificates of this node expire. It reads no file.
+    fn certificate_ends(&self) -> Vec<CertificateEnd> {
+        Vec::new()
+    }
+}
+
+/// The first expiry among the certificates in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateEnd {
+    /// The configuration key that names the file.
+    pub setting: &'static str,
+    /// The file.
+    pub file: String,
+    /// When it expires.
+    pub at: Timestamp,
 }
 
 /// The result of a reload.

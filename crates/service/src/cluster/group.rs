@@ -38,6 +38,7 @@ impl Cluster for Group {
                 zone_data_source: here.then(|| zone_data_source().to_owned()),
                 clock_offset_ms: None,
                 history_complete: None,
+                history_index: None,
                 disk: None,
             }
         });

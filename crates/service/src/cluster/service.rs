@@ -125,6 +125,8 @@ pub struct NodeStatus {
     pub clock_offset_ms: Option<i64>,
     /// Whether it holds the full event history and not just the state, if reported.
     pub history_complete: Option<bool>,
+    /// The log index up to which its event history is on its disk, if reported.
+    pub history_index: Option<u64>,
     /// Its disk status, if reported.
     pub disk: Option<DiskStatus>,
 }
@@ -464,6 +466,7 @@ mod tests {
             zone_data_source: None,
             clock_offset_ms: None,
             history_complete: None,
+            history_index: None,
             disk: None,
         };
         let nodes = (1..).zip(versions).map(node).collect();

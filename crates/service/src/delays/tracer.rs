@@ -20,6 +20,7 @@ use super::{DELAY_MIN, DelayExplanation, Period, condensed};
 use crate::Service;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::problems::cancellations::system_cause;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
 
 /// The events that one explanation reads.
@@ -121,7 +122,17 @@ impl<'a> Tracer<'a> {
             rules.and_then(|it| it.deadline.as_ref().filter(|_| is_watched).map(|it| it.plan(counted_from)));
         let end = row.finished_at.unwrap_or(self.now);
         let past_deadline = deadline.filter(|deadline| end > *deadline).map(|deadline| end.since(deadline));
+        // The reason of a workflow names only its step. Any other execution without an attempt has the cause in its reason.
+        let cancellation = match row.status {
+            Status::Cancelled if start_delay.is_some() || row.workflow.is_some() => {
+                system_cause(self.service.problem_service(), row)
+            }
+            _ => None,
+        };
         let start = match start_delay {
+            _ if let Some(cause) = cancellation => {
+                format!("was cancelled by the system, because {}", cause.explanation())
+            }
             Some(delay) if delay < DELAY_MIN => "started on time".to_owned(),
             Some(delay) => format!("started {} after its scheduled time", delay.rough()),
             None if end < due && row.options().delay.is_some() => match row.status.is_final() {

@@ -14,6 +14,7 @@ use escapement_domain::grant::GROUP_SUBJECT;
 use escapement_domain::identifier::CommandId;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Role};
 
@@ -28,7 +29,7 @@ fn no_such_operation() -> ServiceError {
 }
 
 impl<'a> ExecutionService<'a> {
-    /// The number of executions that [`Self::start_bulk`] would act on or refuse.
+    /// The number of executions that [`Self::start_bulk`] would act on or refuse, and the logged time of that count.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -38,8 +39,9 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         action: BulkAction,
         filter: &ExecutionFilter,
-    ) -> Result<u64, ServiceError> {
-        Ok(self.counted_operation(caller, action, filter).await?.total)
+    ) -> Result<(u64, Timestamp), ServiceError> {
+        let operation = self.counted_operation(caller, action, filter, None).await?;
+        Ok((operation.total, operation.counted_at))
     }
 
     /// Starts to retry or cancel the executions that match a filter. Without statuses, it has all of the action's.
@@ -52,6 +54,21 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         action: BulkAction,
         filter: &ExecutionFilter,
+    ) -> Result<Arc<BulkOperation>, ServiceError> {
+        self.start_counted_bulk(caller, action, filter, None).await
+    }
+
+    /// Like [`Self::start_bulk`], but leaves out the executions that have opened or failed since [`Self::count_bulk`].
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn start_counted_bulk(
+        self,
+        caller: &Caller,
+        action: BulkAction,
+        filter: &ExecutionFilter,
+        counted_at: Option<Timestamp>,
     ) -> Result<Arc<BulkOperation>, ServiceError> {
         if let Some(correction) = &self.correction {
             let misuse = match action {
@@ -67,7 +84,7 @@ impl<'a> ExecutionService<'a> {
                 });
             }
         }
-        let mut operation = self.counted_operation(caller, action, filter).await?;
+        let mut operation = self.counted_operation(caller, action, filter, counted_at).await?;
         let task = filter.task.and_then(|task| self.task_service().find_task(caller.tenant(), task));
         if let Some((correction, task)) = self.correction.as_ref().zip(task) {
             correction.check_recordable(&task.definition.open_definition()?.parameters)?;
@@ -102,6 +119,7 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         action: BulkAction,
         filter: &ExecutionFilter,
+        counted_at: Option<Timestamp>,
     ) -> Result<BulkOperation, ServiceError> {
         caller.may_on_some_tasks(Permission::OperateTasks)?;
         caller.may_on_some_tasks(Permission::Read)?;
@@ -114,7 +132,8 @@ impl<'a> ExecutionService<'a> {
         self.await_history(Consistency::Linearizable).await?;
         self.require(Capability::BulkOperations, "bulk operations").await?;
 
-        let counted_at = self.deps.machine.read(Replica::logged);
+        let logged = self.deps.machine.read(Replica::logged);
+        let counted_at = counted_at.map_or(logged, |at| at.min(logged));
         self.await_applied_history().await?;
         let mut operation = BulkOperation::new(self.fresh_command(), action, filter.clone(), counted_at);
         loop {

@@ -163,7 +163,9 @@ impl<'a> ExecutionService<'a> {
 
         let mut page = scan.await?;
         let logged = self.deps.machine.read(Replica::logged);
-        page.items.retain(|row| was_counted(operation, row, logged));
+        page.items.retain(|row| {
+            was_counted(operation, row, logged) && self.matches_blocked(&operation.filter, row.id)
+        });
         Ok(page)
     }
 

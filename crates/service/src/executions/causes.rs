@@ -7,6 +7,7 @@ use std::time::Duration;
 use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
 use escapement_domain::event::{GiveUpCause, SkipReason};
+use escapement_domain::execution::error_line::ErrorLine;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::progress;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
@@ -56,6 +57,14 @@ pub struct FailureCause {
     /// How an earlier attempt of the first failed, if that differs.
     #[doc(hidden)]
     pub first_cause: Option<String>,
+}
+
+/// The end of an attempt's output. It is empty if the caller may not read the output, or if its node does not respond.
+#[derive(Clone, Default)]
+pub(super) struct OutputTail {
+    pub(super) lines: Vec<String>,
+    /// It may precede all of `lines`.
+    pub(super) error_line: ErrorLine,
 }
 
 /// One failed execution, and where it is in its run.
@@ -316,7 +325,7 @@ impl<'a> ExecutionService<'a> {
     /// The last lines that each of these readable executions wrote in its last attempt.
     #[boxed('a)]
     pub async fn last_lines_of(self, caller: &Caller, rows: &[Arc<ExecutionRow>]) -> Vec<Vec<String>> {
-        self.output_tails(caller, rows, LINES).await
+        self.output_tails(caller, rows, LINES).await.into_iter().map(|tail| tail.lines).collect()
     }
 
     /// As [`Self::last_lines_of`], with up to `count` lines of each.
@@ -325,14 +334,14 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         rows: &[Arc<ExecutionRow>],
         count: usize,
-    ) -> Vec<Vec<String>> {
+    ) -> Vec<OutputTail> {
         let read = |(position, row)| self.last_lines(caller, row, count).map(move |lines| (position, lines));
         let reads: Vec<_> = rows.iter().map(|row| &**row).enumerate().map(read).collect();
         // The node that has the output may be the one that is down.
         let reads = futures::stream::iter(reads)
             .buffer_unordered(PARALLEL_READS)
             .take_until(tokio::time::sleep(OUTPUT_TIMEOUT));
-        let mut outputs = vec![Vec::new(); rows.len()];
+        let mut outputs = vec![OutputTail::default(); rows.len()];
         for (position, lines) in reads.collect::<Vec<_>>().await {
             outputs[position] = lines;
         }
@@ -340,10 +349,14 @@ impl<'a> ExecutionService<'a> {
     }
 
     #[boxed('a)]
-    async fn last_lines(self, caller: &Caller, row: &ExecutionRow, count: usize) -> Vec<String> {
+    async fn last_lines(self, caller: &Caller, row: &ExecutionRow, count: usize) -> OutputTail {
         let mut lines = Vec::new();
+        let mut error_line = ErrorLine::default();
         let mut query = LogQuery { attempt: Some(row.attempt), after: None, limit: 1_000 };
         while let Ok(page) = self.read_logs(caller, row, query).await {
+            for line in page.items.iter().filter(|line| line.stream == LineStream::Stderr) {
+                error_line.push(&line.text);
+            }
             let written = page.items.into_iter().filter(|line| line.stream != LineStream::System);
             lines.extend(
                 written
@@ -356,6 +369,6 @@ impl<'a> ExecutionService<'a> {
             tokio::task::yield_now().await;
         }
         let shortened = |line: String| line[..line.floor_char_boundary(LINE_BYTES_MAX)].trim_end().to_owned();
-        lines.into_iter().map(shortened).collect()
+        OutputTail { lines: lines.into_iter().map(shortened).collect(), error_line }
     }
 }

@@ -11,6 +11,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::Permission;
 
 use super::ExecutionService;
+use super::causes::OutputTail;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
@@ -40,7 +41,7 @@ pub struct FailureGroups {
 pub struct FailureGroup {
     /// Selects them in a filter.
     pub cause: Cause,
-    /// What their errors share.
+    /// What their errors share, followed by their last line on standard error if that can be read.
     pub pattern: String,
     /// Their number.
     pub count: u64,
@@ -92,46 +93,83 @@ impl<'a> ExecutionService<'a> {
         for CauseCount { cause, count, first_at, last_at, buckets, example, .. } in counts.groups {
             filter.cause = Some(cause);
             let example = match self.deps.read_models.execution(tenant, example)? {
-                Some(row) if row.status.is_failure() && filter.matches_error(&row.error_text()) => Some(row),
+                Some(row) if row.status.is_failure() && row.cause() == cause => Some(row),
                 // It was retried or pruned just now.
                 _ => self.search(caller, &filter, None, 1).await?.items.pop(),
             };
             let Some(example) = example else { continue };
-            let error = example.error_text().into_owned();
-            let pattern = pattern_of(&error);
             other -= count;
             groups.push(FailureGroup {
                 cause,
-                pattern,
+                pattern: String::new(),
                 count,
                 first_at,
                 last_at,
                 buckets,
+                error: example.error_text().into_owned(),
                 example,
-                error,
                 traceback: None,
             });
         }
 
-        self.add_tracebacks(caller, &mut groups).await?;
+        let examples: Vec<_> = groups.iter().map(|group| group.example.clone()).collect();
+        for (group, tail) in groups.iter_mut().zip(self.tails_of_failures(caller, &examples).await?) {
+            group.pattern = pattern_with_line(&group.example, &tail);
+            group.traceback = (!tail.lines.is_empty()).then(|| tail.lines.join("\n"));
+        }
+
         let chart_from = counts.chart_from.unwrap_or_else(|| self.now());
         Ok(FailureGroups { total: counts.total, other, chart_from, bucket: counts.bucket, groups })
     }
 
-    async fn add_tracebacks(self, caller: &Caller, groups: &mut [FailureGroup]) -> Result<(), ServiceError> {
+    /// The [pattern](FailureGroup::pattern) of the cause of a failed execution that the caller may read.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn cause_pattern(
+        self,
+        caller: &Caller,
+        row: &Arc<ExecutionRow>,
+    ) -> Result<String, ServiceError> {
+        let mut tail = None;
+        if row.line_of_cause().is_some() {
+            tail = self.tails_of_failures(caller, std::slice::from_ref(row)).await?.pop();
+        }
+        Ok(pattern_with_line(row, &tail.unwrap_or_default()))
+    }
+
+    /// Reads the end of the output of each failed execution, and records those reads.
+    async fn tails_of_failures(
+        self,
+        caller: &Caller,
+        failed: &[Arc<ExecutionRow>],
+    ) -> Result<Vec<OutputTail>, ServiceError> {
         let mut rows = Vec::new();
-        for group in &*groups {
-            // A run has no output of its own, so it shows that of the step that failed first.
-            let failures = self.failures_in(caller, group.example.clone()).await?;
-            rows.push(failures.first().map_or(&group.example, |first| &first.row).clone());
+        for row in failed {
+            // A run has no output of its own, so it shows that of the step that failed first. Several may fail in one instant.
+            let failures = self.failures_in(caller, row.clone()).await?;
+            let first = failures.iter().find(|it| it.row.error_line == row.error_line).or(failures.first());
+            rows.push(first.map_or(row, |first| &first.row).clone());
         }
 
-        for (position, lines) in self.output_tails(caller, &rows, TRACEBACK_LINES).await.iter().enumerate() {
-            if !lines.is_empty() {
-                self.audit_service().note_execution_read(caller, &rows[position], false);
-                groups[position].traceback = Some(lines.join("\n"));
+        let tails = self.output_tails(caller, &rows, TRACEBACK_LINES).await;
+        for (row, tail) in rows.iter().zip(&tails) {
+            if !tail.lines.is_empty() {
+                self.audit_service().note_execution_read(caller, row, false);
             }
         }
-        Ok(())
+        Ok(tails)
+    }
+}
+
+/// The row has only the digest of the line, so a caller gets the text only from output that it may read.
+fn pattern_with_line(row: &ExecutionRow, tail: &OutputTail) -> String {
+    let pattern = pattern_of(&row.error_text());
+    match row.line_of_cause() {
+        Some(line) if tail.error_line.digest() == Some(line) => {
+            format!("{pattern}: {}", tail.error_line.pattern())
+        }
+        _ => pattern,
     }
 }

@@ -7,7 +7,9 @@ use std::num::NonZeroU64;
 
 use escapement_actors::projection::{Match, Matches, SearchStep};
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::execution::filter::ExecutionFilter;
+use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
 use escapement_security::Permission;
 
@@ -149,6 +151,20 @@ impl<'a> ExecutionService<'a> {
         }
     }
 
+    /// Whether the cluster writes a format in which a bulk operation can have [`ExecutionFilter::is_blocked`].
+    #[must_use]
+    pub fn supports_blocked_filter(self) -> bool {
+        self.deps.machine.supports(Capability::BlockedRunFilters)
+    }
+
+    /// Whether an execution meets [`ExecutionFilter::is_blocked`]. Lists, counts and bulk operations all ask here.
+    #[must_use]
+    pub fn matches_blocked(self, filter: &ExecutionFilter, id: ExecutionId) -> bool {
+        let Some(wants_blocked) = filter.is_blocked else { return true };
+        let status = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.status()));
+        status != Some(Status::Running) || self.task_service().wait_reason(id).is_some() == wants_blocked
+    }
+
     async fn search_step(
         self,
         caller: &Caller,
@@ -162,7 +178,10 @@ impl<'a> ExecutionService<'a> {
         let filter = filter.clone();
         let search = move |service: &Service| {
             let reaches = |task| service.access_service().reaches_task(&reader, task);
-            service.deps.read_models.search(tenant, &filter, step, &reaches)
+            service.deps.read_models.search(tenant, &filter, step, &reaches).map(|mut matches| {
+                matches.found.retain(|(id, _)| service.execution_service().matches_blocked(&filter, *id));
+                matches
+            })
         };
         Ok(if is_quick { search(&self) } else { self.offload(caller.tenant(), search).await }?)
     }

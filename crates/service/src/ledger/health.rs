@@ -1,29 +1,30 @@
-//! The health of scheduled tasks, by their latest verdicts.
+//! The health of scheduled tasks, as the ledger has it. The [list of problems](crate::problems) builds on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::ledger::{Counts, Day, Entry, Standing, Verdict};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::ledger::{LeftOut, Place, Standing};
 use escapement_security::Permission;
 
-use super::{LedgerQuery, LedgerService};
-use crate::caller::{Caller, Consistency};
+use super::LedgerService;
+use crate::caller::Caller;
 use crate::error::ServiceError;
 
-/// The unhealthy or late tasks that are looked at.
-const TASKS_MAX: usize = 10_000;
+/// The tasks that may need attention, and are examined.
+pub(crate) const UNHEALTHY_TASKS_MAX: usize = 10_000;
+/// The marks that are read. A task has one for each day of the last week on which it had a problem.
+const MARKS_MAX: usize = 10 * UNHEALTHY_TASKS_MAX;
 /// Tasks that are read between two yields.
 const TASKS_PER_TURN: usize = 256;
-/// No index has the earlier occurrences that are missing, so the recent dates of all tasks are read.
-const SCANNED_TASKS_MAX: usize = 1_000;
-const RECENT_DAYS: i32 = 7;
 
 /// The tasks that need attention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// Those whose latest verdict is a problem, or that were late within the last day.
+    /// Those with an open problem, or that failed or were late within the last day.
     pub tasks: BTreeMap<TaskId, Standing>,
+    /// The hosts and steps that each task has left out.
+    pub left_out: BTreeMap<TaskId, BTreeMap<Place, LeftOut>>,
     /// Whether there may be more.
     pub is_partial: bool,
 }
@@ -37,77 +38,32 @@ impl<'a> LedgerService<'a> {
     pub async fn health(self, caller: &Caller) -> Result<Health, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
-        let mut health = self.health_of_tenant(caller.tenant()).await?;
-        health.tasks.retain(|task, _| self.access_service().reaches_task(caller, *task));
-        Ok(health)
-    }
-
-    /// As [`Self::health`], for all tasks of a tenant, as this node knows them.
-    ///
-    /// # Errors
-    /// The same.
-    #[boxed('a)]
-    pub async fn health_of_tenant(self, tenant: &str) -> Result<Health, ServiceError> {
-        let Some(number) = self.tenant_number(tenant) else { return Ok(Health::default()) };
-        let tasks = Vec::from_iter(self.deps.read_models.ledger_tasks(number, true, TASKS_MAX)?);
-        let mut health = Health { tasks: BTreeMap::new(), is_partial: tasks.len() >= TASKS_MAX };
+        let Some(number) = self.tenant_number(caller.tenant()) else { return Ok(Health::default()) };
+        let marked = self.deps.read_models.ledger_tasks(number, Some(self.now()), MARKS_MAX)?;
+        let mut tasks = Vec::from_iter(marked);
+        let mut health = Health { is_partial: tasks.len() >= UNHEALTHY_TASKS_MAX, ..Health::default() };
+        tasks.retain(|task| self.access_service().reaches_task(caller, *task));
+        tasks.truncate(UNHEALTHY_TASKS_MAX);
 
         // An empty list means nothing while the ledger is catching up.
-        self.read(tenant, |_| ())?;
+        self.read(caller.tenant(), |_| ())?;
         for batch in tasks.chunks(TASKS_PER_TURN) {
-            let found = self.standings(tenant, batch)?.into_iter();
-            health.tasks.extend(found.filter(|(_, it)| it.problem().is_some() || it.late.is_some()));
+            let found = self.read(caller.tenant(), |reader| {
+                Vec::from_iter(
+                    batch.iter().map(|task| (*task, reader.standing(*task), reader.left_out(*task))),
+                )
+            })?;
+            for (task, standing, left_out) in found.into_iter().flatten() {
+                if !standing.open.is_empty() || standing.late.is_some() || standing.recent_failure.is_some() {
+                    health.tasks.insert(task, standing);
+                }
+                if !left_out.is_empty() {
+                    health.left_out.insert(task, left_out);
+                }
+            }
             tokio::task::yield_now().await;
         }
         Ok(health)
-    }
-
-    /// For each task, its latest occurrence of the last week that is missing. `None` if the tenant has too many tasks.
-    ///
-    /// # Errors
-    /// As [`Self::health`].
-    #[boxed('a)]
-    pub async fn recently_missing(
-        self,
-        caller: &Caller,
-    ) -> Result<Option<Vec<(TaskId, Entry)>>, ServiceError> {
-        if let Some(tenant) = self.tenant_number(caller.tenant())
-            && self.deps.read_models.ledger_tasks(tenant, false, SCANNED_TASKS_MAX + 1)?.len()
-                > SCANNED_TASKS_MAX
-        {
-            return Ok(None);
-        }
-
-        // East of UTC, the date may already be the next one.
-        let today = Day::in_utc(self.now()).0;
-        let query =
-            LedgerQuery { days: Day(today - RECENT_DAYS + 1)..=Day(today + 1), task: None, label: None };
-        let tasks = self.ledger(caller, &query).await?.tasks.into_iter().filter(|days| !days.is_deleted);
-        let is_missing = |entry: &Entry| entry.verdict() == Verdict::Missing && entry.is_problem();
-        Ok(Some(
-            tasks.filter_map(|days| Some((days.task, days.entries.into_iter().rfind(is_missing)?))).collect(),
-        ))
-    }
-
-    /// The latest verdicts of the unhealthy tasks of all tenants, as this node knows them.
-    ///
-    /// # Errors
-    /// As [`Self::health`].
-    #[boxed('a)]
-    pub async fn unhealthy_tasks(self) -> Result<Counts, ServiceError> {
-        self.await_history(Consistency::Local).await?;
-        let tenants: BTreeSet<_> = self.deps.machine.read(|replica| {
-            let numbers = (0..).map(TenantId).take(replica.tenants().len());
-            numbers.filter_map(|tenant| replica.tenant_name(tenant).cloned()).collect()
-        });
-
-        let mut counts = Counts::default();
-        for tenant in tenants {
-            let health = self.health_of_tenant(&tenant).await?;
-            health.tasks.values().filter_map(Standing::problem).for_each(|entry| counts.add(entry, 1));
-            tokio::task::coop::consume_budget().await;
-        }
-        Ok(counts)
     }
 
     /// The health of a few tasks that the caller has already read, as this node knows it.

@@ -16,6 +16,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 pub use self::health::Health;
+pub(crate) use self::health::UNHEALTHY_TASKS_MAX;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::feature::feature_service;
@@ -178,7 +179,7 @@ impl<'a> LedgerService<'a> {
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
         let mut tasks = match query.task.as_ref().and_then(|task| task.parse().ok()) {
             Some(task) => vec![task],
-            None => Vec::from_iter(self.deps.read_models.ledger_tasks(tenant, false, TASKS_MAX + 1)?),
+            None => Vec::from_iter(self.deps.read_models.ledger_tasks(tenant, None, TASKS_MAX + 1)?),
         };
         if tasks.len() > TASKS_MAX {
             let detail =

@@ -1,4 +1,4 @@
-//! Closes a failed or missing occurrence.
+//! Closes a failed or missing occurrence, or a task's failed last run.
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
@@ -8,8 +8,9 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Entry, REASON_BYTES_MAX, Verdict};
+use escapement_domain::ledger::{Entry, REASON_BYTES_MAX, Resolution, Verdict};
 use escapement_domain::replica::Replica;
+use escapement_domain::task::state::LastExecution;
 use escapement_domain::timestamp::Timestamp;
 
 use super::closures::until_unclaimed;
@@ -18,7 +19,7 @@ use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 
 impl<'a> LedgerService<'a> {
-    /// Closes the occurrence at a scheduled time, and returns it. The task may have been deleted. Repeating it changes nothing.
+    /// Closes the occurrence or the failed last run with a scheduled time, and returns it. The task may have been deleted. Repeating it changes nothing.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] unless the occurrence is listed as failed or missing, or another [`ServiceError`].
@@ -46,6 +47,9 @@ impl<'a> LedgerService<'a> {
         }
         self.require(Capability::Verdicts, "resolving occurrences").await?;
 
+        if let Some(run) = self.failed_run(caller, task, at)? {
+            return self.resolve_run(caller, task, run, reason).await;
+        }
         until_unclaimed(|| self.record_resolution(caller, task, at, reason)).await?;
 
         // Read again, because a retry may have come first.
@@ -60,6 +64,37 @@ impl<'a> LedgerService<'a> {
                 Err(invalid("/scheduled_at", detail))
             }
         }
+    }
+
+    /// The task's last run, if it has failed, has this scheduled time and is no occurrence.
+    fn failed_run(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        at: Timestamp,
+    ) -> Result<Option<LastExecution>, ServiceError> {
+        let is_listed = self.read(caller.tenant(), |reader| reader.entry(id, at))?.flatten().is_some();
+        let last =
+            self.task_service().find_task(caller.tenant(), id).and_then(|task| task.activity.last_execution);
+        Ok(last.filter(|last| !is_listed && last.status.is_failure() && last.scheduled_at == at))
+    }
+
+    async fn resolve_run(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        run: LastExecution,
+        reason: &str,
+    ) -> Result<Entry, ServiceError> {
+        self.require(Capability::ResolvedRuns, "resolving a run that was not scheduled").await?;
+        if self.task_service().find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0) {
+            let request = RequestExtension::Resolve(task, run.scheduled_at, reason.into(), Since);
+            self.execute(caller, Intent::Shared(Request::Extension(request))).await?;
+        }
+
+        let by = caller.principal.subject.as_str().into();
+        let resolution = Resolution { by, reason: reason.into(), at: self.now() };
+        Ok(Entry::of_run(run.id, run.scheduled_at, run.status, Some(resolution)))
     }
 
     async fn record_resolution(

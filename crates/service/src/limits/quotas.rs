@@ -109,7 +109,7 @@ impl<'a> LimitService<'a> {
                     request,
                     Request::PublishEvent { .. }
                         | Request::Hook(HookRequest::Deliver { .. }, _)
-                        | Request::Timer(TimerRequest::Set { .. }, _)
+                        | Request::Timer(TimerRequest::Set { .. } | TimerRequest::Change { .. }, _)
                 )
             }
             Intent::Backfill { .. } | Intent::OfTask(..) => false,

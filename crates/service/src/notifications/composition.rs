@@ -152,6 +152,13 @@ fn remaining_failures(count: u64, tasks: &str) -> String {
     }
 }
 
+fn open_occurrences(count: usize, tasks: &str) -> String {
+    match count {
+        1 => format!("1 earlier occurrence of {tasks} is still open; see `escapement status`."),
+        _ => format!("{count} earlier occurrences of {tasks} are still open; see `escapement status`."),
+    }
+}
+
 impl NotificationService<'_> {
     /// The next message of a destination.
     pub(super) async fn compose(self, caller: &Caller, name: &str, destination: &str) -> Option<Message> {
@@ -176,8 +183,35 @@ impl NotificationService<'_> {
         }
         if message.event == RECOVERED {
             self.add_remaining_failures(caller, &mut message).await;
+            self.add_open_occurrences(&mut message);
         }
         Some(message)
+    }
+
+    /// A later success ends an incident, but the earlier occurrences stay in the list of problems.
+    fn add_open_occurrences(self, message: &mut Message) {
+        let names: BTreeMap<_, _> =
+            message.all_subjects().filter_map(|it| Some((it.task?, it.name.clone()))).collect_tree();
+        let tasks = Vec::from_iter(names.keys().copied());
+        let mut standings = match self.ledger_service().standings(&message.tenant, &tasks) {
+            Ok(standings) => standings,
+            Err(error) => {
+                return tracing::warn!(%error, "cannot count the occurrences that remain after a recovery");
+            }
+        };
+
+        let mut notes = Vec::new();
+        let mut of_others = 0;
+        for (task, name) in &names {
+            let open = standings.remove(task).map(|standing| standing.open).unwrap_or_default();
+            match open.iter().filter(|entry| entry.at <= message.at).count() {
+                0 => {}
+                count if notes.len() == NOTES_MAX => of_others += count,
+                count => notes.push(open_occurrences(count, name)),
+            }
+        }
+        notes.extend((of_others > 0).then(|| open_occurrences(of_others, "other tasks")));
+        message.notes.append(&mut notes);
     }
 
     /// One success ends an incident, but retries none of the executions that have failed.

@@ -93,6 +93,7 @@ impl<'a> NotificationService<'a> {
             biased;
             never = self.report_undecryptable(tenant, name) => match never {},
             never = self.watch_nodes(&caller, name) => match never {},
+            never = self.keep_listing(tenant) => match never {},
             _ = join(join_all(observers), join_all(senders)) => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
 //! Notifications: which events are reported, with which text, and through which channel.
 //!
-//! A [`Rule`] selects events from a tenant's log, which move the notification's
+//! A [`Rule`] selects events from a tenant's log and entries of its [list of problems](crate::problems), which move the notification's
 //! [incidents](escapement_domain::incident). A [`Message`] renders the changes in an outbox, and a [`Channel`]
 //! delivers it to people or programs. Invariants: user text is never interpreted as markup; a message keeps its id
 //! across retries. Does not contain: the rules of incidents and outboxes, which are in the domain.
@@ -16,6 +16,7 @@ mod findings;
 mod incidents;
 pub mod input;
 mod link;
+pub(crate) mod listing;
 mod lookups;
 mod mail;
 mod message;
@@ -42,6 +43,7 @@ pub use mail::{MailServer, MailServerError};
 pub use message::{IncidentReference, Message, Phase, RenderedReport, Subject};
 pub use rule::{CLUSTER_EVENTS, EVENTS, Rule, TaskScope, notifiable_events};
 pub use sending::{DeliveryError, DeliveryFailure, DeliveryWarning, Messenger, NullMessenger, Retry, Sender};
+pub(crate) use signals::describe_receiver;
 
 crate::feature::feature_service! {
     /// Notifications.

@@ -1,12 +1,14 @@
-//! Follows the event log for a notification, and submits what the events mean for its incidents.
+//! Follows the event log and the list of problems for a notification, and submits what they mean for its incidents.
 //!
-//! Invariant: the position in the log advances in the same command as the incidents, so each event counts once
-//! even if the leader changes.
+//! Invariants: the position in the log advances in the same command as the incidents, so each event counts once
+//! even if the leader changes; a list is compared only after the events that it reflects, and never undoes a later one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::event::Event;
+use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{Detail, IncidentRequest, Kind, Log, Signal, Subject, Tracker};
 use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
@@ -14,8 +16,9 @@ use escapement_domain::record::Record;
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::timestamp::Span;
 
+use super::listing::Listing;
 use super::service::{notifier, read_rule};
-use super::signals::{Translator, bounded, event_types};
+use super::signals::{RecentEvents, Translator, bounded, event_types};
 use super::{Findings, NotificationService, ObservedEvent, Rule};
 use crate::audit::event_feed::{EventFeed, FeedFilter};
 use crate::caller::Caller;
@@ -39,6 +42,7 @@ pub(super) struct Observer<'a> {
     /// The position that the replicated state has recorded.
     position: u64,
     feed: EventFeed,
+    recent: RecentEvents,
 }
 
 impl<'a> Observer<'a> {
@@ -69,19 +73,85 @@ impl<'a> Observer<'a> {
         };
         let filter = FeedFilter { kinds, ..FeedFilter::default() };
         let feed = service.audit_service().event_feed(&reader, filter, Some(position)).await?;
-        Ok(Some(Self { service, caller, name, version: stored.version, rule, log, position, feed }))
+        let recent = RecentEvents::after(position);
+        Ok(Some(Self { service, caller, name, version: stored.version, rule, log, position, feed, recent }))
     }
 
-    /// Processes events as they arrive. Returns when the notification was changed by someone else.
+    /// Processes events and lists of problems as they arrive. Returns when the notification was changed by someone else.
     pub(super) async fn follow(mut self) -> Result<(), ServiceError> {
+        let shared = self.service.listings.of(self.caller.tenant());
+        let mut lists = shared.subscribe();
+        let reads_lists = self.log == Log::Tenant;
+        if reads_lists {
+            shared.request();
+        }
+
         loop {
-            let records = self.feed.next().await?;
-            let signals = self.translate(&records).await;
-            let has_skipped_many = self.feed.seen() > self.position + SKIPPED_EVENTS_MAX;
-            if (has_skipped_many || !signals.is_empty()) && !self.submit(signals).await? {
+            let is_accepted = tokio::select! {
+                biased;
+                Ok(()) = lists.changed(), if reads_lists => {
+                    let Some(listing) = lists.borrow_and_update().clone() else { continue };
+                    self.compare(&listing).await?
+                }
+                records = self.feed.next() => self.process(&records?).await?,
+            };
+            if !is_accepted {
                 return Ok(());
             }
+            if self.recent.needs_list() {
+                shared.request();
+            }
         }
+    }
+
+    /// Processes a batch of events. Returns whether the notification accepted their signals.
+    async fn process(&mut self, records: &[Arc<Record>]) -> Result<bool, ServiceError> {
+        let signals = self.translate(records).await;
+        if self.log == Log::Tenant {
+            self.recent.note_signals(&signals);
+            for record in records {
+                if let Event::Extension(EventExtension::Resolved(task, ..)) = record.event {
+                    self.recent.note_resolution(task, record);
+                }
+            }
+        }
+
+        let has_skipped_many = self.feed.seen() > self.position + SKIPPED_EVENTS_MAX;
+        if signals.is_empty() && !has_skipped_many {
+            return Ok(true);
+        }
+        self.submit(signals).await
+    }
+
+    /// Opens and closes incidents as a list demands. Returns whether the notification accepted that.
+    async fn compare(&mut self, listing: &Listing) -> Result<bool, ServiceError> {
+        // Otherwise a failure would be counted twice: for the list, and then for its event.
+        loop {
+            let (records, has_more) = self.feed.read().await?;
+            if !self.process(&records).await? {
+                return Ok(false);
+            }
+            if !has_more || self.feed.seen() >= listing.up_to {
+                break;
+            }
+        }
+        let Some(tracker) = self.service.tracker(self.caller.tenant(), self.name) else { return Ok(false) };
+        if !self.recent.knows_events_after(listing.after) {
+            return Ok(true);
+        }
+
+        let translator = Translator::new(self.service, &self.caller, self.name, &self.rule, &tracker);
+        let signals = Box::pin(translator.compare(listing, &self.recent)).await;
+        self.recent.forget_through(listing.after);
+
+        // These commands move the position too, so a former leader cannot apply an older list after them.
+        let seen = self.feed.seen();
+        for chunk in signals.chunks(SIGNALS_PER_COMMAND_MAX) {
+            if !self.submit(chunk.iter().map(|signal| (seen, signal.clone())).collect()).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Processes the events so far and records the position, so that a new rule is not applied to them.
@@ -278,6 +348,19 @@ fn replayed(findings: Findings, tracker: &Tracker) -> Vec<Signal> {
 }
 
 impl NotificationService<'_> {
+    /// Processes the events so far and a new list of problems, as the leader would within seconds.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)]
+    pub async fn observe_now(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
+        let Some(mut observer) = Observer::start(self, tenant, name, Log::Tenant).await? else {
+            return Err(super::service::no_such(name));
+        };
+        observer.compare(&self.list_problems(tenant).await?).await.map(drop)
+    }
+
     /// The recorded position of a notification in a log.
     fn position(self, tenant: &str, name: &str, log: Log) -> Option<u64> {
         self.deps.machine.read(|replica| {

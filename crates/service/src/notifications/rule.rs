@@ -15,6 +15,20 @@ pub(super) const LATE: &str = "TaskLate";
 pub(super) const ON_TIME: &str = "TaskOnTime";
 /// An execution has missed its deadline, or is expected to.
 pub(super) const OVERDUE: &str = "TaskOverdue";
+/// An occurrence did not run.
+pub(super) const MISSED: &str = "TaskMissed";
+/// Runs have waited too long to start.
+pub(super) const WAITING: &str = "TaskWaiting";
+/// Tasks can no longer run.
+pub(super) const STOPPED: &str = "TaskStopped";
+/// The system has cancelled or skipped a run that is no occurrence.
+pub(super) const DROPPED: &str = "TaskDropped";
+/// A run has left out hosts.
+pub(super) const LEFT_OUT: &str = "HostsLeftOut";
+/// A key, a certificate or a calendar runs out.
+pub(super) const EXPIRING: &str = "ExpiryNear";
+/// The types that come from the list of problems, and are not in the log.
+const LISTED_EVENTS: [&str; 5] = [WAITING, STOPPED, DROPPED, LEFT_OUT, EXPIRING];
 /// A destination of a notification does not accept messages.
 pub(super) const DESTINATION_FAILING: &str = "DestinationFailing";
 /// Event types that are recorded in the cluster's log instead of a tenant's.
@@ -29,10 +43,11 @@ pub(super) const ALERT: &str = "AlertRaised";
 /// An alert was resolved.
 pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
-/// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
-/// derived from other events.
+/// Event types that can be notified: every event of a tenant's log that matters to people, and those that are
+/// derived from other events or from the list of problems.
 pub fn notifiable_events() -> impl Iterator<Item = &'static str> {
-    EVENTS.into_iter().chain(["MemoryHigh", "MemoryRecovered", "CalendarOverridden", "TaskDeclined"])
+    let later = ["MemoryHigh", "MemoryRecovered", "CalendarOverridden", "TaskDeclined"];
+    EVENTS.into_iter().chain(later).chain(LISTED_EVENTS)
 }
 
 /// The [`notifiable_events`] of release 0.3.0. It cannot grow, because its length is part of its type.
@@ -169,11 +184,16 @@ impl Rule {
     /// Default lateness threshold.
     pub const LATE_AFTER: Span = Span::minutes(1);
 
-    /// Whether events of this type are notified. A missed deadline counts as a missed occurrence, so that setting
-    /// a deadline is enough for a notification with the default events.
+    /// Whether events of this type are notified. A default type includes some later ones, so that a stored notification with
+    /// the default events reports the whole list of problems.
     #[must_use]
     pub fn notifies_on(&self, event: &str) -> bool {
-        self.events.iter().any(|name| name == event || event == OVERDUE && name == "TaskMissed")
+        let included_by = match event {
+            OVERDUE | WAITING | STOPPED | DROPPED | LEFT_OUT => MISSED,
+            EXPIRING => "TaskLost",
+            _ => event,
+        };
+        self.events.iter().any(|name| name == event || name == included_by)
     }
 
     /// The selected event types that concern the whole cluster.
@@ -242,7 +262,8 @@ mod tests {
             include_str!("../../../../actors/domain/src/agent/instance.rs"),
         ]
         .concat();
-        for event in notifiable_events().filter(|event| ![RECOVERED, LATE].contains(event)) {
+        let is_derived = |event: &&str| [RECOVERED, LATE].contains(event) || LISTED_EVENTS.contains(event);
+        for event in notifiable_events().filter(|event| !is_derived(event)) {
             assert!(sources.contains(&format!("=> \"{event}\"")), "{event}");
         }
     }

@@ -1,10 +1,11 @@
-//! Translates logged events into the signals that move a notification's incidents.
+//! Translates logged events into the signals that move a notification's incidents. [`listed`] adds what no event shows.
 //!
 //! Invariant: the end of a problem is passed on whatever the rule selects now, so changing a rule or a task's
 //! labels cannot leave an incident open.
 
 mod agents;
 mod extra_runs;
+mod listed;
 mod narrowed_runs;
 mod verdicts;
 
@@ -28,11 +29,13 @@ use escapement_domain::schedule::jitter_of;
 use escapement_domain::security::{API_KEY_SUBJECT, SecurityEvent};
 use escapement_domain::timestamp::Span;
 
+pub(super) use self::listed::RecentEvents;
 use super::destinations::{channel_type, describe};
 use super::reasons::reason;
-use super::rule::{ALERT_RESOLVED, DESTINATION_FAILING, LATE, ON_TIME, OVERDUE, RECOVERED};
+use super::rule::{ALERT_RESOLVED, DESTINATION_FAILING, LATE, MISSED, ON_TIME, OVERDUE, RECOVERED};
 use super::{NotificationService, Rule};
 use crate::caller::Caller;
+use crate::problems::hosts_of_task;
 
 /// Event types that are read whatever the rule selects: they count failures, end problems, or are
 /// reported without being selected.
@@ -56,7 +59,6 @@ const ALWAYS_READ: [&str; 18] = [
     "MemoryHigh",
     "MemoryRecovered",
 ];
-const MISSED: &str = "TaskMissed";
 /// Notices of one type that a batch keeps. Further ones are only counted.
 const NOTICES_PER_BATCH_MAX: usize = 20;
 
@@ -90,7 +92,7 @@ pub(super) fn bounded(mut detail: Detail) -> Detail {
 }
 
 /// A destination in words. A mail channel has one destination for each recipient, and the others may work.
-fn describe_receiver(destination: &str) -> String {
+pub(crate) fn describe_receiver(destination: &str) -> String {
     match channel_type(destination) {
         "email" => format!("a recipient of {}", describe(destination)),
         _ => describe(destination),
@@ -200,10 +202,6 @@ impl<'a> Translator<'a> {
                 self.read_automatic_pause(record, task);
                 return false;
             }
-            Event::Extension(EventExtension::Resolved(_, at, ..)) => {
-                self.read_resolution(record, task, *at);
-                return true;
-            }
             Event::Deadline(_) if is_selected => Kind::Overdue,
             Event::Extension(EventExtension::Date(..)) if is_selected && record.event.overdue().is_some() => {
                 Kind::Overdue
@@ -235,25 +233,18 @@ impl<'a> Translator<'a> {
         true
     }
 
-    /// An execution that found no host is missed, even if it was not due. The incident of the agent would not reach a notification
-    /// that covers only some tasks. Returns `false` if its hosts were drained on purpose, and only its verdict counts.
+    /// An execution that found no host is missed, even if it was not due. Returns `false` if the list of problems decides: its
+    /// hosts were drained on purpose, or are offline and reported instead.
     fn read_absence(&mut self, record: &Record, task: TaskId) -> bool {
         let tenant = record.header.tenant;
+        let reports_hosts = self.reports_condition("AgentOffline");
         let reason = self.service.deps.machine.read(|replica| {
-            let task = replica.task(tenant, task)?;
-            let hosts = match task.rules.requirement.host() {
-                Some(needs) if let Some(name) = needs.bound_to() => vec![name.clone()],
-                Some(needs) => replica.hosts_matching(tenant, needs.selector.as_ref()?),
-                // A run itself needs no host.
-                None => {
-                    let hosts = task.definition.open_definition().ok()?.hosts;
-                    hosts.map(|hosts| replica.hosts_matching(tenant, &hosts.selector)).unwrap_or_default()
-                }
-            };
-            let is_drained =
-                |name| replica.agents().get(&agent_id(tenant, name)).is_some_and(|agent| agent.is_drained);
+            let hosts = hosts_of_task(replica.task(tenant, task)?, replica);
+            let agent = |name: &Arc<str>| replica.agents().get(&agent_id(tenant, name));
+            let is_drained = |name| agent(name).is_some_and(|it| it.is_drained);
+            let is_reported = |name| reports_hosts && agent(name).is_some_and(|it| !it.is_online);
             match &hosts[..] {
-                [_, ..] if hosts.iter().all(is_drained) => None,
+                [_, ..] if hosts.iter().all(is_drained) || hosts.iter().all(is_reported) => None,
                 [name] => Some(format!("its host {name} was unavailable (if_offline: skip)")),
                 _ => Some("no matching host was available (if_offline: skip)".to_owned()),
             }
@@ -270,7 +261,7 @@ impl<'a> Translator<'a> {
             let subject = Subject::of_task(task, kind);
             if self.has_incident(&subject)
                 && self.is_ended_by_success(&subject, record)
-                && !self.keeps_missing(&subject)
+                && !self.stays_listed(&subject, record)
                 && !self.remains_after(&subject, record).await
             {
                 let detail = Detail { event: RECOVERED.into(), ..self.detail(record) };
@@ -370,6 +361,11 @@ impl<'a> Translator<'a> {
 
     /// A failing destination is reported to people without being selected, but not to channels that start
     /// programs or tasks.
+    fn reports_destinations(&self) -> bool {
+        let first = self.tracker.policy().destinations.first().map(|first| channel_type(&first.id));
+        self.rule.notifies_on(DESTINATION_FAILING) || !matches!(first, Some("program" | "queue" | "event"))
+    }
+
     fn read_delivery(&mut self, record: &Record, event: &NotificationEvent) -> bool {
         let (name, event) = match event {
             NotificationEvent::Incident { name, event, .. } => (name, &**event),
@@ -387,15 +383,12 @@ impl<'a> Translator<'a> {
         };
         let detail =
             |reason: String| Detail { name: name.clone(), reason: reason.into(), ..self.detail(record) };
+        // The list opens one incident for all channels of a notification that cannot be decrypted.
+        let is_known = self.has_incident(&subject(&Arc::default()));
         match event {
-            IncidentEvent::Failing { destination, error } => {
-                let first = self.tracker.policy().destinations.first().map(|first| channel_type(&first.id));
-                if self.rule.notifies_on(DESTINATION_FAILING)
-                    || !matches!(first, Some("program" | "queue" | "event"))
-                {
-                    let detail = detail(format!("{}: {error}", describe_receiver(destination)));
-                    self.open(record, subject(destination), detail, true);
-                }
+            IncidentEvent::Failing { destination, error } if self.reports_destinations() && !is_known => {
+                let detail = detail(format!("{}: {error}", describe_receiver(destination)));
+                self.open(record, subject(destination), detail, true);
             }
             IncidentEvent::Recovered { destination, is_removed } => {
                 let outcome = if *is_removed { "was removed" } else { "accepts messages again" };

@@ -5,7 +5,8 @@
 //! further chunk can contribute.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
@@ -38,7 +39,7 @@ pub struct Upcoming {
 }
 
 impl<'a> ScheduleService<'a> {
-    /// The next fires over all tasks of the caller's tenant, at most `limit` of them.
+    /// The next fires over all tasks of the caller's tenant, at most `limit` of them. A task whose owner is disabled has none.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -48,10 +49,16 @@ impl<'a> ScheduleService<'a> {
         self.await_readable(caller.consistency).await?;
         let frozen = self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
-            Some((tenant, replica.tasks().clone(), replica.calendars().clone()))
+            let disabled = replica.security().disabled_users_of(tenant).map(|(subject, _)| subject.clone());
+            Some((
+                tenant,
+                replica.tasks().clone(),
+                replica.calendars().clone(),
+                BTreeSet::from_iter(disabled),
+            ))
         });
-        let Some((tenant, tasks, calendars)) = frozen else { return Ok(Vec::new()) };
-        let earliest = earliest(&tasks, &calendars, tenant, limit).await?;
+        let Some((tenant, tasks, calendars, disabled)) = frozen else { return Ok(Vec::new()) };
+        let earliest = earliest(&tasks, &calendars, &disabled, tenant, limit).await?;
         merge(&tasks, &calendars, earliest, limit)
     }
 }
@@ -60,6 +67,7 @@ impl<'a> ScheduleService<'a> {
 async fn earliest(
     tasks: &Slots,
     calendars: &Calendars,
+    disabled_owners: &BTreeSet<Arc<str>>,
     tenant: TenantId,
     limit: usize,
 ) -> Result<Vec<(Timestamp, TaskId, u32)>, ServiceError> {
@@ -74,7 +82,8 @@ async fn earliest(
             break;
         }
         for task in chunk.0.iter().flatten() {
-            if task.tenant != tenant || task.phase() != Phase::Active {
+            if task.tenant != tenant || task.phase() != Phase::Active || disabled_owners.contains(&task.owner)
+            {
                 continue;
             }
             let regular = task.rules.calendars.is_empty() && task.activity.overrides.is_empty();

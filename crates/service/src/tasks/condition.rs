@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::{Standing, Verdict};
+use escapement_domain::ledger::Standing;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::task::rules::Requirement;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::task::state::{LastExecution, Task};
+use escapement_domain::timestamp::Span;
 
 use super::TaskService;
 use super::wait_reasons::{queued, waiting_for};
@@ -26,7 +26,7 @@ const UNSERVED_AFTER: Span = Span::seconds(10);
 /// The current condition of a task. Several may apply at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCondition {
-    /// Its latest verdict is a problem, or it has not succeeded, been resumed or been resolved since it last failed.
+    /// It has an open failed or missing occurrence, or it has not succeeded, been resumed or been resolved since it last failed.
     pub is_failing: bool,
     /// An attempt is running.
     pub is_running: bool,
@@ -49,12 +49,12 @@ impl TaskCondition {
         condition
     }
 
-    /// Applies the task's latest verdict. `last_run` is the end of its last execution.
-    pub(super) fn judge(&mut self, standing: &Standing, last_run: Option<Timestamp>) {
-        let resolved = standing.latest.as_ref().filter(|latest| latest.verdict() == Verdict::Resolved);
-        // A manual run that fails after the resolution is a new failure.
-        let is_closed = resolved.and_then(|it| it.resolution()).is_some_and(|it| Some(it.at) >= last_run);
-        self.is_failing = standing.problem().is_some() || (self.is_failing && !is_closed);
+    /// Applies the task's verdicts.
+    pub(super) fn judge(&mut self, standing: &Standing, last: Option<LastExecution>) {
+        // A skip after a resolution is no new failure.
+        let failure = last.filter(|last| last.status.is_failure());
+        self.is_failing =
+            standing.problem().is_some() || (self.is_failing && !standing.has_resolved(failure));
     }
 }
 
@@ -70,7 +70,7 @@ fn open_work<'a>(task: &'a Task, replica: &'a Replica) -> impl Iterator<Item = &
 }
 
 /// The first open step of a run in which no step is running.
-fn blocked_step(run: ExecutionId, replica: &Replica) -> Option<&Execution> {
+pub(crate) fn blocked_step(run: ExecutionId, replica: &Replica) -> Option<&Execution> {
     let steps = || open_steps(run, replica).take(INSPECTED_MAX).filter_map(move |id| replica.execution(id));
     let is_running = steps().any(|step| matches!(step.stage, Stage::Running(_)));
     steps().next().filter(|_| !is_running).map(|step| &**step)
@@ -89,16 +89,13 @@ impl TaskService<'_> {
     pub fn condition(self, caller: &Caller, id: TaskId) -> TaskCondition {
         let found = self.deps.machine.read(|replica| {
             let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
-            Some((
-                TaskCondition::of(task, replica),
-                task.activity.last_execution.map(|last| last.finished_at),
-            ))
+            Some((TaskCondition::of(task, replica), task.activity.last_execution))
         });
-        let Some((mut condition, last_run)) = found else { return TaskCondition::default() };
+        let Some((mut condition, last)) = found else { return TaskCondition::default() };
 
         if let Ok(Some(standing)) = self.ledger_service().read(caller.tenant(), |reader| reader.standing(id))
         {
-            condition.judge(&standing, last_run);
+            condition.judge(&standing, last);
         }
         condition
     }

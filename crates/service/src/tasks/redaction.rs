@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use escapement_documents::tasks::definition_json;
 use escapement_domain::braces;
 use escapement_domain::event::Event;
+use escapement_domain::record::Hash;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameter_kinds::ParameterKind;
@@ -184,11 +185,39 @@ fn searching(mut visit: impl FnMut(Searched<'_>)) -> impl FnMut(Text<'_>) {
 /// Masks the plaintext credentials of a definition.
 #[doc(hidden)]
 pub fn conceal(definition: &mut Definition) {
-    definition.visit_texts(&mut searching(|found| {
-        if let Some(masked) = found.masked(found.text.value) {
-            *found.text.value = masked;
-        }
-    }));
+    Concealed::take_from(definition);
+}
+
+/// The credentials that [`conceal`] masks in a definition. It can only be compared.
+#[derive(Clone, Default)]
+pub struct Concealed(BTreeMap<String, (String, Hash)>);
+
+impl std::fmt::Debug for Concealed {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
+impl Concealed {
+    /// Masks the credentials of a definition, and keeps each masked text with the digest of the original.
+    pub(super) fn take_from(definition: &mut Definition) -> Self {
+        let mut texts = BTreeMap::new();
+        definition.visit_texts(&mut searching(|found| {
+            if let Some(masked) = found.masked(found.text.value) {
+                texts.insert(found.text.pointer(), (masked.clone(), Hash::of(found.text.value.as_bytes())));
+                *found.text.value = masked;
+            }
+        }));
+        Self(texts)
+    }
+
+    /// The pointers of the texts that look the same in both definitions, although they differ.
+    pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter_map(|(pointer, (masked, digest))| {
+            let (masked_before, digest_before) = earlier.0.get(pointer)?;
+            (masked == masked_before && digest != digest_before).then_some(pointer.as_str())
+        })
+    }
 }
 
 /// Masks the definition in the JSON data of an event.

@@ -115,6 +115,15 @@ impl<'a> TaskService<'a> {
         Ok(view)
     }
 
+    /// The tasks that keep a task from being deleted. They may be hidden from the caller.
+    #[must_use]
+    pub fn dependents(self, caller: &Caller, id: TaskId) -> Vec<TaskId> {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            tenant.map(|tenant| replica.dependents(tenant, id)).unwrap_or_default()
+        })
+    }
+
     /// Deletes a task; its open executions are cancelled.
     ///
     /// # Errors

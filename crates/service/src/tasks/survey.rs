@@ -10,7 +10,7 @@ use std::sync::Arc;
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
-use escapement_domain::task::state::Task;
+use escapement_domain::task::state::{LastExecution, Task};
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
@@ -58,7 +58,7 @@ pub struct SurveyedTask {
     pub condition: TaskCondition,
     lowercase_name: String,
     next: Timestamp,
-    last_run: Option<Timestamp>,
+    last_run: Option<LastExecution>,
 }
 
 /// The tasks that match a filter.
@@ -104,7 +104,7 @@ impl TaskSurvey {
             condition: TaskCondition::of(task, replica),
             lowercase_name: task.definition.header().map(|it| it.name.to_lowercase()).unwrap_or_default(),
             next: next.filter(|_| state == TaskState::Active).unwrap_or(Timestamp::MAX),
-            last_run: task.activity.last_execution.map(|last| last.finished_at),
+            last_run: task.activity.last_execution,
         });
     }
 
@@ -114,7 +114,9 @@ impl TaskSurvey {
             TaskOrder::Attention => self.tasks.sort_by_key(SurveyedTask::attention_rank),
             TaskOrder::Name => {}
             TaskOrder::Next => self.tasks.sort_by_key(|task| task.next),
-            TaskOrder::LastRun => self.tasks.sort_by_key(|task| Reverse(task.last_run)),
+            TaskOrder::LastRun => {
+                self.tasks.sort_by_key(|task| Reverse(task.last_run.map(|last| last.finished_at)));
+            }
             TaskOrder::Created => self.tasks.sort_by_key(|task| task.id),
         }
     }

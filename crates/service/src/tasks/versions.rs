@@ -14,7 +14,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::TaskService;
-use super::redaction::conceal;
+use super::redaction::Concealed;
 use crate::audit::events::first_position;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -38,6 +38,8 @@ pub struct DefinitionVersion {
     pub by: Arc<str>,
     /// The definition. Credentials are masked for callers who may not change the task.
     pub definition: Definition,
+    /// The credentials that were masked in it.
+    pub concealed: Concealed,
 }
 
 impl<'a> TaskService<'a> {
@@ -65,7 +67,7 @@ impl<'a> TaskService<'a> {
         for version in (1..=newest).rev().take(limit) {
             let Some(mut known) = self.stored_version(task.tenant, id, head, version)? else { break };
             if !sees_secrets {
-                conceal(&mut known.definition);
+                known.concealed = Concealed::take_from(&mut known.definition);
             }
             found.push(known);
         }
@@ -141,7 +143,8 @@ fn read(record: &Record) -> Result<Option<DefinitionVersion>, ServiceError> {
     };
     let at = record.header.at;
     let by = record.header.actor.clone();
-    Ok(Some(DefinitionVersion { version, at, by, definition: definition.open_definition()? }))
+    let definition = definition.open_definition()?;
+    Ok(Some(DefinitionVersion { version, at, by, definition, concealed: Concealed::default() }))
 }
 
 /// Whether the event after position `before` in a task's stream belongs to this version or a later one.

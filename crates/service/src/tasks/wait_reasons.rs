@@ -421,6 +421,19 @@ pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String>
     }
 }
 
+/// Why an execution has not started, as a code and an explanation; `None` if it has, or if somebody chose the wait.
+pub(crate) fn unchosen_wait(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+    let wait = match open.stage {
+        Stage::Running(_) | Stage::RunningSteps { .. } | Stage::Retrying { .. } => return None,
+        _ if let Some(wait) = before_queue(open, replica) => wait,
+        Stage::Held if open.id.is_step() && open.host().is_none() => return None,
+        Stage::Held => ("overlap", waiting_for(open, replica)?),
+        Stage::Queued => queued(open, replica),
+    };
+    let chosen = ["wait", "delay", "held", "calendar", "tenant_paused", "queue_paused", "host_drained"];
+    (!chosen.contains(&wait.0)).then_some(wait)
+}
+
 pub(crate) fn gate_name(gate: &ConcurrencyLimit) -> (&'static str, String) {
     match gate {
         ConcurrencyLimit::Pool(name) => ("pool", format!("the pool `{name}`")),

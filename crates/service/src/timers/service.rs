@@ -60,16 +60,9 @@ impl<'a> TimerService<'a> {
         key: &str,
         body: Node<'_>,
     ) -> Result<(bool, Timer), ServiceError> {
-        let new = match self.read_timer(caller, task, key, body).await {
-            // This node may not have applied the task's last change yet.
-            Err(ServiceError::Invalid { .. } | ServiceError::Rejected(_)) => {
-                self.barrier().await?;
-                self.read_timer(caller, task, key, body).await?
-            }
-            new => new?,
-        };
+        let new = self.read_current_timer(caller, task, key, body).await?;
         let parameters = new.parameters.clone();
-        let response = self.submit(caller, task, vec![new]).await?;
+        let response = self.submit(caller, TimerRequest::Set { task, timers: vec![new] }).await?;
         let timer = response.last.and_then(|(id, first_set_at)| {
             Timer::new(
                 id,
@@ -83,6 +76,25 @@ impl<'a> TimerService<'a> {
             response.replaced == 0,
             timer.ok_or_else(|| ServiceError::internal("the response has no timer"))?,
         ))
+    }
+
+    /// Replaces the pending timer with a key, if its id has the sequence `replaces`.
+    ///
+    /// # Errors
+    /// [`TimerRejection::NotPending`] if that timer has fired, or was cancelled or replaced; otherwise as
+    /// [`TimerService::set_timer`].
+    #[boxed('a)]
+    pub async fn change_timer(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        key: &str,
+        replaces: u64,
+        body: Node<'_>,
+    ) -> Result<(), ServiceError> {
+        let timer = self.read_current_timer(caller, task, key, body).await?;
+        self.require(Capability::TimerChanges, "changing timers in the dashboard").await?;
+        self.submit(caller, TimerRequest::Change { task, replaces, timer, since: Since }).await.map(drop)
     }
 
     /// Sets many timers. None is set if one is invalid. After another error some may be set, and a repeat with the
@@ -113,7 +125,8 @@ impl<'a> TimerService<'a> {
                     Some(Idempotency { key: format!("{key}\n{number}").into(), digest: *digest });
             }
             let count = part.len();
-            let response = self.submit(&of_part, task, part).await.map_err(|error| match error {
+            let request = TimerRequest::Set { task, timers: part };
+            let response = self.submit(&of_part, request).await.map_err(|error| match error {
                 // The pointer tells the caller that the earlier timers are set.
                 ServiceError::Rejected(
                     cause @ (Rejection::Extension(RejectionExtension::MemoryFull(..))
@@ -203,6 +216,23 @@ impl<'a> TimerService<'a> {
             .unwrap_or_default())
     }
 
+    async fn read_current_timer(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        key: &str,
+        body: Node<'_>,
+    ) -> Result<NewTimer, ServiceError> {
+        match self.read_timer(caller, task, key, body).await {
+            // This node may not have applied the task's last change yet.
+            Err(ServiceError::Invalid { .. } | ServiceError::Rejected(_)) => {
+                self.barrier().await?;
+                self.read_timer(caller, task, key, body).await
+            }
+            new => new,
+        }
+    }
+
     async fn read_timer(
         self,
         caller: &Caller,
@@ -231,13 +261,8 @@ impl<'a> TimerService<'a> {
         })
     }
 
-    async fn submit(
-        self,
-        caller: &Caller,
-        task: TaskId,
-        timers: Vec<NewTimer>,
-    ) -> Result<TimerResponse, ServiceError> {
-        let request = Request::Timer(TimerRequest::Set { task, timers }, Since);
+    async fn submit(self, caller: &Caller, request: TimerRequest) -> Result<TimerResponse, ServiceError> {
+        let request = Request::Timer(request, Since);
         match self.execute(caller, Intent::Shared(request)).await?.accepted {
             Accepted::Timers(response, _) => Ok(response),
             _ => Err(ServiceError::internal("unexpected response to a timer command")),

@@ -246,6 +246,7 @@ pub fn completion_within(
             class: body.failure.and_then(|failure| failure.failure_class()).unwrap_or(FailureClass::Other),
             retry_after: body.retry_after,
             failed_items: body.failed_items.map(in_clear),
+            error_line: None,
         }),
     };
     Ok(Completion { token: body.lease_token, outcome })

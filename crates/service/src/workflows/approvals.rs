@@ -5,6 +5,7 @@
 //! is an upgrade to the format in which it also covers the artifacts of calls; a proof accepts both digests.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
@@ -87,6 +88,10 @@ pub struct WaitingApproval {
     pub task_version: u32,
     /// The step's name.
     pub step: Arc<str>,
+    /// The step's description, which may be empty.
+    pub description: String,
+    /// The run's title.
+    pub title: Option<Arc<str>>,
     /// Who may decide.
     pub rules: Approval,
     /// Who started or retried the run.
@@ -127,6 +132,8 @@ pub struct ReviewedArtifact {
 pub struct ApprovalReview {
     /// The approval.
     pub approval: WaitingApproval,
+    /// Its run's number among the runs of the task, which only the read models have.
+    pub run_number: Option<u64>,
     /// The artifacts of its ancestors and their calls, in canonical order. Those of tasks that the reader may not see
     /// are left out, but the digests cover them.
     pub artifacts: Vec<ReviewedArtifact>,
@@ -140,6 +147,7 @@ impl WaitingApproval {
         let rules = replica.approval_of(open)?.clone();
         let task = replica.task(open.tenant, open.task).filter(|task| caller.reaches(task))?;
         let (state, whole) = replica.workflow_run(run).zip(replica.execution(run))?;
+        let planned = state.plan().steps.get(usize::from(position))?;
         let subject: Arc<str> = caller.principal.subject.as_str().into();
         let granted = caller
             .grants_on(task.into())
@@ -159,7 +167,9 @@ impl WaitingApproval {
             task: open.task,
             task_name: whole.definition.header().ok()?.name.to_owned(),
             task_version: whole.task_version,
-            step: state.plan().steps.get(usize::from(position))?.name.clone(),
+            step: planned.name.clone(),
+            description: planned.step.extension.description.clone(),
+            title: whole.binding.as_ref().and_then(|it| it.title.clone()).filter(|title| !title.is_empty()),
             requesters: state.requesters().to_vec(),
             requested_at: open.fired_at,
             expires_at: rules.expires.map(|expires| open.fired_at.plus(expires)),
@@ -293,7 +303,7 @@ impl<'a> WorkflowService<'a> {
         Ok(waiting)
     }
 
-    /// Adds the artifacts and the digests to waiting approvals.
+    /// Adds the numbers of their runs, the artifacts and the digests to waiting approvals.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -393,6 +403,8 @@ impl<'a> WorkflowService<'a> {
                 &executions.tree_of_steps(approval.tenant, approval.run, &is_ancestor, reader).await?,
             );
         }
-        Ok(ApprovalReview { approval, artifacts, subject })
+        let run = self.deps.read_models.execution(approval.tenant, approval.run)?;
+        let run_number = run.and_then(|run| run.number).map(NonZeroU64::get);
+        Ok(ApprovalReview { approval, run_number, artifacts, subject })
     }
 }

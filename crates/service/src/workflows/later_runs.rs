@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, When};
+use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RetryFrom, When};
 
 use super::WorkflowService;
-use super::steps::{WorkflowStep, WorkflowView};
+use super::step_retries::ended_steps;
+use super::steps::{HostsByStep, WorkflowStep, WorkflowView};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
 
@@ -43,6 +45,15 @@ impl LaterRun {
     }
 }
 
+/// What an uncorrected retry from a step would do, by the positions of the steps.
+#[derive(Clone, Debug)]
+pub struct RetryPreview {
+    /// The steps that it decides again.
+    pub repeated: BTreeSet<usize>,
+    /// The granted approvals before them that it asks for again, because a later run has overtaken this one.
+    pub overtaken: BTreeSet<u16>,
+}
+
 /// Whether an approval before a step guards it.
 fn is_guarded_work(planned: &PlannedStep) -> bool {
     let step = &planned.step;
@@ -71,6 +82,29 @@ impl<'a> WorkflowService<'a> {
             .filter(|(planned, step)| is_guarded_work(planned) && step.status != Some(Status::Succeeded));
         let names = owed.map(|(planned, _)| &*planned.name).collect();
         self.later_run(&run.row, &names, None).await.ok()?
+    }
+
+    /// Applies the rules of a retry from the step at `from` to a run that has ended, without changing anything.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn preview_retry(
+        self,
+        run: &WorkflowView,
+        plan: &Plan,
+        from: u16,
+    ) -> Result<RetryPreview, ServiceError> {
+        let from = Some(RetryFrom { step: from, is_forced: false });
+        let (ended, repeated) =
+            ended_steps(&run.row, plan, &run.steps, &HostsByStep::new(), from, BTreeSet::new());
+
+        let mut overtaken = BTreeSet::new();
+        if self.deps.machine.supports(Capability::RetryRules) {
+            overtaken =
+                self.renewed_approvals((&run.row, plan, &run.steps), &repeated, false, &ended).await?;
+        }
+        Ok(RetryPreview { repeated, overtaken })
     }
 
     /// The kept approvals before `repeated` steps that a retry asks for again: all of them if `has_other_subject`, and

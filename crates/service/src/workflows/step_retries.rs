@@ -464,7 +464,7 @@ fn recalled_status(planned: &PlannedStep, step: &WorkflowStep, has_hosts: bool) 
 
 /// What a retry needs to know of each step. The state machine decides what it keeps; this anticipates that, so
 /// that the command has only the results that a repeated step reads, and those of `read`. Also returns the repeated steps.
-fn ended_steps(
+pub(super) fn ended_steps(
     run: &ExecutionRow,
     plan: &Plan,
     steps: &[WorkflowStep],

@@ -640,8 +640,8 @@ class Operations:
 
     @Operation
     def get_ledger_health(self, *, consistency: str | None = None) -> Call[m.LedgerHealth]:
-        """Lists the tasks whose latest verdict is `failed` or `missing`, those that were late within the last day, and
-        those that missed an earlier occurrence."""
+        """Lists the tasks with a failed or missing occurrence that is open, and those that were late within the last
+        day. `GET /api/problems` has all problems."""
         return Call("GET", "/api/ledger/health", query={"consistency": consistency})
 
     @Operation
@@ -822,6 +822,13 @@ class Operations:
     def put_pool(self, name: str, body: m.PoolCapacity, *, idempotency_key: str | None = None) -> Call[m.Pool]:
         """Creates a pool or changes its capacity or its members. Shares that are already held are not revoked."""
         return Call("PUT", "/api/pools/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
+    def list_problems(self, *, limit: int | None = None, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.OpenProblemPage]:
+        """Lists what needs a person: the open problems that the caller may see, each with its cause and its
+        remedies."""
+        return Call("GET", "/api/problems", query={"limit": limit, "cursor": cursor, "consistency": consistency})
 
     @Operation
     def list_queues(self, *, limit: int | None = None, cursor: str | None = None, consistency: str | None = None,

@@ -9,6 +9,7 @@ else:
     ReadOnly = NotRequired
 
 Acknowledgement = TypedDict("Acknowledgement", {"until": NotRequired[str | None]})
+AffectedTask = TypedDict("AffectedTask", {"id": str, "name": str})
 AfterTrigger = TypedDict("AfterTrigger", {"by": NotRequired["JoinKey | None"],
     "condition": NotRequired["AfterCondition"], "tasks": list[str], "timezone": NotRequired[str | None],
     "type": Literal['after']})
@@ -38,10 +39,11 @@ AlertTrial = TypedDict("AlertTrial", {"from": str, "items": "list[PastAlert]", "
 ApiKey = TypedDict("ApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
     "queues": list[str], "roles": list[str]})
-Approval = TypedDict("Approval", {"artifacts": "list[ApprovalArtifact]", "digest": str, "digests": "ApprovalDigests",
-    "expires_at": str | None, "hold": NotRequired["TaskHold"], "id": str, "later_steps": list[str],
-    "not_requester": bool, "parameters": dict[str, Any], "requested_at": str, "requesters": list[str],
-    "role": str | None, "run_id": str, "step": str, "task_id": str, "task_name": str, "task_version": int})
+Approval = TypedDict("Approval", {"artifacts": "list[ApprovalArtifact]", "description": NotRequired[str | None],
+    "digest": str, "digests": "ApprovalDigests", "expires_at": str | None, "hold": NotRequired["TaskHold"], "id": str,
+    "later_steps": list[str], "not_requester": bool, "parameters": dict[str, Any], "requested_at": str,
+    "requesters": list[str], "role": str | None, "run_id": str, "run_number": NotRequired[int | None], "step": str,
+    "task_id": str, "task_name": str, "task_version": int, "title": NotRequired[str | None]})
 ApprovalArtifact = TypedDict("ApprovalArtifact", {"execution_id": str, "item": int | None, "path": str, "sha256": str,
     "step": str})
 ApprovalDecision = TypedDict("ApprovalDecision", {"approver": str, "audit_seq": int, "comment": str | None,
@@ -303,10 +305,11 @@ ListAgentInput = TypedDict("ListAgentInput", {"items": "list[AgentInput]",
 ListAlert = TypedDict("ListAlert", {"items": "list[Alert]", "next_cursor": NotRequired[str | None]})
 ListApiKey = TypedDict("ListApiKey", {"items": "list[ApiKey]", "next_cursor": NotRequired[str | None]})
 ListApproval = TypedDict("ListApproval", {"items": "list[ListApprovalItems]", "next_cursor": NotRequired[str | None]})
-ListApprovalItems = TypedDict("ListApprovalItems", {"artifacts": "list[ApprovalArtifact]", "digest": str,
-    "digests": "ApprovalDigests", "expires_at": str | None, "id": str, "later_steps": list[str], "not_requester": bool,
-    "parameters": dict[str, Any], "requested_at": str, "requesters": list[str], "role": str | None, "run_id": str,
-    "step": str, "task_id": str, "task_name": str, "task_version": int})
+ListApprovalItems = TypedDict("ListApprovalItems", {"artifacts": "list[ApprovalArtifact]",
+    "description": NotRequired[str | None], "digest": str, "digests": "ApprovalDigests", "expires_at": str | None,
+    "id": str, "later_steps": list[str], "not_requester": bool, "parameters": dict[str, Any], "requested_at": str,
+    "requesters": list[str], "role": str | None, "run_id": str, "run_number": NotRequired[int | None], "step": str,
+    "task_id": str, "task_name": str, "task_version": int, "title": NotRequired[str | None]})
 ListArtifact = TypedDict("ListArtifact", {"items": "list[Artifact]", "next_cursor": NotRequired[str | None]})
 ListBackfill = TypedDict("ListBackfill", {"items": "list[Backfill]", "next_cursor": NotRequired[str | None]})
 ListBreaker = TypedDict("ListBreaker", {"items": "list[Breaker]", "next_cursor": NotRequired[str | None]})
@@ -384,9 +387,9 @@ NewJoinToken = TypedDict("NewJoinToken", {"expires_at": str, "id": str, "labels"
     "uses": int, "token": str})
 NewNode = TypedDict("NewNode", {"api": str, "id": int, "peer": str})
 Node = TypedDict("Node", {"answers": bool, "api": str, "applied": int | None, "clock_offset_ms": int | None,
-    "disk": "Disk | None", "drained": bool, "history_complete": bool | None, "id": int, "lag": int | None, "peer": str,
-    "role": str, "running": int, "version": NotRequired[str], "voter": bool, "work": str | None,
-    "zone_data": str | None, "zone_data_source": str | None})
+    "disk": "Disk | None", "drained": bool, "history_complete": bool | None, "history_index": NotRequired[int],
+    "id": int, "lag": int | None, "peer": str, "role": str, "running": int, "version": NotRequired[str], "voter": bool,
+    "work": str | None, "zone_data": str | None, "zone_data_source": str | None})
 NodeHandover = TypedDict("NodeHandover", {"checked": int, "copied": int, "next_cursor": str | None, "total": int,
     "warnings": list[str]})
 NotRetried = TypedDict("NotRetried", {"code": str, "detail": str, "execution_id": str, "status": int})
@@ -408,6 +411,12 @@ OccurrenceResolution = TypedDict("OccurrenceResolution", {"reason": str, "releas
 Offers = TypedDict("Offers", {"builtin": bool, "http": bool, "programs": list[str] | None})
 OnceTrigger = TypedDict("OnceTrigger", {"at": str, "if_past": NotRequired["IfPast"],
     "parameters": NotRequired[dict[str, Any] | None], "type": Literal['once']})
+OpenProblem = TypedDict("OpenProblem", {"cause": str, "execution_id": str | None, "is_recovered": bool, "kind": str,
+    "occurrences": "list[LedgerItem]", "remedies": "list[ProblemRemedy]", "since": str, "subject": str,
+    "task_count": int, "tasks": "list[AffectedTask]"})
+OpenProblemPage = TypedDict("OpenProblemPage", {"healthy": bool, "is_partial": bool, "items": "list[OpenProblem]",
+    "next_cursor": str | None, "recently_failed": "list[LedgerItem]", "recently_late": "list[LedgerItem]",
+    "total": int})
 OutputReport = TypedDict("OutputReport", {"from": int, "lease_token": str, "lines": "list[ReportedLine]"})
 OwnedTask = TypedDict("OwnedTask", {"id": str, "name": str})
 PagerdutyChannel = TypedDict("PagerdutyChannel", {"routing_key": str, "type": Literal['pagerduty'],
@@ -430,6 +439,7 @@ PoolCapacity = TypedDict("PoolCapacity", {"capacity": int, "held_by": NotRequire
 Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": str,
     "errors": NotRequired["list[FieldError]"], "execution_id": NotRequired[str | None], "status": int,
     "subcode": NotRequired[str], "title": str, "type": str})
+ProblemRemedy = TypedDict("ProblemRemedy", {"command": str, "purpose": str})
 ProcessAction = TypedDict("ProcessAction", {"args": NotRequired[list[str]], "artifacts": NotRequired[list[str]],
     "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]], "interpreter": NotRequired[list[str]],
     "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
@@ -542,7 +552,7 @@ StoredOutput = TypedDict("StoredOutput", {"stored": int})
 Successor = TypedDict("Successor", {"to": NotRequired[int | None]})
 SuppressedOccurrences = TypedDict("SuppressedOccurrences", {"has_more": bool, "is_backfilled": bool, "task_id": str,
     "task_name": str, "times": list[str]})
-Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]],
+Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]], "cannot_run": NotRequired[str],
     "circuit_breaker": NotRequired["CircuitBreaker | None"], "created_at": str, "deadline": NotRequired[str | None],
     "delete_after": NotRequired[str | None], "delivery": NotRequired["Delivery"], "description": NotRequired[str],
     "end_at": NotRequired[str | None], "env": NotRequired[dict[str, str] | None],

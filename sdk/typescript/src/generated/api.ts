@@ -1799,7 +1799,7 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Lists the tasks whose latest verdict is `failed` or `missing`, those that were late within the last day, and those that missed an earlier occurrence.
+         * Lists the tasks with a failed or missing occurrence that is open, and those that were late within the last day. `GET /api/problems` has all problems.
          * @description Requires `tasks.read` (granted by the role `viewer`).
          */
         get: operations["get_ledger_health"];
@@ -2278,6 +2278,26 @@ export interface paths {
          * @description Requires `limits.manage` (granted by the role `admin`).
          */
         delete: operations["delete_pool"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/problems": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists what needs a person: the open problems that the caller may see, each with its cause and its remedies.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_problems"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -3882,6 +3902,13 @@ export interface components {
         };
         /** @description What a task does. */
         Action: components["schemas"]["HttpAction"] | components["schemas"]["ProcessAction"] | components["schemas"]["QueueAction"] | components["schemas"]["BuiltinAction"] | components["schemas"]["WorkflowAction"] | components["schemas"]["ContainerAction"];
+        /** @description A task that a problem affects. */
+        AffectedTask: {
+            /** @description Its id. */
+            id: string;
+            /** @description Its name. */
+            name: string;
+        };
         /**
          * @description The required outcome of the preceding tasks.
          * @enum {string}
@@ -4196,6 +4223,8 @@ export interface components {
              *     you may not read are left out, but the digest covers them.
              */
             artifacts: components["schemas"]["ApprovalArtifact"][];
+            /** @description The step's description, if it has one. */
+            description?: string | null;
             /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
             digest: string;
             /** @description The digests that `digest` is computed from. */
@@ -4228,6 +4257,11 @@ export interface components {
              * @description Its run.
              */
             run_id: string;
+            /**
+             * Format: int64
+             * @description The run's number among the runs of its task.
+             */
+            run_number?: number | null;
             /** @description The step's name. */
             step: string;
             /**
@@ -4242,6 +4276,8 @@ export interface components {
              * @description The version of that definition.
              */
             task_version: number;
+            /** @description The run's title, if its task has `title`. */
+            title?: string | null;
         };
         /** @description A file that an approval covers. */
         ApprovalArtifact: {
@@ -5742,7 +5778,10 @@ export interface components {
             first_at: string;
             /** @description When the last one ended. */
             last_at: string;
-            /** @description The main line of their errors, with `<*>` in place of numbers and ids. */
+            /**
+             * @description The main line of their errors, with `<*>` in place of numbers and ids. For a program, its last line on standard error
+             *     follows, if the output can be read.
+             */
             pattern: string;
             /** @description The last 40 lines of the example's output. Null if there are none, or if their node does not respond. */
             traceback: string | null;
@@ -6416,9 +6455,12 @@ export interface components {
             is_partial: boolean;
             /** @description For each task, an occurrence that is still pending after its deadline, or that has succeeded late within the last day. */
             late: components["schemas"]["LedgerItem"][];
-            /** @description For each healthy task, its latest occurrence of the last 7 days that is missing. Absent if the tenant has more than 1,000 scheduled tasks. */
+            /**
+             * @description For each other task, its latest occurrence of the last 7 days that is missing. For a task that is due more than four times a day,
+             *     only the last day counts.
+             */
             missing?: components["schemas"]["LedgerItem"][] | null;
-            /** @description The latest occurrence of each task for which it failed or is missing. Excused and pending ones do not count. */
+            /** @description For each task that has not succeeded since, its newest open occurrence that failed or is missing. */
             unhealthy: components["schemas"]["LedgerItem"][];
         };
         /** @description A due occurrence and its verdict. */
@@ -6826,6 +6868,8 @@ export interface components {
                  *     you may not read are left out, but the digest covers them.
                  */
                 artifacts: components["schemas"]["ApprovalArtifact"][];
+                /** @description The step's description, if it has one. */
+                description?: string | null;
                 /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
                 digest: string;
                 /** @description The digests that `digest` is computed from. */
@@ -6856,6 +6900,11 @@ export interface components {
                  * @description Its run.
                  */
                 run_id: string;
+                /**
+                 * Format: int64
+                 * @description The run's number among the runs of its task.
+                 */
+                run_number?: number | null;
                 /** @description The step's name. */
                 step: string;
                 /**
@@ -6870,6 +6919,8 @@ export interface components {
                  * @description The version of that definition.
                  */
                 task_version: number;
+                /** @description The run's title, if its task has `title`. */
+                title?: string | null;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -8360,6 +8411,11 @@ export interface components {
             history_complete: boolean | null;
             /**
              * Format: int64
+             * @description The log index up to which the node has written the event history to its disk. Absent if not reported.
+             */
+            history_index?: number;
+            /**
+             * Format: int64
              * @description The node ID.
              */
             id: number;
@@ -8599,6 +8655,49 @@ export interface components {
              */
             type: "once";
         };
+        /** @description Something that needs a person. */
+        OpenProblem: {
+            /** @description What is wrong, and why. */
+            cause: string;
+            /** @description The execution that shows it best. It may have been pruned. */
+            execution_id: string | null;
+            /** @description Whether the task has succeeded since, so that only the earlier work is left to do. */
+            is_recovered: boolean;
+            /**
+             * @description `host`, `unreachable`, `memory`, `shard`, `declined`, `waiting`, `blocked`, `failed`, `missing`, `overdue`, `cancelled`,
+             *     `left_out`, `alert`, `destination` or `expiring`. A later release may add kinds.
+             */
+            kind: string;
+            /** @description The task's failed and missing occurrences that are still open, oldest first. */
+            occurrences: components["schemas"]["LedgerItem"][];
+            /** @description The ways to deal with it, the usual one first. */
+            remedies: components["schemas"]["ProblemRemedy"][];
+            /** @description When it began. */
+            since: string;
+            /** @description The name of the task, host or other object that it is about. */
+            subject: string;
+            /** @description The number of tasks that it affects. */
+            task_count: number;
+            /** @description Up to 20 of the tasks that it affects. */
+            tasks: components["schemas"]["AffectedTask"][];
+        };
+        /** @description A page of the open problems. */
+        OpenProblemPage: {
+            /** @description Whether the whole list is empty, and is not partial. */
+            healthy: boolean;
+            /** @description Whether a limit was reached, so that there may be more problems than `total`. */
+            is_partial: boolean;
+            /** @description The problems, in the order of their kinds and then oldest first. */
+            items: components["schemas"]["OpenProblem"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor: string | null;
+            /** @description For up to 100 frequent tasks that have recovered, a failed or missing occurrence of the last day, newest first. They are no problems. */
+            recently_failed: components["schemas"]["LedgerItem"][];
+            /** @description For up to 100 tasks, an occurrence that has succeeded late within the last day, newest first. They are no problems. */
+            recently_late: components["schemas"]["LedgerItem"][];
+            /** @description The number of problems on all pages. */
+            total: number;
+        };
         /**
          * @description A builtin operation of the scheduler.
          * @enum {string}
@@ -8796,6 +8895,16 @@ export interface components {
             title: string;
             /** @description A URI that identifies the problem type. */
             type: string;
+        };
+        /** @description One way to deal with a problem. */
+        ProblemRemedy: {
+            /** @description The command line. A word in capitals stands for your own value. */
+            command: string;
+            /**
+             * @description What the command does.
+             * @example run it again
+             */
+            purpose: string;
         };
         /** @description Runs a program on a node that allows it. */
         ProcessAction: {
@@ -9855,6 +9964,8 @@ export interface components {
              *     An enforced calendar restricts every start, with any trigger.
              */
             calendars?: string[];
+            /** @description Why the task cannot run although it is active, such as a disabled owner. Nothing starts at `next_fire_at` then. Only reads have it. */
+            cannot_run?: string;
             circuit_breaker?: components["schemas"]["CircuitBreaker"] | null;
             /** @description When it was created. */
             created_at: string;
@@ -10028,7 +10139,7 @@ export interface components {
             trigger: components["schemas"]["Trigger"];
             /** @description When its definition or state last changed. */
             updated_at: string;
-            /** @description `failed` or `missing`, if the latest verdict makes the task unhealthy. Only reads have it, and not while the ledger is catching up. */
+            /** @description `failed` or `missing`, if the task has such an occurrence among the open problems. Only reads have it, and not while the ledger is catching up. */
             verdict?: string;
             /**
              * Format: int32
@@ -16417,6 +16528,43 @@ export interface operations {
             };
             /** @description Tasks reference the pool */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_problems: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page, with the health of the whole list */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["OpenProblemPage"];
+                };
+            };
+            /** @description The ledger is catching up, so the health is unknown */
+            503: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use escapement_domain::incident::ERROR_CHANGED;
 use escapement_service::notifications::Phase;
 
+use super::listed::is_stopped;
 use super::model::{Model, Problem};
 use crate::evidence::Evidence;
 use crate::notifications::{DESTINATIONS, Destination, NotificationEvidence, Receipt, Response};
@@ -57,6 +58,7 @@ pub(crate) fn shortfalls(evidence: &Evidence, received: &NotificationEvidence) -
         ),
         ("new causes", accepted(&|one| one.message.event == ERROR_CHANGED), 1),
         ("reports of a failing destination", accepted(&|one| one.subjects().any(|of| of.task.is_none())), 1),
+        ("stranded joins reported", accepted(&|one| one.is_start() && one.subjects().any(is_stopped)), 1),
         ("acknowledgements", acknowledgements(false), 1),
         ("snoozes", acknowledgements(true), 1),
         ("temporary errors", responses(Response::Failed) + responses(Response::Throttled), 1),

@@ -5,6 +5,7 @@
 
 mod causes;
 mod coverage;
+mod listed;
 mod model;
 mod timeliness;
 
@@ -26,7 +27,7 @@ const NODE_SILENCE_MS: u64 = 60_000;
 
 type Check = fn(&Model<'_>, &Destination) -> Vec<String>;
 
-const CHECKS: [(&str, Check); 10] = [
+const CHECKS: [(&str, Check); 11] = [
     ("up-to-date", up_to_date),
     ("closed", closed),
     ("escalated", escalated),
@@ -37,6 +38,7 @@ const CHECKS: [(&str, Check); 10] = [
     ("new-case", causes::new_cases),
     ("one-incident", one_incident),
     ("remaining", causes::remaining),
+    ("from-list", listed::reported),
 ];
 
 /// Checks every destination.
@@ -103,7 +105,7 @@ fn closed(model: &Model<'_>, destination: &Destination) -> Vec<String> {
     for receipt in model.accepted(destination) {
         for subject in receipt.subjects() {
             let problem = model.problem_of(subject);
-            if subject.task.is_some() && problem.is_none() {
+            if subject.task.is_some() && problem.is_none() && !listed::is_stopped(subject) {
                 found.push(format!("{} is about {}, which never failed", describe(receipt), key_of(subject)));
             }
             if !receipt.is_end() {

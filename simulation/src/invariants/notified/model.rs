@@ -27,7 +27,7 @@ pub(super) struct Problem {
     pub(super) task: TaskId,
     /// The timestamp of each failure, and when it was committed, in simulated ms.
     pub(super) failures: Vec<(Timestamp, u64)>,
-    /// When the task succeeded or was deleted, in simulated ms.
+    /// When the task succeeded, or was resumed or deleted, in simulated ms.
     pub(super) ended: Option<u64>,
     pub(super) is_deleted: bool,
     /// The causes among [`ERRORS`] that its failures had, in order. Any other is empty.
@@ -102,6 +102,8 @@ impl<'a> Model<'a> {
                     }
                 }
                 Event::TaskCompleted { task, .. } => model.succeed(*task, at),
+                // Resuming takes the failures of a task without a schedule off the list of problems.
+                Event::TaskResumed { task, .. } => model.end(*task, at),
                 Event::TaskDeleted { task, .. } => {
                     deleted.push(*task);
                     model.problems.entry(*task).and_modify(|all| {

@@ -6,13 +6,19 @@ use escapement_domain::execution::state::Holder;
 use escapement_domain::extension::EventExtension;
 use escapement_domain::record::Record;
 use escapement_domain::task::sealed::Sealed;
+use escapement_service::problems::ProblemKind;
 
 use super::edits::{alter, drop_all, duplicate_where, later};
 use super::{Alteration, assert_detected};
+use crate::evidence::Evidence;
 use crate::profile::Profile;
 
-pub(super) const ALTERATIONS: [(Profile, &[Alteration]); 3] =
-    [(Profile::Timers, &TIMERS), (Profile::Workflows, &WORKFLOWS), (Profile::Agents, &AGENTS)];
+pub(super) const ALTERATIONS: [(Profile, &[Alteration]); 4] = [
+    (Profile::Timers, &TIMERS),
+    (Profile::Workflows, &WORKFLOWS),
+    (Profile::Agents, &AGENTS),
+    (Profile::Problems, &PROBLEMS),
+];
 
 const TIMERS: [Alteration; 5] = [
     ("rate", "all attempts start at once", |evidence| {
@@ -77,6 +83,30 @@ const AGENTS: [Alteration; 1] =
                 && later(&mut record.header.at)
         })
     })];
+
+const PROBLEMS: [Alteration; 8] = [
+    ("listed", "failures are not listed", |evidence| unlist(evidence, ProblemKind::Failed)),
+    ("listed", "missing occurrences are not listed", |evidence| unlist(evidence, ProblemKind::Missing)),
+    ("listed", "waits are not listed", |evidence| unlist(evidence, ProblemKind::Waiting)),
+    ("listed", "disabled owners are not listed", |evidence| unlist(evidence, ProblemKind::Blocked)),
+    ("listed", "hosts that were left out are not listed", |evidence| unlist(evidence, ProblemKind::LeftOut)),
+    ("listed", "a wait stays listed", |evidence| keep_listed(evidence, ProblemKind::Waiting)),
+    ("listed", "a missing occurrence stays listed", |evidence| keep_listed(evidence, ProblemKind::Missing)),
+    ("listed", "a host stays listed", |evidence| keep_listed(evidence, ProblemKind::LeftOut)),
+];
+
+fn unlist(evidence: &mut Evidence, kind: ProblemKind) -> bool {
+    evidence.problem_lists.iter_mut().for_each(|list| list.problems.retain(|problem| problem.kind != kind));
+    true
+}
+
+/// Adds every problem of a kind that was ever listed to its tenant's last list.
+fn keep_listed(evidence: &mut Evidence, kind: ProblemKind) -> bool {
+    let all = evidence.problem_lists.iter().flat_map(|list| &list.problems);
+    let earlier = Vec::from_iter(all.filter(|problem| problem.kind == kind).cloned());
+    let last = evidence.problem_lists.iter_mut().rfind(|list| !list.problems.is_empty());
+    last.map(|list| list.problems.extend(earlier)).is_some()
+}
 
 fn is_assignment(event: &Event) -> bool {
     matches!(event, Event::Extension(EventExtension::MembersAssigned(..)))

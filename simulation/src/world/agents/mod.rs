@@ -42,7 +42,7 @@ use crate::offline;
 use crate::profile::Profile;
 
 /// The tenant of the hosts and their tasks, which has no other clients in this profile.
-const TENANT: &str = TENANTS[2];
+pub(super) const TENANT: &str = TENANTS[2];
 /// The timeout of an administrator's request, and the pause before it is repeated, in ms.
 const REQUEST_TIMEOUT_MS: u64 = 3_000;
 const RETRY_DELAY_MS: u64 = 300;
@@ -69,14 +69,21 @@ pub(super) fn start(world: &Rc<World>) {
     }
 }
 
-fn administrator() -> Caller {
+/// Joins a host, and starts an agent that has no faults of its own.
+pub(super) async fn start_steady_host(world: &Rc<World>, number: u64) {
+    if let Some(host) = join_host(world.clone(), number).await {
+        spawn_local(agent::run(host.dependencies, CancellationToken::new()));
+    }
+}
+
+pub(super) fn administrator() -> Caller {
     let mut caller = caller(None);
     caller.principal.tenant = TENANT.into();
     caller
 }
 
 /// Repeats a request until a node reports success.
-async fn insist<T: 'static, F: Future<Output = Result<T, ServiceError>> + 'static>(
+pub(super) async fn insist<T: 'static, F: Future<Output = Result<T, ServiceError>> + 'static>(
     world: &World,
     request: impl FnOnce(Service) -> F + Clone + 'static,
 ) -> T {
@@ -111,9 +118,20 @@ async fn join(world: &World, number: u64) -> Option<AgentId> {
 }
 
 async fn run_host(world: Rc<World>, number: u64) {
+    let Some(host) = join_host(world.clone(), number).await else { return };
+    world.agent_hosts.borrow_mut().push(host.supervisors.clone());
+    if world.settings.profile == Profile::Offline {
+        futures::future::join(host.run_agents(&AGENT_FAULTS), host.run_partitions()).await;
+    } else {
+        host.run_agents(&ALL_FAULTS).await;
+    }
+}
+
+/// A machine that has joined, and whose agent has not started yet.
+async fn join_host(world: Rc<World>, number: u64) -> Option<AgentHost> {
     let Some(id) = join(&world, number).await else {
-        return world
-            .violate("acknowledged", format!("host {number} joined, but its tenant is not in the log"));
+        world.violate("acknowledged", format!("host {number} joined, but its tenant is not in the log"));
+        return None;
     };
     let clock = HostClock::new(&world.context, offline::clock_offset_ms(number));
     let stuck_until_ms = world.settings.active_ms.saturating_sub(STUCK_MS);
@@ -124,7 +142,6 @@ async fn run_host(world: Rc<World>, number: u64) {
         clock.clone(),
         stuck_until_ms,
     );
-    world.agent_hosts.borrow_mut().push(supervisors.clone());
     let (link, port) = Link::open(&world, id);
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
@@ -147,12 +164,7 @@ async fn run_host(world: Rc<World>, number: u64) {
         entropy: Arc::new(world.context.clone()),
         report,
     };
-    let host = AgentHost { world, number, supervisors, link, dependencies, has_had_fault: Cell::new(false) };
-    if is_offline {
-        futures::future::join(host.run_agents(&AGENT_FAULTS), host.run_partitions()).await;
-    } else {
-        host.run_agents(&ALL_FAULTS).await;
-    }
+    Some(AgentHost { world, number, supervisors, link, dependencies, has_had_fault: Cell::new(false) })
 }
 
 /// A machine with an agent.

@@ -12,6 +12,8 @@ use std::rc::Rc;
 
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::{AfterCondition, IfPast, Trigger};
 use escapement_domain::timestamp::Span;
 use futures::future::{join_all, join3};
 use tokio::task::spawn_local;
@@ -23,7 +25,7 @@ use super::clients::TENANTS;
 use crate::evidence::ClientRequest;
 use crate::notifications::{
     BOTH_CASES, DESTINATIONS, ERRORS, ESCALATION_MS_MAX, JOBS, NOTIFICATIONS, ON_CALL, ONE_CASE, RECOVERED,
-    Response, SUITE,
+    RESUMED, Response, STRANDED, SUITE,
 };
 
 /// The name and number of the tasks that fail half of the time.
@@ -32,7 +34,7 @@ const FLAPPING_TASKS: usize = 4;
 /// More than a message describes in full.
 const STORM_TASKS: usize = 24;
 /// The tasks of the drill.
-const DRILL_TASKS: [&str; 5] = ["reopened", RECOVERED, "deleted", "acknowledged", "snoozed"];
+const DRILL_TASKS: [&str; 6] = ["reopened", RECOVERED, "deleted", "acknowledged", "snoozed", RESUMED];
 /// How long the drill's quiet hours last, and then its receiver faults, in ms. Together they exceed the recovery
 /// of the cluster, an escalation delay and its tolerance.
 const DRILL_QUIET_MS: u64 = 12_000;
@@ -197,6 +199,28 @@ async fn run_series(world: &Rc<World>, name: &str, rates: &[u64]) {
     }
 }
 
+/// Creates a join of a task that runs only once, and of one that can always run.
+async fn strand_join(world: &Rc<World>) {
+    let trigger = Trigger::Once { at: world.context.wall(), if_past: IfPast::Run };
+    let predecessors = vec![Definition { trigger, ..definition("once", NEVER) }, definition("idle", NEVER)];
+    world.insist(ClientRequest::CreateAll(predecessors)).await;
+
+    let tasks = ["once", "idle"].into_iter().filter_map(|name| world.tasks_named(name).pop()).collect();
+    let trigger = Trigger::After { tasks, condition: AfterCondition::AllSucceeded };
+    world.insist(ClientRequest::CreateAll(vec![Definition { trigger, ..definition(STRANDED, NEVER) }])).await;
+}
+
+/// Takes the problems of [`STRANDED`] and [`RESUMED`] off the list.
+async fn end_listed_problems(world: &Rc<World>) {
+    for task in world.tasks_named(STRANDED) {
+        world.insist(ClientRequest::Update(task, Box::new(definition(STRANDED, NEVER)))).await;
+    }
+    for task in world.tasks_named(RESUMED) {
+        world.insist(ClientRequest::Pause(task)).await;
+        world.insist(ClientRequest::Resume(task)).await;
+    }
+}
+
 /// Tasks fail during quiet hours while a first channel is down, and end in every possible way.
 async fn drill(world: &Rc<World>) {
     world.context.note(&[43], || "the notification drill begins".into());
@@ -206,6 +230,7 @@ async fn drill(world: &Rc<World>) {
     receivers.set("bob", Response::Refused);
     world.insist(world.quiet_hours(0, 3)).await;
     world.insist(ClientRequest::CreateAll(DRILL_TASKS.map(|name| definition(name, ALWAYS)).into())).await;
+    strand_join(world).await;
     join_all(DRILL_TASKS.map(|name| run_once(world, name, ALWAYS))).await;
     run_once(world, "reopened", NEVER).await;
     run_once(world, "reopened", ALWAYS).await;
@@ -228,6 +253,7 @@ async fn drill(world: &Rc<World>) {
         world.pause(DRILL_REST_MS * 2 / 3),
     )
     .await;
+    end_listed_problems(world).await;
     for cause in 1..ERRORS.len() as u64 {
         run_once(world, RECOVERED, ALWAYS + cause).await;
     }

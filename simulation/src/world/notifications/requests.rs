@@ -17,7 +17,9 @@ use futures::FutureExt;
 
 use crate::definitions::{Behaviour, CALENDAR, EVENT, call};
 use crate::evidence::{ClientRequest, OperationOutcome};
-use crate::notifications::{Acknowledgement, DESTINATIONS, Destination, JOBS, Medium, Notification};
+use crate::notifications::{
+    Acknowledgement, DESTINATIONS, Destination, JOBS, Medium, Notification, RESUMED, STRANDED,
+};
 use crate::world::World;
 use crate::world::clients::{TENANTS, caller};
 use crate::world::task_names::kind_of;
@@ -179,7 +181,8 @@ impl World {
                 .boxed_local()
         });
         let Some(Ok(view)) = request.await else { return false };
-        view.incidents.iter().all(|open| open.task.is_some())
+        let must_end = |name: &str| [STRANDED, RESUMED].contains(&kind_of(name));
+        view.incidents.iter().all(|open| open.task.is_some() && !must_end(&open.subject))
             && view.destinations.iter().all(|one| one.waiting + one.undelivered == 0 && one.failing.is_none())
     }
 }

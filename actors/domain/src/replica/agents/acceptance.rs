@@ -253,6 +253,7 @@ impl ApplyContext<'_> {
             failed_items: None,
             usage: None,
             artifacts: Vec::new(),
+            error_line: None,
         };
         let cause = GiveUpCause::OutcomeUnknown;
         self.conclude(

@@ -222,7 +222,8 @@ impl Chains {
 
 impl Replica {
     /// The tasks that wait for a task or call it, including those of a bulk that is not created in full.
-    pub(super) fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {
+    #[must_use]
+    pub fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {
         let existing = self.chains.graph.successors(tenant, task).chain(self.callers.of_task(tenant, task));
         let mut all = Vec::from_iter(existing.chain(self.pending_successors(tenant, task)));
         let waiting = Vec::from_iter(

@@ -177,6 +177,7 @@ impl ApplyContext<'_> {
             failed_items: None,
             usage: None,
             artifacts: Vec::new(),
+            error_line: None,
         };
         self.record(open.tenant, event(open.task, ended));
         self.continue_after(&open);

@@ -48,7 +48,7 @@ fn a_plain_drain_an_undrain_and_a_revocation_drop_the_terms() {
 }
 
 #[test]
-fn a_node_is_reported_after_a_minute_without_a_lease_unless_it_is_drained() {
+fn a_node_is_reported_after_a_minute_without_a_lease_even_if_it_is_drained() {
     let mut world = World::with_worker(1);
     let mut watch = NodeWatch::default();
     let mut signals = |world: &World, second| {
@@ -62,5 +62,5 @@ fn a_node_is_reported_after_a_minute_without_a_lease_unless_it_is_drained() {
     assert_eq!([100, 159, 160].map(|second| signals(&world, second)), [0, 0, 1]);
 
     world.scheduler(Request::DrainNode { node: WORKER.0, drained: true }).expect("drained");
-    assert_eq!(signals(&world, 300), 0);
+    assert_eq!(signals(&world, 300), 1);
 }

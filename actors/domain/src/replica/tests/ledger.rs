@@ -1,5 +1,8 @@
 //! The verdicts of occurrences, from the records that the state machine writes.
 
+mod standing;
+mod waits;
+
 use std::collections::BTreeMap;
 
 use super::*;
@@ -56,8 +59,8 @@ fn failure() -> AttemptOutcome {
 }
 
 impl World {
-    /// Folds in memory and through stored rows, which must agree.
-    pub(super) fn ledger_of(&self, task: TaskId) -> (TaskDays, Standing) {
+    /// The ledger folded in memory, and its rows stored after each record.
+    fn folded(&self) -> (Ledger, Stored) {
         let mut whole = Ledger::default();
         let mut stored = Stored::default();
         for record in self.records.iter().filter(|record| record.header.tenant == self.tenant()) {
@@ -66,7 +69,12 @@ impl World {
             ledger.fold(record, &stored);
             stored.0.extend(ledger.take_changes().into_iter().map(|(key, value)| (key.to_bytes(), value)));
         }
+        (whole, stored)
+    }
 
+    /// Folds in memory and through stored rows, which must agree.
+    pub(super) fn ledger_of(&self, task: TaskId) -> (TaskDays, Standing) {
+        let (whole, stored) = self.folded();
         let now = Timestamp(self.now);
         let read = |ledger: &Ledger, source: &dyn Source| {
             let reader = ledger.reader(source, now);
@@ -157,7 +165,8 @@ fn each_night_of_a_backup_has_one_verdict() {
     assert_eq!(world.verdicts(task), "done failed excused missing late");
     let reasons = [3, 5].map(|day| world.entry_of(task, day).reason(&|_| None).expect("explained"));
     assert_eq!(reasons, ["paused by ann: migration", "it succeeded 6h after its deadline"]);
-    assert!(world.is_healthy(task) && world.ledger_of(task).1.late.is_some());
+    let standing = world.ledger_of(task).1;
+    assert!(standing.is_recovered && standing.late.is_some());
 }
 
 #[test]

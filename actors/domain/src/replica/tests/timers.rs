@@ -64,6 +64,31 @@ fn replacing_a_timer_postpones_it_only_up_to_max_delay() {
 }
 
 #[test]
+fn a_change_applies_only_to_the_timer_that_it_names() {
+    let mut world = world();
+    let pending = |world: &World| {
+        let timers = world.replica.pending_timers(world.tenant(), TASK).expect("timers");
+        timers.get("a").expect("pending").id().sequence
+    };
+    let change = |world: &mut World, key: &str, replaces: u64| {
+        let request = TimerRequest::Change { task: TASK, replaces, timer: timer(key, 20), since: Since };
+        world.client(Request::Timer(request, Since)).is_ok()
+    };
+    set(&mut world, [timer("a", 10)]);
+    let first = pending(&world);
+
+    assert!(!change(&mut world, "b", first), "another key");
+    assert!(change(&mut world, "a", first));
+    assert!(!change(&mut world, "a", first), "it was replaced");
+
+    let second = pending(&world);
+    assert!(fire_after(&mut world, 19).is_empty());
+    assert_eq!(fire_after(&mut world, 1), ["a"]);
+    assert!(!change(&mut world, "a", second), "it has fired");
+    assert!(fire_after(&mut world, 100).is_empty());
+}
+
+#[test]
 fn timers_wait_during_a_pause() {
     let mut world = world();
     world.client(Request::PauseTask { task: TASK, terms: PauseTerms::NONE }).expect("paused");

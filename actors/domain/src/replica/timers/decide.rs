@@ -57,6 +57,7 @@ impl ApplyContext<'_> {
             TimerRequest::Set { task, timers } => self.set_timers(*task, timers),
             TimerRequest::Cancel { task, key } => self.cancel_timer(*task, key),
             TimerRequest::Fire { until } => Ok(self.fire_timers(self.at.min(*until))),
+            TimerRequest::Change { task, replaces, timer, .. } => self.change_timer(*task, *replaces, timer),
         }
     }
 
@@ -125,6 +126,14 @@ impl ApplyContext<'_> {
             response.last = Some((TimerId { sequence: self.last_sequence(), at }, first_set_at));
         }
         Ok(Accepted::Timers(response, Since))
+    }
+
+    fn change_timer(&mut self, task: TaskId, replaces: u64, timer: &NewTimer) -> Result<Accepted, Rejection> {
+        self.own_task(task)?;
+        if self.pending_timer(task, &timer.key).is_none_or(|pending| pending.id().sequence != replaces) {
+            return Err(Rejection::Timer(TimerRejection::NotPending { as_of: self.last_sequence() }, Since));
+        }
+        self.set_timers(task, std::slice::from_ref(timer))
     }
 
     fn cancel_timer(&mut self, task: TaskId, key: &Arc<str>) -> Result<Accepted, Rejection> {

@@ -51,13 +51,15 @@ fn with_hold(call: &Call, task: TaskView) -> TaskWithHold<Task> {
     TaskWithHold::new(call.service.task_service().hold(&task), task.into())
 }
 
-/// Adds to each task the verdict that makes it unhealthy. Tasks stay readable while the ledger is not.
+/// Adds to each task the verdict that makes it unhealthy, and why it cannot run. Tasks stay readable while the ledger is not.
 fn with_verdicts(call: &Call, caller: &Caller, tasks: Vec<TaskView>) -> Vec<TaskWithHold<Task>> {
     let ids = Vec::from_iter(tasks.iter().map(|task| task.id));
     let standings = call.service.ledger_service().standings(caller.tenant(), &ids).unwrap_or_default();
     let shown = |task: TaskView| {
         let problem = standings.get(&task.id).and_then(|standing| standing.problem());
+        let cannot_run = call.service.problem_service().why_task_cannot_run(caller, task.id);
         let mut shown = with_hold(call, task);
+        shown.cannot_run = cannot_run;
         shown.verdict = problem.map(|entry| entry.verdict().name().into());
         shown
     };

@@ -31,6 +31,7 @@ fn completed(execution: ExecutionId) -> Event {
         failed_items: None,
         usage: None,
         artifacts: Vec::new(),
+        error_line: None,
     };
     Event::TaskCompleted { task: TASK, execution, ended, result: None }
 }

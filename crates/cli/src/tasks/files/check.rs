@@ -61,7 +61,7 @@ pub struct CheckCommand {
     variables: VariableOptions,
     /// Exit with 1 if there is a warning
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "all")]
-    #[arg(value_name = "all", value_parser = ["all"], hide_possible_values = true)]
+    #[arg(value_name = "WHICH", value_parser = ["all"])]
     strict: Option<String>,
 }
 

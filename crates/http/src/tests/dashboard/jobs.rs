@@ -75,9 +75,10 @@ async fn a_confirmation_starts_one_operation_on_the_jobs_that_it_counted() {
 
     api.node.advance(1_000);
     api.post(&run, &json!({})).await.expect(202);
-    let started = submit(&api, &action, Role::Admin, &[]).await;
+    let key = [("form_key", "question")];
+    let started = submit(&api, &action, Role::Admin, &key).await;
     let path = started.header("location").expect("a redirect");
-    assert_eq!(submit(&api, &action, Role::Admin, &[]).await.header("location"), Some(path));
+    assert_eq!(submit(&api, &action, Role::Admin, &key).await.header("location"), Some(path));
     assert!(get_page(&api, path, Role::Admin).await.text.contains("Cancelling 4 executions: 0 done"));
 
     submit(&api, &format!("{path}/stop"), Role::Admin, &[]).await;

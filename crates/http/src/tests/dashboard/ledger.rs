@@ -1,5 +1,7 @@
 //! The verdicts on the overview, in lists and reports and on the ledger page, and the audit page.
 
+mod problems;
+
 use actix_web::http::Method;
 use escapement_domain::command::Programs;
 use escapement_domain::execution::state::Occurrence;
@@ -69,7 +71,7 @@ async fn a_task_whose_owner_is_disabled_is_failing_until_it_is_resolved() {
 
     disable_owner(&api).await;
     reach(&api, task, 2);
-    page_with(&api, "/", Viewer, &["One task needs attention", "owner was disabled."]).await;
+    page_with(&api, "/", Viewer, &["2 problems need attention", "owner was disabled"]).await;
     page_with(&api, "/tasks?show=failing", Viewer, &["1 failing task", "aria-label=\"Failing\""]).await;
     let list = page_with(&api, "/tasks", Viewer, &["One is failing."]).await;
     assert!(list.find(">backup<") < list.find(">another<"), "{list}");
@@ -81,7 +83,8 @@ async fn a_task_whose_owner_is_disabled_is_failing_until_it_is_resolved() {
     assert_eq!(resolve(&api, task, 2, Viewer).await, 403);
     assert_eq!(resolve(&api, task, 1, Admin).await, 422);
     assert_eq!(resolve(&api, task, 2, Admin).await, 303);
-    page_with(&api, "/", Viewer, &["All tasks are healthy"]).await;
+    page_with(&api, "/tasks", Viewer, &["None is failing."]).await;
+    page_with(&api, "/", Viewer, &["One problem needs attention", "is disabled or revoked"]).await;
     page_with(&api, "/ledger", Viewer, &["resolved by ada: copied manually"]).await;
 }
 
@@ -98,7 +101,7 @@ async fn resolving_closes_a_failure_but_not_a_later_one() {
     api.node.advance(1_000);
     let started = api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).await.expect(202);
     api.node.fail(text(&started, "id").parse().expect("an id"));
-    page_with(&api, "/", Viewer, &["One task needs attention", "exit code 1"]).await;
+    page_with(&api, "/", Viewer, &["One problem needs attention", "exit code 1"]).await;
 }
 
 #[actix_web::test]
@@ -112,8 +115,9 @@ async fn a_date_that_is_under_way_done_or_resolved_is_not_run_again() {
         submit(&api, &format!("/tasks/{task}/backfill"), Admin, &[("at", &night(number).to_string())]).await
     };
     let refuses = async |number, reason: &str| {
-        let page = run_for(number).await;
-        assert!(page.status == 409 && page.text.contains(reason), "{reason}: {}", page.text);
+        let page = super::follow(&api, &run_for(number).await).await;
+        let notice = page.split_once("was not started again").map_or("", |(_, rest)| rest);
+        assert!(notice.contains(reason), "{reason}: {page}");
     };
 
     assert_eq!(run_for(1).await.status, 303);

@@ -138,7 +138,7 @@ async fn actions_apply_to_the_selection_and_deleting_asks_first() {
     act("/task-selection", ("then", "resume")).await;
     assert!(names(&api, "/tasks?state=paused").await.is_empty());
     run(&api, &second).await;
-    let overlapping = act("/task-selection", ("then", "run")).await.text;
+    let overlapping = super::follow(&api, &act("/task-selection", ("then", "run")).await).await;
     assert!(
         overlapping.contains("1 of 2 tasks started") && overlapping.contains("it will not run, because"),
         "{overlapping}"
@@ -190,10 +190,8 @@ async fn the_home_page_starts_at_the_range_with_data_and_counts_old_failures() {
         api.node.advance(hours * HOUR_MILLIS);
         let home = page(&api, "/").await;
         assert!(home.contains(&format!("10 executions in {period}: 10 failed")), "{home}");
-        assert!(
-            home.contains("10 tasks need attention") && home.contains("show=failing\">Show all 10"),
-            "{home}"
-        );
+        assert!(home.contains("10 problems need attention"), "{home}");
+        assert_eq!(home.matches("class=\"fail\"").count(), 10);
     }
     let hour = page(&api, "/?range=1h").await;
     assert!(hour.contains("aria-current=\"true\">Hour") && !hour.contains("10 executions"), "{hour}");

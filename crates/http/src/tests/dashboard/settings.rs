@@ -86,7 +86,7 @@ async fn saving_an_untouched_form_loses_nothing() {
     });
     let calendar = json!({
         "description": "x", "mode": "only", "timezone": "Asia/Tokyo", "days": ["12-25"],
-        "windows": ["22:00-04:00"],
+        "windows": ["22:00-04:00"], "enforce": true,
     });
     let alert = json!({
         "figure": "queue_age", "limit": "3m", "queue": "q", "spreads": 2, "over": "2h", "at_least": 4,
@@ -96,6 +96,8 @@ async fn saving_an_untouched_form_loses_nothing() {
         ("calendars/one", calendar),
         ("notifications/one", notification),
         ("alerts/one", alert),
+        ("alerts/short", json!({ "figure": "duration", "short": true, "tasks": { "names": ["a"] } })),
+        ("alerts/load", json!({ "figure": "host_load", "limit": 1.5 })),
         (
             "alerts/size",
             json!({ "figure": "result", "pointer": "/n", "step": "a", "below": -0.5, "tasks": tasks }),
@@ -114,6 +116,45 @@ async fn saving_an_untouched_form_loses_nothing() {
             assert_eq!(before[field], after[field], "{field} of {path}");
         }
     }
+}
+
+#[actix_web::test]
+async fn editing_one_line_of_a_list_never_alters_another() {
+    let api = Api::start_with(None);
+    for (name, argument, status) in [("plain", "a b", 303), ("lines", "a\nb", 422), ("spaces", "a ", 422)] {
+        let path = format!("notifications/{name}");
+        let channel = json!({ "type": "program", "program": "/bin/true", "args": [argument, "old"] });
+        put(&api, &path, &json!({ "channel": channel })).await;
+        let fields = untouched(&api, &path).await.replace("\nold", "\nnew");
+        assert_eq!(post(&api, &format!("{path}/edit"), &fields).await.status, status, "{name}");
+        assert_eq!(api.get(&format!("/api/{path}")).await.expect(200)["channel"]["args"][0], argument);
+    }
+}
+
+#[actix_web::test]
+async fn a_field_that_would_not_be_saved_is_hidden() {
+    let api = Api::start_with(None);
+    let styles = get_page(&api, "/assets/style.css", Role::Admin).await.text;
+    let mut count = 0;
+    for kind in
+        "agent-tokens alerts api-keys calendars grants hooks limits notifications pools secrets".split(' ')
+    {
+        let page = get_page(&api, &format!("/settings/{kind}/new"), Role::Admin).await;
+        assert_eq!(page.status, 200, "{kind}");
+        for variant in page.text.split('<').filter_map(|tag| between(tag, "data-variant=\"", "\"")) {
+            let rule = format!(":not(:has([value={variant}]:checked)) > [data-variant={variant}]");
+            assert!(styles.contains(&rule), "{variant} of {kind}");
+            count += 1;
+        }
+    }
+    assert!(count > 20, "only {count} fields were checked");
+}
+
+#[actix_web::test]
+async fn an_api_key_may_have_no_role() {
+    let api = Api::start_with(None);
+    post(&api, "api-keys/new", "name=ci").await;
+    assert_eq!(api.get("/api/api-keys").await.expect(200)["items"][0]["roles"], json!([]));
 }
 
 #[actix_web::test]
@@ -176,7 +217,7 @@ async fn a_test_message_reports_its_result() {
     let page = get_page(&api, sent.header("location").expect("a redirect"), Role::Admin).await;
     assert!(page.text.contains("every destination of one accepted it"), "{}", page.text);
     *api.node.messages.refuses.lock() = Some("the pager is down");
-    let failed = submit(&api, "/notifications/one/test", Role::Admin, &[]).await.text;
+    let failed = super::follow(&api, &submit(&api, "/notifications/one/test", Role::Admin, &[]).await).await;
     assert!(failed.contains("<code>one</code> failed") && failed.contains("the pager is down"), "{failed}");
 }
 
@@ -195,12 +236,15 @@ async fn a_long_list_is_divided_into_pages() {
 #[actix_web::test]
 async fn reloading_a_new_agent_token_does_not_issue_another() {
     let api = Api::start_with(None);
-    let mut form = get_page(&api, "/settings/agent-tokens/new", Role::Admin).await.text;
     for count in 1..=2 {
-        let fields = format!("form_id={}", between(&form, "name=\"form_id\" value=\"", "\"").expect("an id"));
-        assert_eq!(post(&api, "agent-tokens/new", &fields).await.status, 200);
-        form = post(&api, "agent-tokens/new", &fields).await.text;
-        assert!(form.contains("already submitted"), "{form}");
+        let form = get_page(&api, "/settings/agent-tokens/new", Role::Admin).await.text;
+        let fields =
+            format!("form_key={}", between(&form, "name=\"form_key\" value=\"", "\"").expect("a key"));
+        let issue = async || {
+            let page = post(&api, "agent-tokens/new", &fields).await.text;
+            between(&page, "class=\"copy\"><code>", "<").expect("a token").to_owned()
+        };
+        assert_eq!(issue().await, issue().await);
         assert_eq!(
             api.get("/api/agent-tokens").await.expect(200)["items"].as_array().map(Vec::len),
             Some(count)

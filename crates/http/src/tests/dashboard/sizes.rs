@@ -102,7 +102,7 @@ async fn a_rule_links_to_the_rest_of_its_alerts() {
     api.node.advance(5_000);
     api.node.service.alert_service().check_alert("acme", "slow").await.expect("checked");
     assert_small(&api, "/alerts", &["?rule=slow\">3 more firing"]).await;
-    for (path, row, count) in [("/alerts?rule=slow", "began firing", 8), ("/", "aria-label=\"Raised\"", 6)] {
+    for (path, row, count) in [("/alerts?rule=slow", "began firing", 8), ("/", ">Show the alert<", 8)] {
         assert_eq!(get_page(&api, path, Admin).await.text.matches(row).count(), count, "{path}");
     }
 }

@@ -1,26 +1,41 @@
 //! The incidents that follow from verdicts, for a notification with the default events.
 
+mod listed;
+
 use escapement_service::testing::caller;
 
 use super::*;
 
-/// The open incidents, as subject and kind. Saving a notification makes it read the events so far.
-fn incidents(api: &Client) -> Vec<String> {
-    let path = "/api/notifications/on-call";
-    // A notification that stays the same is not saved.
-    let minutes = event_log(api).len() + 1;
-    let channel = json!({ "type": "slack", "url": "https://hooks.example/x" });
-    api.put(path, &json!({ "channel": channel, "late_after": format!("{minutes}m") }));
+const ON_CALL: &str = "on-call";
 
-    let open = api.get(path)["incidents"].as_array().cloned().expect("a list");
-    let mut open: Vec<_> =
-        open.iter().map(|it| format!("{} {}", text(it, "subject"), text(it, "kind"))).collect();
+fn put_notification(api: &Client, name: &str, fields: Value) {
+    let channel = json!({ "channel": { "type": "slack", "url": "https://hooks.example/x" } });
+    api.put(&format!("/api/notifications/{name}"), &with(channel, fields));
+}
+
+/// The open incidents of a notification, once it has read the events so far and the list of problems.
+fn observed(api: &Client, name: &str) -> Vec<Value> {
+    api.system.block_on(api.node().projections.wait_complete()).expect("a complete history");
+    let observing = api.node().service.notification_service().observe_now("acme", name);
+    api.system.block_on(observing).expect("observed");
+    api.get(&format!("/api/notifications/{name}"))["incidents"].as_array().cloned().unwrap_or_default()
+}
+
+/// The open incidents of a notification, as subject and kind.
+fn incidents_of(api: &Client, name: &str) -> Vec<String> {
+    let describe = |it: &Value| format!("{} {}", text(it, "subject"), text(it, "kind"));
+    let mut open = Vec::from_iter(observed(api, name).iter().map(describe));
     open.sort();
     open
 }
 
+fn incidents(api: &Client) -> Vec<String> {
+    incidents_of(api, ON_CALL)
+}
+
 fn start() -> Client {
     let api = Client::start();
+    put_notification(&api, ON_CALL, json!({}));
     assert!(incidents(&api).is_empty());
     api
 }
@@ -49,7 +64,7 @@ fn a_disabled_owner_opens_one_incident_for_a_chain() {
     edd.create(&noop("second", &json!({ "type": "after", "tasks": [first] })));
     api.post("/api/disabled-users", &json!({ "subject": "edd" })).expect(204);
     api.pass(1_000);
-    assert_eq!(incidents(&api), ["first missed"]);
+    assert_eq!(incidents(&api), ["first, second stopped"]);
 }
 
 #[test]
@@ -76,13 +91,15 @@ fn a_misfire_opens_an_incident_and_a_manual_pause_does_not() {
 }
 
 #[test]
-fn the_incident_of_an_automatic_pause_outlasts_the_failure() {
+fn the_incidents_of_an_automatic_pause_last_until_the_task_is_resumed() {
     let api = start();
     let task = api.create_id(&with(noop("beat", &every_second()), json!({ "pause_after_failures": 1 })));
     let at = fail_next(&api, &task);
     assert_eq!(incidents(&api), ["beat failure", "beat missed"]);
     resolve(&api, &task, at);
-    assert_eq!(incidents(&api), ["beat missed"]);
+    assert_eq!(incidents(&api), ["beat failure", "beat missed"]);
+    api.post(&format!("/api/scheduled-tasks/{task}/resume"), &Value::Null).expect(200);
+    assert!(incidents(&api).is_empty());
 }
 
 #[test]

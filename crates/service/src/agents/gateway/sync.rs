@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::output::UploadedOutput;
 use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::agent::protocol::{
@@ -283,7 +284,9 @@ impl<'a> AgentService<'a> {
             tokio::time::timeout(WRITE_TIMEOUT, output.written()).await.map_err(|_| ServiceError::Busy)?;
         }
         if let Some(AgentEnd::Finished(result)) = &mut end {
-            result.drop_links_unless_known_in(self.deps.machine.read(Replica::format));
+            let format = self.deps.machine.read(Replica::format);
+            result.drop_links_unless_known_in(format);
+            result.set_error_line(upload.output.as_ref().and_then(UploadedOutput::error_line), format);
         }
         let mut has_content = stored != Position::default();
         if let Some(AgentEnd::Finished(result)) = &mut end

@@ -72,7 +72,7 @@ impl Message {
         }
         match (noun(&self.event), &*self.event) {
             ("alert", _) if subject.task.is_some() => format!("an alert for {}", subject.name),
-            ("task", _) | (_, "AlertRaised" | "AlertSettled") => subject.name.clone(),
+            ("task", _) | (_, "AlertRaised" | "AlertSettled" | "ExpiryNear") => subject.name.clone(),
             ("agent", _) if escapement_domain::agent::is_node_host(&subject.name) => subject.name.clone(),
             (noun, _) => format!("{noun} {}", subject.name),
         }
@@ -185,6 +185,7 @@ fn noun(event: &str) -> &'static str {
         ("Queue", "queue"),
         ("Breaker", "target"),
         ("Destination", "notification"),
+        ("Expiry", "item"),
     ]
     .into_iter()
     .find_map(|(prefix, noun)| event.starts_with(prefix).then_some(noun))
@@ -200,6 +201,11 @@ fn verb_phrase(event: &str) -> &str {
         "TaskTimedOut" => "timed out",
         "TaskLost" => "was lost",
         "TaskMissed" => "missed its schedule",
+        "TaskWaiting" => "did not start in time",
+        "TaskStopped" => "can no longer run",
+        "TaskDropped" => "was not run",
+        "HostsLeftOut" => "left out hosts",
+        "ExpiryNear" => "is running out",
         "TaskCompleted" => "succeeded",
         "TaskCancelled" => "was cancelled",
         "TaskSkipped" => "was skipped",

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::instance::InstanceFact;
-use escapement_domain::agent::{Agent, AgentEvent};
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::extension::KindExtension;
@@ -15,8 +15,7 @@ use escapement_domain::record::Record;
 use super::{RECOVERED, Translator};
 
 /// The event types that start and end these incidents, besides the failures and successes that are always read.
-pub(super) const EVENT_TYPES: [&str; 15] = [
-    "AgentUndrained",
+pub(super) const EVENT_TYPES: [&str; 14] = [
     "AgentOffline",
     "AgentOnline",
     "AgentRevoked",
@@ -42,16 +41,7 @@ impl Translator<'_> {
         let named = |name: &Arc<str>| Detail { name: name.clone(), ..self.detail(record) };
         let of_agent = |name: &Arc<str>| Subject::named(Kind::Agent(Since), name.clone());
         let (subject, detail, is_start) = match event {
-            AgentEvent::Connection { name, is_online: false } if self.is_drained(record, name) => return,
             AgentEvent::Connection { name, is_online } => (of_agent(name), named(name), !is_online),
-            // The drain has kept it from being reported when it went offline.
-            AgentEvent::Drained { name, drained: false }
-                if self.agent(record, name).is_some_and(|it| !it.is_online && !it.is_drained)
-                    && !self.has_incident(&of_agent(name)) =>
-            {
-                let reason = "its drain has ended".into();
-                (of_agent(name), Detail { event: "AgentOffline".into(), reason, ..named(name) }, true)
-            }
             AgentEvent::Revoked { name } => {
                 let detail = named(name);
                 self.clear_instance_incidents(record, name);
@@ -67,6 +57,12 @@ impl Translator<'_> {
                 };
                 (Subject::named(kind, name.clone()), named(name), is_start)
             }
+            // The incident of its host stands for it.
+            AgentEvent::Contact { name, is_reachable: false, .. }
+                if self.has_incident(&of_agent(name)) && !self.rule.notifies_on("AttemptUnreachable") =>
+            {
+                return;
+            }
             AgentEvent::Contact { task, execution, is_reachable, .. } => {
                 (of_attempt(*task, *execution), self.detail(record), !is_reachable)
             }
@@ -79,8 +75,12 @@ impl Translator<'_> {
         self.read_condition(record, subject, detail, is_start);
     }
 
-    /// Opens or resolves an incident that endangers work. A rule that reports lost attempts, as the default one does,
-    /// reports these too.
+    /// A rule that reports lost attempts, as the default one does, also reports the conditions that endanger work.
+    pub(super) fn reports_condition(&self, event: &str) -> bool {
+        self.rule.notifies_on(event) || self.rule.notifies_on("TaskLost")
+    }
+
+    /// Opens or resolves the incident of such a condition.
     pub(super) fn read_condition(
         &mut self,
         record: &Record,
@@ -88,13 +88,12 @@ impl Translator<'_> {
         detail: Detail,
         is_start: bool,
     ) {
-        let implied_by = if is_start { "TaskLost" } else { RECOVERED };
-        let is_selected = self.rule.notifies_on(&detail.event) || self.rule.notifies_on(implied_by);
         if is_start {
-            if is_selected {
+            if self.reports_condition(&detail.event) {
                 self.problem(record, subject, detail, true);
             }
         } else if self.has_incident(&subject) {
+            let is_selected = self.rule.notifies_on(&detail.event) || self.rule.notifies_on(RECOVERED);
             self.clear(record, subject, detail, is_selected);
         } else {
             self.notice(record, Some(detail));
@@ -156,15 +155,5 @@ impl Translator<'_> {
             self.read_condition(record, subject, detail, false);
         }
         false
-    }
-
-    /// A drained agent is expected to go offline for maintenance.
-    fn is_drained(&self, record: &Record, name: &Arc<str>) -> bool {
-        self.agent(record, name).is_some_and(|agent| agent.is_drained)
-    }
-
-    fn agent(&self, record: &Record, name: &Arc<str>) -> Option<Arc<Agent>> {
-        let id = (record.header.tenant, name.clone());
-        self.service.deps.machine.read(|replica| replica.agents().get(&id).cloned())
     }
 }

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use escapement_domain::counting::RunKind;
-use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::{Kind, Signal, Subject};
+use escapement_domain::incident::{Incident, Kind, Signal, Subject};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 
@@ -26,41 +26,56 @@ fn host_of(row: &ExecutionRow) -> Option<&str> {
 }
 
 impl Translator<'_> {
-    /// Whether a success leaves a part of the problem: it is extra, was narrowed, has skipped hosts, or has
-    /// made up for an earlier occurrence than the one that failed.
+    /// Whether a success leaves a part of the problem.
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
         let Some(id) = success.event.execution() else { return false };
         let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
+        self.is_partial(subject, &run, success.header.at).await
+    }
 
-        if !self.may_end(subject, &run, success.header.at).await {
+    /// Whether the latest success that counts has left a part of an incident's problem. The list does not know such parts.
+    pub(super) async fn has_partial_success(&self, subject: &Subject, open: &Incident) -> bool {
+        let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(RUNS_MAX) };
+        let executions = self.service.execution_service();
+        let Ok(successes) = executions.executions_by_status(self.caller, &query, &[Status::Succeeded]).await
+        else {
+            return true;
+        };
+
+        let counted = successes.items.iter().filter(|run| !self.service.task_service().ignores_run(run));
+        match counted.max_by_key(|run| run.finished_at) {
+            Some(run) if run.finished_at >= Some(open.detail.at) => {
+                self.is_partial(subject, run, self.service.now()).await
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a successful run is extra, was narrowed, has skipped hosts, or has too few test cases.
+    async fn is_partial(&self, subject: &Subject, run: &ExecutionRow, now: Timestamp) -> bool {
+        if !self.may_end(subject, run, now).await {
             return true;
         }
         if !matches!(subject.kind, Kind::Failure | Kind::Missed) {
             return false;
         }
 
-        let is_manual = matches!(run.occurrence, Occurrence::Manual(_));
-        if !is_manual && self.has_problem_between(run.task, run.scheduled_at..=success.header.at) {
-            return true;
-        }
-
         let tests = self.service.test_result_service();
         if subject.kind == Kind::Failure
-            && tests.may_have_results(self.caller, &run)
-            && tests.news(self.caller, &run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
+            && tests.may_have_results(self.caller, run)
+            && tests.news(self.caller, run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
         {
             return true;
         }
         // Among extra runs, a success on one host says nothing about the failure of another.
         if run.options().hosts.is_some() && run.role().kind != RunKind::Declared {
-            return subject.kind == Kind::Missed
-                || self.have_all_recovered(subject, success.header.at).await != Some(true);
+            return subject.kind == Kind::Missed || self.have_all_recovered(subject, now).await != Some(true);
         }
 
         // In doubt the incident ends, because a large fleet may never be complete.
         subject.kind == Kind::Failure
-            && self.skipped_hosts(&run).await.is_some_and(|hosts| !hosts.is_empty())
-            && self.have_all_recovered(subject, success.header.at).await == Some(false)
+            && self.skipped_hosts(run).await.is_some_and(|hosts| !hosts.is_empty())
+            && self.have_all_recovered(subject, now).await == Some(false)
     }
 
     /// The hosts that were unavailable for a run.

@@ -1,23 +1,25 @@
-//! Opens and ends the incidents of due occurrences, as the ledger judges them.
+//! Opens the incidents of due occurrences, as the ledger judges them, and keeps those that the list of problems would open again.
 //!
 //! The ledger may be ahead of the record that is read, so an occurrence that was made up meanwhile opens no incident.
-
-use std::ops::RangeInclusive;
 
 use escapement_domain::event::{Event, PauseCause};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Kind, Subject};
-use escapement_domain::ledger::{Cause, Entry, Standing, Verdict};
+use escapement_domain::ledger::{Cause, Entry, Outcome, Standing, Verdict};
 use escapement_domain::record::Record;
 use escapement_domain::task::rules::Timing;
 use escapement_domain::timestamp::Timestamp;
 
-use super::{MISSED, RECOVERED, Translator};
+use super::{MISSED, Translator};
 
-/// A successor has no incident for the problem of its predecessor.
-fn opens_incident(entry: &Entry) -> bool {
-    entry.verdict() == Verdict::Missing && entry.is_problem() && entry.predecessor().is_none()
+fn is_missing(entry: &Entry) -> bool {
+    entry.verdict() == Verdict::Missing && entry.is_problem()
+}
+
+/// Whether another problem may be behind a cause. Only the list knows that, so the list opens the incident.
+fn may_be_effect(cause: Cause) -> bool {
+    matches!(cause, Cause::OwnerDisabled | Cause::NoHost | Cause::Predecessor)
 }
 
 /// Why a record's occurrence did not run, as far as the record alone shows.
@@ -48,6 +50,7 @@ impl Translator<'_> {
     /// Reads a range of instants that did not fire. A pause that ends in a misfire, or the reverse, shows at its ends.
     pub(super) fn read_gap(&mut self, record: &Record, task: TaskId, ends: [Timestamp; 2]) {
         let [first, last] = ends.map(|at| self.entry(task, at));
+        let opens_incident = |entry: &Entry| is_missing(entry) && entry.predecessor().is_none();
         if first.as_ref().is_some_and(opens_incident) || last.as_ref().is_none_or(opens_incident) {
             self.problem(record, Subject::of_task(task, Kind::Missed), self.detail(record), true);
         }
@@ -73,16 +76,22 @@ impl Translator<'_> {
 
         // The execution of a monitor does not have the time of its occurrence.
         let own = listed.filter(is_own).or_else(|| self.standing(task)?.latest.filter(is_own));
-        let reason = match own {
-            Some(entry) => entry.reason(&|_| None).filter(|_| opens_incident(&entry)),
-            None if is_listed || !is_scheduled => None,
-            None => cause_in(&record.event)
-                .and_then(|cause| self.unless_tolerated(task, cause))
-                .map(|cause| cause.explanation().to_owned()),
+        let cause = match own {
+            Some(entry) if !is_missing(&entry) => None,
+            Some(entry) if entry.predecessor().is_some() => Some(Cause::Predecessor),
+            Some(Entry { outcome: Outcome::NotRun(cause), .. }) => Some(cause),
+            None if is_scheduled && !is_listed => {
+                cause_in(&record.event).and_then(|cause| self.unless_tolerated(task, cause))
+            }
+            _ => None,
         };
+        let Some(cause) = cause else { return false };
 
-        let Some(reason) = reason else { return false };
-        self.miss(record, task, reason);
+        // The list has an execution that gave up as a failure, which is no effect.
+        let has_failed = !matches!(record.event, Event::TaskSkipped { .. } | Event::TaskCancelled { .. });
+        if has_failed || !may_be_effect(cause) || self.has_incident(&Subject::of_task(task, Kind::Missed)) {
+            self.miss(record, task, cause.explanation().to_owned());
+        }
         true
     }
 
@@ -102,34 +111,25 @@ impl Translator<'_> {
         }
     }
 
-    /// Whether a task goes on missing its occurrences, whatever happens to its past ones.
-    pub(super) fn keeps_missing(&self, subject: &Subject) -> bool {
-        let task = subject.task.filter(|_| subject.kind == Kind::Missed);
-        let task = task.and_then(|task| self.service.task_service().find_task(self.caller.tenant(), task));
+    pub(super) fn is_paused_by_failures(&self, task: TaskId) -> bool {
+        let task = self.service.task_service().find_task(self.caller.tenant(), task);
         task.is_some_and(|task| matches!(task.paused, Some(PauseCause::Failures { .. })))
     }
 
-    /// Whether a task is unhealthy because of an occurrence in a range.
-    pub(super) fn has_problem_between(&self, task: TaskId, range: RangeInclusive<Timestamp>) -> bool {
-        self.standing(task).is_some_and(|it| it.problem().is_some_and(|problem| range.contains(&problem.at)))
-    }
-
-    /// Ends the incidents of a resolved occurrence, unless its task has a newer problem.
-    pub(super) fn read_resolution(&mut self, record: &Record, task: TaskId, at: Timestamp) {
-        let Some(standing) = self.standing(task).filter(|standing| standing.problem().is_none()) else {
-            return;
-        };
-        let is_latest = standing.latest.is_none_or(|latest| latest.at <= at);
-        let execution = self.entry(task, at).and_then(|entry| entry.execution(task));
-
-        for kind in [Kind::Failure, Kind::Missed, Kind::Overdue] {
-            let subject = Subject::of_task(task, kind);
-            // After a later occurrence has succeeded, an incident that is open may be that of a manual run.
-            let is_own = is_latest
-                || self.latest_problem(&subject).is_some_and(|(_, id)| id.is_some() && id == execution);
-            if is_own && !self.keeps_missing(&subject) && self.is_ended_by_success(&subject, record) {
-                self.clear(record, subject, self.detail(record), self.rule.notifies_on(RECOVERED));
+    /// Whether an incident's problem is still in the list after a success. The list itself may already reflect later events.
+    pub(super) fn stays_listed(&self, subject: &Subject, success: &Record) -> bool {
+        let (Some(task), Some(id)) = (subject.task, success.event.execution()) else { return false };
+        let Some(standing) = self.standing(task) else { return false };
+        let now = success.header.at;
+        match subject.kind {
+            Kind::Missed if self.is_paused_by_failures(task) => true,
+            Kind::Failure | Kind::Missed => {
+                let run = self.service.deps.read_models.execution(success.header.tenant, id).ok().flatten();
+                let newest = standing.problem().filter(|entry| entry.at <= now && !standing.is_recovered);
+                newest.zip(run).is_some_and(|(entry, run)| run.scheduled_at < entry.at)
             }
+            Kind::Overdue => standing.overdue().and_then(Entry::deadline).is_some_and(|due| due <= now),
+            _ => false,
         }
     }
 }

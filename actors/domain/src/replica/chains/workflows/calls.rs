@@ -15,6 +15,7 @@ use crate::command::Reopening;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::binding::{Binding, Caller};
 use crate::execution::decide as execution_rules;
+use crate::execution::error_line::LineDigest;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::extension::RejectionExtension;
@@ -45,13 +46,15 @@ pub(super) enum CallMove {
         error: Arc<str>,
         #[serde(with = "Since::<24>")]
         was_refused: bool,
+        #[serde(with = "Since::<26>")]
+        error_line: Option<LineDigest>,
     },
 }
 
 footprint! {
     match CallMove, 40 {
         Self::Stop => [],
-        Self::Return { status: _, result, error, was_refused: _ } => [result, error],
+        Self::Return { status: _, result, error, was_refused: _, error_line: _ } => [result, error],
     }
 }
 
@@ -68,6 +71,14 @@ pub(super) fn error_in(event: &Event) -> Arc<str> {
         Event::TaskTimedOut { .. } => "it timed out".into(),
         Event::TaskLost { .. } => "its worker was lost".into(),
         _ => Arc::default(),
+    }
+}
+
+/// The line on standard error that belongs to [`error_in`].
+pub(super) fn error_line_in(event: &Event) -> Option<LineDigest> {
+    match event {
+        Event::TaskFailed { ended, .. } => ended.error_line,
+        _ => None,
     }
 }
 
@@ -100,6 +111,7 @@ impl Replica {
             result: result_in(event).cloned(),
             error: error_in(event),
             was_refused,
+            error_line: error_line_in(event),
         };
         self.workflows.change(caller.run, |run| drop(run.calls.insert(caller.step, end)));
     }
@@ -300,7 +312,7 @@ impl ApplyContext<'_> {
     /// Makes the move that is due for the call of a step.
     pub(super) fn continue_call(&mut self, id: ExecutionId, next: CallMove) {
         let Some(step) = self.replica.executions.get(&id).cloned() else { return };
-        let CallMove::Return { status, result, error, was_refused } = next else {
+        let CallMove::Return { status, result, error, was_refused, error_line } = next else {
             let Some(callee) = step.callee().and_then(|it| self.replica.executions.get(&it)).cloned() else {
                 return;
             };
@@ -321,7 +333,8 @@ impl ApplyContext<'_> {
             ),
             _ => {
                 let class = if was_refused { FailureClass::Inputs } else { FailureClass::Other };
-                let ended = ended(Some((class, error.to_string())));
+                let mut ended = ended(Some((class, error.to_string())));
+                ended.error_line = error_line;
                 Event::TaskFailed {
                     task,
                     execution,

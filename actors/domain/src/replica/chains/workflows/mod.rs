@@ -278,7 +278,7 @@ impl Replica {
                 state.lacked_inputs = true;
             }
             if status.is_failure() && Capability::RunNumbers.is_in(format) {
-                run.note_failure(step, open, &calls::error_in(event));
+                run.note_failure(step, open, event);
             }
             // Only the lack of a host skips a step that was queued.
             run.note_reach(step, (status == Status::Skipped).then_some(&SkipReason::HostUnavailable { since: Since }));

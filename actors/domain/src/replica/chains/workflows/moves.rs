@@ -490,7 +490,8 @@ impl Decider<'_, '_> {
                 count => format!("step {first} and {} more failed", count.saturating_sub(1)),
             };
             let error = cause.map_or(error.clone(), |(_, cause)| format!("{error}: {cause}"));
-            let ended = ended(Some((FailureClass::Other, error)));
+            let mut ended = ended(Some((FailureClass::Other, error)));
+            ended.error_line = self.run.error_line;
             let cause = GiveUpCause::StepFailed { since: Since };
             return Event::TaskFailed { task, execution, ended, result, cause };
         }
@@ -538,6 +539,7 @@ pub(in crate::replica) fn ended_without_worker(
         failed_items: None,
         usage: None,
         artifacts: Vec::new(),
+        error_line: None,
     }
 }
 

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::by_host::{HostProgress, HostStep};
-use super::calls::CallMove;
+use super::calls::{CallMove, error_in, error_line_in};
 use super::reach::Reach;
 use super::rollout::Rollout;
 use crate::codec::Since;
 use crate::command::Reopening;
-use crate::event::SkipReason;
+use crate::event::{Event, SkipReason};
+use crate::execution::error_line::LineDigest;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::footprint::{Counted, footprint};
 use crate::identifier::{ExecutionId, TenantId};
@@ -84,6 +85,9 @@ pub struct WorkflowRun {
     /// Whether a chain, a join or a wait took the results of its task when this round began.
     #[serde(with = "Since::<26>")]
     pub(super) is_awaited: bool,
+    /// The last line on standard error of the step that failed first.
+    #[serde(with = "Since::<26>")]
+    pub(super) error_line: Option<LineDigest>,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -97,7 +101,7 @@ footprint! {
         tenant: tenant;
         heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts, waits;
         flat: version, round, forced, stopped, is_called, is_trailing, leading_call, has_acted,
-            is_workspace_unused, reach, is_held, is_awaited, counted_bytes;
+            is_workspace_unused, reach, is_held, is_awaited, error_line, counted_bytes;
         free: plan = "counted in `Workflows::plan_users`";
     }
 }
@@ -229,6 +233,7 @@ impl WorkflowRun {
             waits: None,
             is_held: false,
             is_awaited: false,
+            error_line: None,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,
@@ -455,7 +460,7 @@ impl WorkflowRun {
         }
     }
 
-    pub(super) fn note_failure(&mut self, step: usize, open: &Execution, error: &str) {
+    pub(super) fn note_failure(&mut self, step: usize, open: &Execution, end: &Event) {
         if self.first_failure.is_some() || self.allows_failure(step) {
             return;
         }
@@ -465,8 +470,9 @@ impl WorkflowRun {
             .map(ToString::to_string)
             .or_else(|| Some(item_label(&self.item_of(open.occurrence)?)));
         let item = item.map(|item| first_line(&item, ITEM_BYTES_MAX) + ": ").unwrap_or_default();
-        self.first_failure =
-            Some((super::moves::position(step), (item + &first_line(error, ERROR_BYTES_MAX)).into()));
+        let error = item + &first_line(&error_in(end), ERROR_BYTES_MAX);
+        self.first_failure = Some((super::moves::position(step), error.into()));
+        self.error_line = error_line_in(end);
     }
 
     pub(super) fn ended(

@@ -5,6 +5,7 @@
 
 mod exceptions;
 mod names;
+mod repeated_forms;
 mod requests;
 mod world;
 
@@ -73,7 +74,7 @@ fn send(client: &Client, route: &Route, probe: &Probe) -> Reply {
     if route.method != Method::GET {
         request = request.header("Content-Type", probe.content_type).bytes(probe.body.clone().into_bytes());
     }
-    // The stream `/live` never ends, and carries only the number of the tenant's last event.
+    // The stream `/live` never ends, and carries only the interval of its ticks.
     request.is_finite = probe.path != "/live";
     client.system.block_on(client.api.send(request))
 }
@@ -115,9 +116,9 @@ impl Sightings {
             self.search(world, &name, &probe, &reply);
             world.advance_bulk_operations();
 
-            let leads_to_sign_in = reply.header("location") == Some("/") && pattern != "/zone";
+            let leads_to_sign_in = reply.header("location").is_some_and(|to| to.starts_with("/sign-in"));
             has_succeeded |= reply.status < 400 && !leads_to_sign_in;
-            let is_refused = [401, 403].contains(&reply.status) || reply.header("location") == Some("/");
+            let is_refused = [401, 403].contains(&reply.status) || leads_to_sign_in;
             if has_credential && !is_admitted {
                 if is_refused {
                     return;
