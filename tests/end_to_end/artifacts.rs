@@ -56,7 +56,9 @@ fn run_with_build_elsewhere(cluster: &Cluster, build: &str, mut steps: Value) ->
     let go = cluster.scratch_dir().join("go");
     let script = format!("{build}; while [ ! -e {} ]; do sleep 0.02; done", go.display());
     steps["build"] = json!({ "action": keeping(&["dist"], &script) });
-    let id = run(&api, &api.create_id(&json!({ "name": "release", "trigger": manual(), "steps": steps })));
+    // A later step can be placed on a node that the test kills.
+    let task = json!({ "name": "release", "trigger": manual(), "delivery": "at_least_once", "steps": steps });
+    let id = run(&api, &api.create_id(&task));
     let node = eventually("the build runs", || worker_of(&step(&api, &id, "build")?));
     let drained = api.post(&format!("/api/cluster/nodes/{node}/drain"), &Value::Null);
     assert!(drained.status < 300, "{}", drained.body);

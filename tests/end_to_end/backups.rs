@@ -61,7 +61,11 @@ fn a_restored_cluster_resumes_from_the_backup_and_repeats_nothing() {
     assert!(backup(&api, &file).expect(1).err.contains("already"), "it is not overwritten");
     escapement(&["backup", "verify", &file]).expect(0);
     // The old cluster keeps firing. The restored one must not repeat those occurrences.
-    await_count(&api, &beat, "succeeded", 6);
+    until("three occurrences after the backup have run", || {
+        let is_later = |execution: &&Value| instant(execution, "scheduled_at") > taken_at;
+        let all = executions(&api, &beat);
+        all.iter().filter(is_later).filter(|execution| execution["status"] == "succeeded").count() >= 3
+    });
     (1..=3).for_each(|id| cluster.kill(id));
     let restored_at = now_ms();
     let report = restore(&mut cluster, &file, &[]);
